@@ -150,3 +150,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.region }} has lost log lines: nobody reads its standard output fast enough."
           runbook: "Look at what collects the logs. The service does not wait for it."
+      - alert: KmsAuditDiskFills
+        expr: kms_audit_free_bytes < 2e9
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} has {{ $value | humanize1024 }}B left on its disk: two million calls, or fewer."
+          runbook: "Make room, or let it keep less: `[audit]` in the configuration, AUDIT.md. When the disk is full the node answers no calls."
+      - alert: KmsAuditRefusesCalls
+        expr: kms_audit_refuses_calls == 1
+        for: 0s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.region }} answers no calls: its audit trail cannot be written."
+          runbook: "`kmsctl region status` says why. Make room on that disk, or replace it; the node goes on by itself."

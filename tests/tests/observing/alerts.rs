@@ -43,6 +43,8 @@ const MADE_UP: &[(&str, &str)] = &[
     ("KmsDiskFills", "kms_disk_free_bytes 1000000\n"),
     ("KmsDiskFull", "kms_disk_changes_refused 1\n"),
     ("KmsLogLinesLost", "kms_log_lines_lost_total COUNT\n"),
+    ("KmsAuditDiskFills", "kms_audit_free_bytes 1000000\n"),
+    ("KmsAuditRefusesCalls", "kms_audit_refuses_calls 1\n"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

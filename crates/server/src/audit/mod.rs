@@ -28,7 +28,7 @@ use crate::node::NodeError;
 use crate::tls::NodeDialler;
 use checkpoints::Heads;
 use kms_raft::Node;
-use kms_storage::{DataFolder, DiskCalls, KeptRoom};
+use kms_storage::{DataFolder, DiskCalls, DiskSpace, KeptRoom};
 use kms_trail::{Digest, Disk, Options, Standing, Trail, digest_of};
 use peers::Peers;
 use serde_json::json;
@@ -136,9 +136,9 @@ impl Audit {
         self.trail.standing()
     }
 
-    /// Room that is still kept aside for it, in bytes.
-    pub(crate) fn kept_aside_bytes(&self) -> u64 {
-        self.room.space().kept_aside_bytes
+    /// How its disk stands.
+    pub(crate) fn space(&self) -> DiskSpace {
+        self.room.space()
     }
 
     /// What a record tells of a request or an answer. On a full disk long ones are named only, so that the room lasts.

@@ -28,6 +28,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// What `/metrics` says of each metric: its name, then a sentence.
 const HELP: &str = "\
 kms_audit_bytes What the node's audit trail takes on the disk.
+kms_audit_free_bytes What is free on the disk of the node's audit trail.
 kms_audit_kept_aside_bytes What is kept aside for the audit trail on its disk.
 kms_audit_oldest_timestamp_seconds When the oldest line of the node's audit trail was written, since the Unix epoch.
 kms_audit_refuses_calls 1 if the node answers no call because its audit trail cannot be written, else 0.
@@ -172,7 +173,11 @@ fn read_gauges(running: &Running) {
     let trail = running.audit.standing();
     gauge!("kms_audit_refuses_calls").set(flag(trail.problem.is_some()));
     gauge!("kms_audit_bytes").set(number(trail.bytes));
-    gauge!("kms_audit_kept_aside_bytes").set(number(running.audit.kept_aside_bytes()));
+    let disk = running.audit.space();
+    gauge!("kms_audit_kept_aside_bytes").set(number(disk.kept_aside_bytes));
+    if let Some(free_bytes) = disk.free_bytes {
+        gauge!("kms_audit_free_bytes").set(number(free_bytes));
+    }
     gauge!("kms_audit_oldest_timestamp_seconds").set(number(trail.oldest_ms.unwrap_or(0)) / 1_000.0);
     let disk = running.disk.space();
     gauge!("kms_disk_changes_refused").set(flag(disk.refuses_changes));
