@@ -6,6 +6,7 @@
 use crate::commands::dispatch;
 use crate::identity::IdentityId;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
+use crate::multi_region::keep_linked;
 use crate::rows::{Answer, Row};
 use crate::vocabulary::Principal;
 use crate::{Applied, Changes, Command, Guard, KmsError, Proposal, Reply, RequestKey, State};
@@ -110,6 +111,7 @@ impl State {
             return Err(KmsError::StaleGuard);
         }
         let (reply, mut changes) = dispatch(self, proposal)?;
+        keep_linked(self, &proposal.command, &mut changes)?;
         changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
         if let Some((principal, request)) = caller {
             self.remember(&mut changes, log_index, principal, request, &reply);

@@ -151,6 +151,15 @@ pub struct CreateServiceKey {
     pub alias: AliasName,
 }
 
+/// An operator links a copy of a multi-Region key, or unlinks it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LinkKey {
+    /// The key.
+    pub key: KeyName,
+    /// Whether it is linked from now on.
+    pub links: bool,
+}
+
 /// PutKeyPolicy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutKeyPolicy {

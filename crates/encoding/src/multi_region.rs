@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use kms_domain::key::WrappedMaterial;
 use kms_domain::multi_region::{
-    Abandonment, AcceptOutcome, ChangesAside, Claim, HandoverProof, KnownMaterial, MaterialInRecord,
-    Possession, Receipt, ReplicaCreation, RotationSetting, SharedImport, SharedRecord, Shipment,
-    ShipmentBody, Taken,
+    Abandonment, AcceptOutcome, ChangesAside, Claim, HandoverProof, KnownMaterial, Link, Linked,
+    MaterialInRecord, Possession, Receipt, ReplicaCreation, RotationSetting, SharedImport, SharedRecord,
+    Shipment, ShipmentBody, Taken,
 };
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_proto::internal::state::v1 as pb;
@@ -21,8 +21,10 @@ messages! {
     SharedRecord => SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic, rotation_period_days,
         rotation_next_date, on_demand_count, pending, replicas, handover, current_rotation_date, current_rotation_kind,
-        primary_incarnation, import, excluded, taken, lost_home, lost_copies, abandoned,
+        primary_incarnation, import, excluded, taken, lost_home, lost_copies, abandoned, linked,
     };
+    Link => Link { in_force, aliases, enabled, has_disabled };
+    Linked => Linked { policy, tags, aliases, enabled };
     Taken => Taken { stamp, rotation, on_demand_count };
     RotationSetting => RotationSetting { automatic, period_days };
     ChangesAside => AsideRow {

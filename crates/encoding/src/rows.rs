@@ -44,7 +44,7 @@ messages! {
     Rotation => Rotation { automatic, period_days, next_date, on_demand_count, pending };
     MultiRegion => MultiRegion {
         role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs, succession,
-        taken, lost_home, taken_alone, lost_copies, unconfirmed, abandoned,
+        taken, lost_home, taken_alone, lost_copies, unconfirmed, abandoned, link,
     };
     Succession => Succession { resolution, claims, abstains, yielded_by, behind, yielded_to, yielded_before };
     Loss => LossRow { region, resolutions, away, renewed };

@@ -8,6 +8,7 @@ use kms_proto::admin::v1::{GetLossesRequest, PromoteAfterLossRequest, PromoteAft
 use serde_json::{Value, json};
 
 use super::council::to_be_repeated;
+use super::drill::Drill;
 use super::undone::{self, GiveBack, Settle, Which};
 use crate::confirm::confirm;
 use crate::connection::Repeat;
@@ -18,7 +19,7 @@ use crate::session::Session;
 use crate::{json as message, output};
 
 /// The server waits for a minute at most until the keys have a primary again, and for votes before.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Commands after the loss of a region.
 #[derive(Debug, Subcommand)]
@@ -39,6 +40,8 @@ pub(crate) enum DisasterCommand {
     Discard(Which),
     /// Move the primary roles back that came here when another region was lost
     GiveBack(GiveBack),
+    /// Try it while all is well: a real promotion, the return, and the keys given back; says how long each took
+    Drill(Drill),
 }
 
 /// Which regions, and how.
@@ -139,6 +142,7 @@ impl DisasterCommand {
         match self {
             Self::Promote(promote) => promote.run(session).await,
             Self::Readmit(readmit) => readmit.promote().run(session).await,
+            Self::Drill(drill) => drill.run(session).await,
             Self::Status => status(session).await,
             Self::Settle(settle) => settle.run(session).await,
             Self::Review(page) => undone::review(session, page).await,

@@ -26,6 +26,20 @@ pub(crate) enum ReplicationCommand {
         #[command(flatten)]
         page: Page,
     },
+    /// Have the replicas of a key follow its primary in aliases, policy, tags and enabled state. Ask the primary's region; each replica's
+    /// needs a context of its name. Repeat it when the key has got another replica
+    Link {
+        /// Key id or key ARN
+        key: String,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
+    /// End that for the copy in this region; at the primary, for all
+    Unlink {
+        /// Key id or key ARN
+        key: String,
+    },
     /// Let rotations go on without the replicas in a region that does not answer, until it has caught up
     Exclude {
         /// Where the replicas are
@@ -83,6 +97,7 @@ const KEYS: &[Column] = &[
     ("LAG (ms)", "/Peer/LagMs"),
     ("DIRTY SINCE", "/Peer/DirtySince"),
     ("LAST FAILURE", "/Peer/LastFailure"),
+    ("LINK", "/Key/Link"),
 ];
 
 /// Above an answer that cannot tell everything.
@@ -94,6 +109,8 @@ impl ReplicationCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Status { key, page } => Self::status(session, key.as_ref(), page).await,
+            Self::Link { key, yes } => super::link::link(session, key, *yes).await,
+            Self::Unlink { key } => super::link::unlink(session, key).await,
             Self::Exclude { region, key } => Self::exclude(session, region, key.as_ref()).await,
             Self::Abandon {
                 region,
@@ -197,7 +214,7 @@ impl ReplicationCommand {
 }
 
 /// What was done, and of which keys it was not.
-fn with_refusals(done: String, answer: &Value) -> String {
+pub(super) fn with_refusals(done: String, answer: &Value) -> String {
     match pages::rows(answer, "Refused") {
         [] => done,
         refused => format!("{done}; not for these:\n\n{}", output::list(refused, REFUSED)),

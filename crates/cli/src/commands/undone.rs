@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::replication::REFUSED;
 use crate::confirm::confirm;
-use crate::connection::Repeat;
+use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -172,19 +172,7 @@ impl GiveBack {
             format!("The primary roles that came here when {region} was lost will move back to it.");
         confirm(&question, self.yes)?;
         let connection = session.admin(GIVE_BACK_TIMEOUT)?;
-        let (mut moving, mut refused, mut marker) = (0, Vec::new(), None);
-        loop {
-            let region = region.clone();
-            let request = GiveBackKeysRequest { region, marker };
-            let send = async |channel, request| AdminClient::new(channel).give_back_keys(request).await;
-            let answer = connection.call(Repeat::Safe, request, send).await?;
-            moving += answer.moving;
-            refused.extend(answer.refused.iter().map(message::of));
-            marker = answer.next_marker;
-            if marker.is_none() {
-                break;
-            }
-        }
+        let (moving, refused) = give_back(&connection, region).await?;
         let value = json!({ "Moving": moving, "Refused": refused });
         output::print(session.format(), &value, || {
             let begun = format!("{moving} keys move to {region}");
@@ -196,5 +184,22 @@ impl GiveBack {
                 ),
             }
         })
+    }
+}
+
+/// Begins the moves; gives how many, and the keys that stay with their reasons.
+pub(super) async fn give_back(connection: &Connection, region: &str) -> Result<(u64, Vec<Value>), Failure> {
+    let (mut moving, mut refused, mut marker) = (0, Vec::new(), None);
+    loop {
+        let region = region.to_owned();
+        let request = GiveBackKeysRequest { region, marker };
+        let send = async |channel, request| AdminClient::new(channel).give_back_keys(request).await;
+        let answer = connection.call(Repeat::Safe, request, send).await?;
+        moving += answer.moving;
+        refused.extend(answer.refused.iter().map(message::of));
+        marker = answer.next_marker;
+        if marker.is_none() {
+            return Ok((moving, refused));
+        }
     }
 }

@@ -70,20 +70,31 @@ impl Wait {
         what: &str,
     ) -> Result<(), Failure> {
         let Some(limit) = self.limit else { return Ok(()) };
-        let deadline = Instant::now() + limit;
-        loop {
-            let state = match describe(connection, key_id).await {
-                Ok(key) if settled(&key) => return Ok(()),
-                Ok(key) => format!("the key is {}", key.key_state),
-                Err(failure) => failure.to_string(),
-            };
-            if Instant::now() + INTERVAL >= deadline {
+        let look = async || match describe(connection, key_id).await? {
+            key if settled(&key) => Ok(()),
+            key => Err(Failure::NotYet(format!("the key is {}", key.key_state))),
+        };
+        until(what, limit, look).await
+    }
+}
+
+/// Looks until that succeeds; fails with the last reason when the time is over.
+pub(crate) async fn until<T>(
+    what: &str,
+    limit: Duration,
+    mut look: impl AsyncFnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match look().await {
+            Err(_) if Instant::now() + INTERVAL < deadline => sleep(INTERVAL).await,
+            Err(state) => {
+                let seconds = limit.as_secs();
                 return Err(Failure::NotYet(format!(
-                    "{what} did not settle in {} s: {state}",
-                    limit.as_secs()
+                    "{what} did not settle in {seconds} s: {state}"
                 )));
             }
-            sleep(INTERVAL).await;
+            settled => return settled,
         }
     }
 }

@@ -188,6 +188,7 @@ impl Admin for Service {
             reason: "INC-4211".to_owned(),
             regions: vec![admin::LostRegion { region: "us-east-1".to_owned(), resolution: 7, returned: true }],
         },
+        link_key: admin::LinkKeyRequest => admin::LinkKeyResponse,
         reset_key_policy: admin::ResetKeyPolicyRequest => admin::ResetKeyPolicyResponse,
         block_identity: admin::BlockIdentityRequest => admin::BlockIdentityResponse,
         unblock_identity: admin::UnblockIdentityRequest => admin::UnblockIdentityResponse,

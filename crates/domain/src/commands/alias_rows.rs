@@ -34,7 +34,7 @@ pub(super) fn check_key_quota(state: &State, key: &KeyName) -> Result<(), KmsErr
 }
 
 /// The account may have one more alias.
-pub(super) fn check_account_quota(state: &State, account: AccountId) -> Result<(), KmsError> {
+pub(crate) fn check_account_quota(state: &State, account: AccountId) -> Result<(), KmsError> {
     let quota = u64::try_from(ALIASES_PER_ACCOUNT_MAX).unwrap_or(u64::MAX);
     if state.alias_count_of(account) >= quota {
         return Err(KmsError::LimitExceeded(format!(
@@ -45,7 +45,7 @@ pub(super) fn check_account_quota(state: &State, account: AccountId) -> Result<(
 }
 
 /// Takes the next alias revision of the region.
-pub(super) fn next_revision(state: &State, changes: &mut Changes) -> Result<u64, KmsError> {
+pub(crate) fn next_revision(state: &State, changes: &mut Changes) -> Result<u64, KmsError> {
     let mut region = current_region(state)?.clone();
     region.alias_revision = region.alias_revision.saturating_add(1);
     let revision = region.alias_revision;
@@ -54,7 +54,7 @@ pub(super) fn next_revision(state: &State, changes: &mut Changes) -> Result<u64,
 }
 
 /// A key has other names from now on, which conditions of policies may read.
-pub(super) fn note_new_names(state: &State, changes: &mut Changes, key: &KeyName) {
+pub(crate) fn note_new_names(state: &State, changes: &mut Changes, key: &KeyName) {
     if let Some(key) = state.key(key).filter(|_| state.has_level(IAM_LEVEL)) {
         replace_key(changes, key, Key::raise_authz_revision);
     }

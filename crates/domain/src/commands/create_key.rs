@@ -149,6 +149,7 @@ fn first_primary(state: &State, region: &Region, incarnation: Incarnation) -> Mu
         lost_home: None,
         taken_alone: None,
         lost_copies: BTreeSet::new(),
+        link: None,
         unconfirmed: false,
         abandoned: BTreeMap::new(),
     }

@@ -5,7 +5,7 @@ mod accept_identity;
 mod accept_shipment;
 mod add_hpke_key;
 pub(crate) mod adopt_resolution;
-mod alias_rows;
+pub(crate) mod alias_rows;
 mod block_identity;
 mod bootstrap;
 mod cancel_key_deletion;
@@ -32,6 +32,7 @@ mod import_key_material;
 pub mod join_council;
 mod legacy_users;
 pub mod lift_fence;
+mod link_key;
 mod mark_all_dirty;
 mod note_doubt;
 mod note_identity_receipt;
@@ -224,6 +225,8 @@ macro_rules! every_command {
             7 UnblockIdentity(IdentityId) by block_identity::unblock();
             /// A service's key of an account.
             8 CreateServiceKey(Box<CreateServiceKey>) { key, alias } by create_service_key::handle(proposal);
+            /// An operator links a copy of a multi-Region key, or unlinks it.
+            8 LinkKey(LinkKey) { key, links } by link_key::handle();
         }
     };
 }

@@ -99,7 +99,9 @@ pub fn check_text_bytes(key: &Key) -> Result<(), KmsError> {
         .map(|c| text_bytes(&c.description, &c.policy, &c.tags) + c.principal.arn().len())
         .sum();
     let own = text_bytes(&key.description, &key.policy, &key.tags);
-    if own + for_replicas > KEY_TEXT_BYTES_MAX {
+    let linked = key.link().into_iter().flat_map(|link| &link.aliases);
+    let linked: usize = linked.map(|alias| alias.as_str().len()).sum();
+    if own + linked + for_replicas > KEY_TEXT_BYTES_MAX {
         return Err(KmsError::LimitExceeded(format!(
             "description, policy and tags of a key, with those of replicas being made, are at most {KEY_TEXT_BYTES_MAX} bytes"
         )));

@@ -4,6 +4,7 @@
 use super::aside::keep_aside;
 use super::claim::{ask_on, lacks_material};
 use super::examine::{RecordView, bounded_reason, refused};
+use super::linking::follow_link;
 use super::record::{AcceptOutcome, KnownMaterial, MaterialInRecord, RecordStamp, SharedRecord};
 use super::replica_set::{count_authz_change, start_waiting_period};
 use super::role::{MultiRegion, Replica, ReplicaPhase, Role, Tombstone};
@@ -80,6 +81,7 @@ pub(crate) fn create_replica(
             lost_copies: BTreeSet::new(),
             abandoned: BTreeMap::new(),
             unconfirmed: false,
+            link: None,
         }),
         revisions: Revisions::default(),
     };
@@ -318,6 +320,7 @@ fn follow(state: &State, changes: &mut Changes, key: &mut Key, view: &RecordView
     key.rotation = rotation;
     key.current_material = record.current_material;
     date_materials(state, changes, &key.name, view);
+    follow_link(state, changes, key, record.linked.as_deref());
     let bytes_went = follow_import(state, changes, key, record);
     let Some(multi_region) = &mut key.multi_region else {
         return;

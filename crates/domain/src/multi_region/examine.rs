@@ -186,6 +186,13 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
     {
         return Err(refused("what the record says of losses is not well formed"));
     }
+    if record
+        .linked
+        .as_ref()
+        .is_some_and(|linked| !linked.is_well_formed())
+    {
+        return Err(refused("what the record links is not well formed"));
+    }
     check_import_form(record)?;
     view.creation.map_or(Ok(()), check_creation)
 }

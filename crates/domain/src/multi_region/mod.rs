@@ -19,6 +19,7 @@ mod home_row;
 mod iam_rows;
 mod identities;
 pub mod identity_record;
+mod linking;
 mod links;
 mod receive;
 pub mod record;
@@ -52,6 +53,8 @@ pub use identity_record::{
     AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
     RecordId,
 };
+pub(crate) use linking::keep_linked;
+pub use linking::{Link, Linked};
 pub use receive::{receipt, receive};
 pub use record::{
     AcceptOutcome, HandoverProof, KnownMaterial, MaterialInRecord, Possession, Receipt, RecordStamp,

@@ -3,6 +3,7 @@
 use super::abandon::{ABANDONMENT_LEVEL, Abandonment};
 use super::aside::{ASIDE_LEVEL, Taken};
 use super::claim::Claim;
+use super::linking::{LINKING_LEVEL, Linked};
 use crate::key::{KeyName, PendingRotation, RotationKind};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{
@@ -70,6 +71,8 @@ pub struct SharedRecord {
     pub lost_copies: BTreeSet<RegionName>,
     /// See [`super::MultiRegion::abandoned`].
     pub abandoned: BTreeMap<RegionName, Incarnation>,
+    /// What linked copies follow, if the primary is linked.
+    pub linked: Option<Box<Linked>>,
 }
 
 impl SharedRecord {
@@ -77,6 +80,7 @@ impl SharedRecord {
     pub fn feature_level(&self) -> u32 {
         let speaks = !self.excluded.is_empty() || !self.taken.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), speaks) {
+            _ if self.linked.is_some() => LINKING_LEVEL,
             _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
             (false, _) => LOST_COPIES_LEVEL,
             (true, true) => ASIDE_LEVEL,
@@ -93,6 +97,9 @@ impl SharedRecord {
         }
         if level < LOST_COPIES_LEVEL {
             self.lost_copies.clear();
+        }
+        if level < LINKING_LEVEL {
+            self.linked = None;
         }
         if level < ABANDONMENT_LEVEL {
             self.abandoned.clear();

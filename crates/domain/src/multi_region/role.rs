@@ -1,6 +1,7 @@
 //! A region's copy of what makes a key multi-Region: its role, and on the primary, its replicas.
 
 use super::aside::Taken;
+use super::linking::Link;
 use super::record::{HandoverProof, RecordStamp, ReplicaCreation};
 use crate::key::KeyName;
 use crate::succession::Succession;
@@ -52,6 +53,8 @@ pub struct MultiRegion {
     pub unconfirmed: bool,
     /// Replicas that were given up and have yet to be told, each with its life. Shared.
     pub abandoned: BTreeMap<RegionName, Incarnation>,
+    /// Present where an operator of this region has linked the copy.
+    pub link: Option<Box<Link>>,
 }
 
 /// A replica as the primary sees it.

@@ -127,6 +127,7 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
         lost_home: multi_region.lost_home.clone(),
         lost_copies: multi_region.lost_copies.clone(),
         abandoned: multi_region.abandoned.clone(),
+        linked: super::Linked::of(key),
     })
 }
 

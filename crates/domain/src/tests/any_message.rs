@@ -124,6 +124,7 @@ fn records() -> impl Strategy<Value = SharedRecord> {
             taken: Vec::new(),
             lost_home: None,
             lost_copies: std::collections::BTreeSet::new(),
+            linked: None,
             abandoned: std::collections::BTreeMap::new(),
         },
     )

@@ -21,6 +21,7 @@ mod identities;
 mod imported_keys;
 mod imports;
 mod invariants;
+mod linked_keys;
 mod losses;
 mod lost_primary;
 mod many_materials;

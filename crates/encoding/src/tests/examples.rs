@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kms_domain::command::{
-    Bootstrap, CreateKey, CreateServiceKey, DeleteAlias, EnableKeyRotation, NewMaterial, Pulse, PutKeyPolicy,
-    RaiseFeatureLevel, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion, SetAlias, TagResource,
-    UntagResource, UpdateKeyDescription, UpdatePrimaryRegion,
+    Bootstrap, CreateKey, CreateServiceKey, DeleteAlias, EnableKeyRotation, LinkKey, NewMaterial, Pulse,
+    PutKeyPolicy, RaiseFeatureLevel, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion,
+    SetAlias, TagResource, UntagResource, UpdateKeyDescription, UpdatePrimaryRegion,
 };
 use kms_domain::key::{
     Alias, Deletion, DeletionDeadline, Import, Key, KeyName, Material, PendingRotation, Revisions, Rotation,
     RotationKind, WrappedMaterial,
 };
 use kms_domain::multi_region::{
-    AcceptOutcome, Handover, HandoverProof, MaterialInRecord, MultiRegion, Receipt, RecordStamp, Replica,
-    ReplicaCreation, ReplicaPhase, Role, SharedRecord, Shipment, ShipmentBody, Tombstone,
+    AcceptOutcome, Handover, HandoverProof, Link, Linked, MaterialInRecord, MultiRegion, Receipt,
+    RecordStamp, Replica, ReplicaCreation, ReplicaPhase, Role, SharedRecord, Shipment, ShipmentBody,
+    Tombstone,
 };
 use kms_domain::rows::{Answer, HpkeKeyRow, OutboxRow, PeerRegion, Refusal, Region, WrappingKeyRow};
 use kms_domain::succession::{Succession, Yield};
@@ -207,6 +208,7 @@ fn shipment() -> Shipment<WrappedMaterial> {
         taken: Vec::new(),
         lost_home: None,
         lost_copies: BTreeSet::new(),
+        link: None,
         abandoned: BTreeMap::new(),
     };
     let material = MaterialInRecord {
@@ -279,6 +281,10 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     commands.extend(identity_commands());
     commands.extend(council_commands());
     commands.extend(iam_commands());
+    commands.push((
+        "linked-record",
+        Command::AcceptShipment(Box::new(linked_shipment())),
+    ));
     let mut proposals: Vec<_> = commands
         .into_iter()
         .map(|(name, command)| (name, proposal(command)))
@@ -364,6 +370,7 @@ fn key_commands() -> Vec<(&'static str, Command)> {
             })),
         ),
         ("create-key", Command::CreateKey(Box::new(create))),
+        ("link-key", Command::LinkKey(LinkKey { key, links: true })),
         ("enable-key", Command::EnableKey(key)),
         ("disable-key", Command::DisableKey(key)),
         (
@@ -472,6 +479,7 @@ fn key_row() -> Key {
         lost_home: None,
         taken_alone: None,
         lost_copies: BTreeSet::new(),
+        linked: None,
         abandoned: BTreeMap::new(),
         unconfirmed: false,
     };
@@ -599,6 +607,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         ("peer", Row::Peer(Arc::new(peer_region()))),
         ("key", Row::Key(Arc::new(key_row()))),
         ("orphan", Row::Key(Arc::new(orphan()))),
+        ("linked-key", Row::Key(Arc::new(linked_key()))),
         ("material", Row::Material(Arc::new(material_row()))),
         ("alias", Row::Alias(Arc::new(alias))),
     ];
@@ -608,4 +617,28 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(iam_rows());
     rows.extend(council_rows());
     rows
+}
+
+fn linked_key() -> Key {
+    let mut key = key_row();
+    key.multi_region.as_mut().unwrap().link = Some(Box::new(Link {
+        in_force: true,
+        aliases: [alias()].into(),
+        enabled: true,
+        has_disabled: true,
+    }));
+    key
+}
+
+fn linked_shipment() -> Shipment<WrappedMaterial> {
+    let mut shipment = shipment();
+    if let ShipmentBody::Record { record, .. } = &mut shipment.body {
+        record.linked = Some(Box::new(Linked {
+            policy: "{}".into(),
+            tags: tags(),
+            aliases: [alias()].into(),
+            enabled: true,
+        }));
+    }
+    shipment
 }

@@ -3,15 +3,15 @@
 use kms_domain::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, EnableKeyRotation, EndGrant, ExcludeReplicas, ImportKeyMaterial, JoinCouncil,
-    LiftFence, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel,
+    LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel,
     RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus,
     SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource,
     UpdateKeyDescription, UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::multi_region::{
     Abandonment, AccessKeyRecord, AccountRecord, AnyReceipt, AnyShipment, Claim, IdentityReceipt,
-    IdentityRecord, IdentityShipment, KnownMaterial, MaterialInRecord, Possession, Receipt, SharedImport,
-    SharedRecord, Shipment, ShipmentBody,
+    IdentityRecord, IdentityShipment, KnownMaterial, Link, Linked, MaterialInRecord, Possession, Receipt,
+    SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
 use kms_domain::{Command, Guard, Proposal, RequestKey};
 
@@ -30,6 +30,9 @@ sampled! {
     RaiseFeatureLevel { level }
     NewMaterial { material_id, wrapped }
     CreateServiceKey { key, alias }
+    LinkKey { key, links }
+    Link { in_force, aliases, enabled, has_disabled }
+    Linked { policy, tags, aliases, enabled }
     CreateKey { name, spec, usage, origin, description, policy, tags, multi_region, material }
     UpdateKeyDescription { key, description }
     PutKeyPolicy { key, policy }
@@ -71,7 +74,7 @@ sampled! {
     SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
         rotation_period_days, rotation_next_date, on_demand_count, pending, replicas, handover,
-        current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, taken, lost_home, lost_copies,
+        current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, taken, lost_home, lost_copies, linked,
         abandoned,
     }
     SharedImport { pending, materials }
@@ -177,7 +180,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// How many commands there are.
-pub(super) const COMMAND_KINDS: usize = 61;
+pub(super) const COMMAND_KINDS: usize = 62;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -243,6 +246,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::BlockIdentity(_) => 58,
         Command::UnblockIdentity(_) => 59,
         Command::CreateServiceKey(_) => 60,
+        Command::LinkKey(_) => 61,
     }
 }
 
@@ -309,7 +313,8 @@ impl Sample for Command {
             57 => Self::PutProviderKeys(source.draw()),
             58 => Self::BlockIdentity(source.draw()),
             59 => Self::UnblockIdentity(source.draw()),
-            _ => Self::CreateServiceKey(source.draw()),
+            60 => Self::CreateServiceKey(source.draw()),
+            _ => Self::LinkKey(source.draw()),
         }
     }
 }

@@ -44,7 +44,7 @@ sampled! {
     Revisions { authz, tags, description, material }
     MultiRegion {
         role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs, succession,
-        taken, lost_home, taken_alone, lost_copies, unconfirmed, abandoned,
+        taken, lost_home, taken_alone, lost_copies, unconfirmed, abandoned, link,
     }
     Succession { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
     Yield { incarnation, signature }

@@ -83,6 +83,8 @@ fn describe(running: &Running, state: &State, name: &KeyName, now: Timestamp) ->
         .iter()
         .map(|peer| with_failure(running, name, peer_key(state, name, &found, peer, now)))
         .collect();
+    let linked = key.link_in_force().into_iter().flat_map(|link| &link.aliases);
+    let taken = linked.filter(|alias| !state.aliases_of_key(name).any(|own| own == *alias));
     Some(v1::KeyReplication {
         key_id: name.key_id.to_string(),
         arn: state.key_arn(name).map(|arn| arn.to_string()).unwrap_or_default(),
@@ -91,6 +93,10 @@ fn describe(running: &Running, state: &State, name: &KeyName, now: Timestamp) ->
         epoch: Some(epoch(&found.stamp.epoch)),
         shared_revision: found.stamp.shared_revision,
         epoch_promised: copy.epoch_promised.max(found.stamp.epoch.counter),
+        link: key
+            .link()
+            .map(|link| if link.in_force { "LINKED" } else { "WAITING" }.to_owned()),
+        aliases_taken: taken.map(ToString::to_string).collect(),
         protected: found.protected,
         rotation_pending: key.rotation.pending.is_some(),
         rotation_blocked_by: found

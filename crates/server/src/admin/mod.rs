@@ -17,6 +17,7 @@ mod fold;
 mod give_back;
 mod identities;
 mod lift_fence;
+mod link_key;
 mod list_wrapping_keys;
 mod many_keys;
 mod membership;

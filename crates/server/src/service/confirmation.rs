@@ -54,6 +54,19 @@ const fn waits(operation: Operation) -> bool {
     )
 }
 
+/// The same of a linked key. These may as well take a right away, so that they are made even if nobody can confirm them.
+const fn waits_if_linked(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::PutKeyPolicy
+            | Operation::TagResource
+            | Operation::UntagResource
+            | Operation::CreateAlias
+            | Operation::UpdateAlias
+            | Operation::EnableKey
+    )
+}
+
 impl Silent {
     fn is_silent(&self, region: &RegionName) -> bool {
         let silent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -128,7 +141,13 @@ impl Service {
         call: &Call,
         changed: &Changed<T>,
     ) -> Result<(), OperationError> {
-        let key = changed.allowed.changed_key().filter(|_| waits(call.action));
+        let is_linked = |key: &KeyName| {
+            let key = changed.state().key(key);
+            key.is_some_and(|key| key.link_in_force().is_some() && !key.is_replica())
+        };
+        let is_shared =
+            |key: &KeyName| waits(call.action) || (waits_if_linked(call.action) && is_linked(key));
+        let key = changed.allowed.changed_key().filter(is_shared);
         let copy = key.and_then(|key| Some((key, changed.state().key(&key)?.multi_region.as_ref()?)));
         let Some((key, stamp)) = copy.map(|(key, copy)| (key, copy.stamp())) else {
             return Ok(());

@@ -44,9 +44,10 @@ impl Invariant for RegionalStateIsRegional {
 
 fn regional(key: &Key) -> impl PartialEq + use<> {
     (
-        key.enabled,
-        key.policy.clone(),
-        key.tags.clone(),
+        // Unless the copy was linked in its own region.
+        key.link()
+            .is_none()
+            .then(|| (key.enabled, key.policy.clone(), key.tags.clone())),
         key.description.clone(),
         key.creation_date,
     )

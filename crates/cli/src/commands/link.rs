@@ -1,0 +1,94 @@
+//! `kmsctl replication link` and `unlink`: aliases, policy, tags and enabled state of a key's replicas follow its primary's.
+
+use std::time::Duration;
+
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{DescribeReplicationRequest, KeyReplication, LinkKeyRequest};
+use serde_json::json;
+
+use super::wait::until;
+use crate::confirm::confirm;
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::output::{self, Column};
+use crate::session::{Session, TIMEOUT};
+
+/// How long a replica may take to follow.
+const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
+
+const REPLICAS: &[Column] = &[
+    ("LINKED IN", "/Region"),
+    ("ALIASES THAT OTHER KEYS HAVE THERE", "/AliasesTaken"),
+];
+
+/// Links every copy of a key, each through the context that is named like its region. The primary is last: it then tells all.
+pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), Failure> {
+    let here = session.admin(TIMEOUT)?;
+    let primary = copy_in(&here, key).await?;
+    let regions: Vec<&str> = primary.peers.iter().map(|peer| peer.region.as_str()).collect();
+    if primary.role != "PRIMARY" {
+        return Err(Failure::Usage(format!(
+            "this is a replica: ask the region of its primary, {}",
+            regions.join(", ")
+        )));
+    }
+    let replicas = regions.iter().map(|region| session.admin_of(region, TIMEOUT));
+    let replicas: Vec<Connection> = replicas.collect::<Result<_, _>>()?;
+    let question = format!(
+        "The replicas ({}) lose their own policies and tags, and get those of the primary, its aliases and its enabled state.",
+        regions.join(", ")
+    );
+    confirm(&question, yes)?;
+    for region in replicas.iter().chain([&here]) {
+        set(region, &primary, false).await?;
+    }
+    let told = copy_in(&here, key).await?.shared_revision;
+    let mut rows = Vec::new();
+    for (region, connection) in regions.iter().zip(&replicas) {
+        let follows = async || {
+            let copy = copy_in(connection, &primary.key_id).await?;
+            match copy.link.as_deref() {
+                Some("LINKED") if copy.shared_revision >= told => Ok(copy),
+                _ => Err(Failure::NotYet("it does not follow yet".to_owned())),
+            }
+        };
+        let copy = until(&format!("the replica in {region}"), FOLLOWS_WITHIN, follows).await?;
+        rows.push(json!({ "Region": region, "AliasesTaken": copy.aliases_taken }));
+    }
+    output::print(session.format(), &json!({ "Replicas": rows }), || {
+        output::list(&rows, REPLICAS)
+    })
+}
+
+/// Unlinks the copy in this region.
+pub(super) async fn unlink(session: &Session, key: &str) -> Result<(), Failure> {
+    let here = session.admin(TIMEOUT)?;
+    let copy = copy_in(&here, key).await?;
+    set(&here, &copy, true).await?;
+    output::print(session.format(), &json!({ "Unlinked": copy.arn }), || {
+        format!(
+            "{} keeps what it has, and is changed by itself from now on",
+            copy.arn
+        )
+    })
+}
+
+async fn copy_in(region: &Connection, key: &str) -> Result<KeyReplication, Failure> {
+    let request = DescribeReplicationRequest {
+        key_id: Some(key.to_owned()),
+        ..Default::default()
+    };
+    let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
+    let copy = region.call(Repeat::Reads, request, send).await?.keys.pop();
+    copy.ok_or_else(|| Failure::Usage(format!("{key} is no multi-Region key of this region")))
+}
+
+async fn set(region: &Connection, copy: &KeyReplication, unlink: bool) -> Result<(), Failure> {
+    let account = copy.arn.split(':').nth(4).ok_or(Failure::Incomplete("Arn"))?;
+    let key = format!("{account}/{}", copy.key_id);
+    let send = async |channel, request| AdminClient::new(channel).link_key(request).await;
+    region
+        .call(Repeat::Safe, LinkKeyRequest { key, unlink }, send)
+        .await
+        .map(drop)
+}

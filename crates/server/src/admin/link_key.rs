@@ -1,0 +1,26 @@
+//! Linking this region's copy of a multi-Region key, and ending that.
+
+use super::identities::parsed;
+use super::operating::Operating;
+use crate::errors::OperationError;
+use crate::service::change::Decided;
+use kms_authz::Authorized;
+use kms_domain::Command;
+use kms_domain::command::LinkKey;
+use kms_domain::key::KeyName;
+use kms_proto::admin::v1;
+
+impl Operating {
+    /// Links the copy, or unlinks it.
+    pub(super) async fn link_key(
+        &self,
+        request: v1::LinkKeyRequest,
+    ) -> Result<v1::LinkKeyResponse, OperationError> {
+        let key: KeyName = parsed("key", &request.key)?;
+        let links = !request.unlink;
+        let decide =
+            |allowed: &Authorized| Ok(Decided::new(allowed, Command::LinkKey(LinkKey { key, links })));
+        self.change(&request, decide).await?;
+        Ok(v1::LinkKeyResponse {})
+    }
+}
