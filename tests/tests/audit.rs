@@ -8,8 +8,9 @@ use kms_proto::kms::v1::{DescribeKeyRequest, EncryptRequest, UpdateKeyDescriptio
 use kms_tests::block_device::{BlockDevice, available};
 use kms_tests::client::{Kms, exception};
 use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::within;
+use kms_tests::ledger::{decrypt, within};
 use kms_tests::names::NodeName;
+use kms_tests::programs;
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, rounds};
 use kms_tests::wait::until;
@@ -29,13 +30,13 @@ const PROMISE: &str = "audit trail";
 const SOON: Duration = Duration::from_secs(30);
 
 /// Callers who remember which of their calls were answered, by request id, and whether each was a change.
-struct Callers {
+pub(crate) struct Callers {
     stop: Arc<AtomicBool>,
     tasks: JoinSet<BTreeMap<String, bool>>,
 }
 
 impl Callers {
-    fn start(clients: &[Kms], key_id: &str, count: usize) -> Self {
+    pub(crate) fn start(clients: &[Kms], key_id: &str, count: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for caller in 0..count {
@@ -51,7 +52,11 @@ impl Callers {
                     let is_change = call % 3 == 0;
                     match one_call(&mut kms, &key_id, &id, call).await {
                         // What comes from the connection alone was answered by nobody.
-                        Err(status) if exception(&status).is_empty() => {
+                        // Who is told that nothing can be written has no record, and nobody else.
+                        Err(status)
+                            if exception(&status).is_empty()
+                                || status.message().contains("the audit trail") =>
+                        {
                             tokio::time::sleep(Duration::from_millis(20)).await;
                         }
                         _ => drop(answered.insert(id, is_change)),
@@ -63,7 +68,7 @@ impl Callers {
         Self { stop, tasks }
     }
 
-    async fn end(mut self) -> anyhow::Result<BTreeMap<String, bool>> {
+    pub(crate) async fn end(mut self) -> anyhow::Result<BTreeMap<String, bool>> {
         self.stop.store(true, Ordering::Relaxed);
         let mut all = BTreeMap::new();
         while let Some(answered) = self.tasks.join_next().await {
@@ -107,17 +112,29 @@ async fn one_call(kms: &mut Kms, key_id: &str, id: &str, call: u64) -> Result<()
 }
 
 /// Saves all trails of the region, which `kmsctl` verifies meanwhile, and reads them.
-fn events(cluster: &Cluster, name: &str) -> anyhow::Result<Vec<Event<'static>>> {
+pub(crate) fn events(cluster: &Cluster, name: &str) -> anyhow::Result<Vec<Event<'static>>> {
     let path = cluster.folder().join(name);
     let out = path.display().to_string();
     cluster.kmsctl(&["--context", REGION, "audit", "export", "--out", &out])?;
-    cluster.kmsctl(&["audit", "verify", &out])?;
+    // As an auditor does who has the file and nothing else.
+    let verified = |more: &[&str]| {
+        let mut kmsctl = std::process::Command::new(&cluster.binaries().kmsctl);
+        kmsctl
+            .args(["--config", "/nowhere", "audit", "verify", &out])
+            .args(more)
+            .output()
+            .map(|done| done.status.code())
+    };
+    assert_eq!(
+        (verified(&[])?, verified(&["--signed-by", "00"])?),
+        (Some(0), Some(8))
+    );
     let text = fs::read_to_string(path)?;
     text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
 
 /// Whether each answered call has one record, and each change its intent.
-fn complete(events: &[Event<'_>], answered: &BTreeMap<String, bool>) -> anyhow::Result<()> {
+pub(crate) fn complete(events: &[Event<'_>], answered: &BTreeMap<String, bool>) -> anyhow::Result<()> {
     let mut kinds: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     let (mut intents, mut outcomes) = (BTreeMap::new(), BTreeMap::new());
     for event in events {
@@ -169,6 +186,17 @@ async fn every_answered_call_has_one_record_and_every_change_its_intent_whatever
         tokio::time::sleep(Duration::from_millis(300)).await;
         cluster.start(node)?;
         cluster.region_ready(REGION).await?;
+    }
+    // Callers who leave at any moment, also while the intent is being written.
+    for wait_us in (0..20_000).step_by(200) {
+        let (mut kms, id) = (clients[0].clone(), format!("left-{wait_us}"));
+        drop(
+            tokio::time::timeout(
+                Duration::from_micros(wait_us),
+                one_call(&mut kms, &key_id, &id, 0),
+            )
+            .await,
+        );
     }
     let answered = callers.end().await?;
     anyhow::ensure!(
@@ -356,16 +384,6 @@ async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> any
     answered_again("calls to be answered when the disk does not fail").await?;
     let answered = callers.end().await?;
     let events = events(cluster, "full.jsonl")?;
-    // Callers who were told that nothing could be written have no record, and nobody else.
-    let refused: BTreeMap<String, bool> = answered
-        .clone()
-        .into_iter()
-        .filter(|(id, _)| !events.iter().any(|event| event.request_id.as_deref() == Some(id)))
-        .collect();
-    let answered = answered
-        .into_iter()
-        .filter(|(id, _)| !refused.contains_key(id))
-        .collect();
     complete(&events, &answered)?;
     figure(
         PROMISE,
@@ -397,6 +415,78 @@ async fn an_account_looks_up_its_own_events_through_an_unmodified_client() -> an
         PROMISE,
         &format!("{} promises kept", kept.lines().count() + without.lines().count()),
     );
+    cluster.passed();
+    Ok(())
+}
+
+/// The first block of a language below "To a SIEM" on the page for auditors.
+fn example(language: &str) -> anyhow::Result<&'static str> {
+    let (_, section) = include_str!("../../docs/AUDIT.md")
+        .split_once("## To a SIEM")
+        .context("no such section")?;
+    let (_, block) = section
+        .split_once(&format!("```{language}\n"))
+        .context("no such block")?;
+    Ok(block.split("```").next().unwrap_or_default())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_examples_for_auditors_run_as_they_are_printed() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("audit_examples", &[REGION], 1).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let key_id = create_key(&mut kms, false).await?;
+    // A record that is longer than shippers expect.
+    let description = "\u{1f511}".repeat(8_192);
+    kms.update_key_description(UpdateKeyDescriptionRequest {
+        key_id: key_id.clone(),
+        description,
+    })
+    .await?;
+    let ciphertext = encrypt(&mut kms, &key_id, b"audited").await?;
+    for _ in 0..3 {
+        decrypt(&mut kms, &ciphertext).await?;
+    }
+    let is_there = |program: &str| {
+        let found = std::process::Command::new(program).arg("--version").output();
+        found
+            .inspect_err(|_| {
+                skipped(
+                    PROMISE,
+                    &format!("the example for {program}: it is not installed"),
+                )
+            })
+            .is_ok()
+    };
+    if is_there("jq") {
+        let query = example("sh")?.replacen("kmsctl", &cluster.binaries().kmsctl.to_string_lossy(), 1);
+        let mut shell = programs::command("bash");
+        shell
+            .args(["-euo", "pipefail", "-c", &query])
+            .env("KMSCTL_CONFIG", cluster.kmsctl_config());
+        let counted = programs::run("the query", &mut shell, SOON).await?.output;
+        assert_eq!(counted.trim(), "3 arn:aws:iam::111122223333:user/administrator");
+    }
+    if is_there("fluent-bit") {
+        let (data, here) = (cluster.node(&cluster.nodes()[0]).data(), cluster.folder());
+        let config = example("ini")?
+            .replace("/var/lib/kmsd", &data.to_string_lossy())
+            .replace("/var/lib/fluent-bit", &here.to_string_lossy())
+            .replace("/var/log/siem", &here.to_string_lossy());
+        fs::write(here.join("fluent-bit.conf"), config)?;
+        let _shipper = programs::command("fluent-bit")
+            .arg("-qc")
+            .arg(here.join("fluent-bit.conf"))
+            .spawn()?;
+        let written = fs::read_to_string(only_segment(&data.join("audit"))?)?;
+        until("every line to be shipped as it is", SOON, || async {
+            anyhow::ensure!(
+                fs::read_to_string(here.join("kms.jsonl"))?.starts_with(&written),
+                "not yet"
+            );
+            Ok(())
+        })
+        .await?;
+    }
     cluster.passed();
     Ok(())
 }

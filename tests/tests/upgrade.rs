@@ -1,6 +1,7 @@
 //! A region that serves is brought to this version node by node, from each released version whose program is there, and a
 //! node back again. Meanwhile a node is replaced, and the other region still runs the old version.
 
+use crate::audit::{Callers, complete, events};
 use crate::support::{any_kms, create_key, replicate, rotation_reaches, same_state_hash};
 use anyhow::Context;
 use kms_tests::cluster::{Cluster, Plan};
@@ -115,6 +116,17 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
     }
     same_state_hash(&cluster, EAST).await?;
     what_is_new_waits_for_its_feature_level(&cluster, &shared).await?;
+
+    // From then on a restart node by node loses no record.
+    let nodes = cluster.nodes_of(EAST);
+    let clients: anyhow::Result<Vec<_>> = nodes.iter().map(|node| cluster.kms(node)).collect();
+    let callers = Callers::start(&clients?, &shared, 3);
+    for node in &nodes {
+        change_program(&cluster, node, &new).await?;
+    }
+    let answered = callers.end().await?;
+    anyhow::ensure!(answered.len() > 10, "only {} calls were answered", answered.len());
+    complete(&events(&cluster, "upgraded.jsonl")?, &answered)?;
 
     // The other region follows as it is, and when it is new itself.
     let west = cluster.nodes_of(WEST).remove(0);

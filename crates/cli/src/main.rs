@@ -27,6 +27,8 @@ use clap::Parser;
 use clap::error::ErrorKind;
 
 use crate::arguments::{Arguments, Command};
+use crate::commands::audit::AuditCommand;
+use crate::commands::audit::checking::verify_files;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::output::Format;
@@ -44,6 +46,9 @@ fn main() -> process::ExitCode {
     };
     let format = options.output;
     let result = match command {
+        Command::Audit(AuditCommand::Verify { files, signed_by }) if !files.is_empty() => {
+            verify_files(format, &files, signed_by.as_deref())
+        }
         Command::Completions(completions) => completions.run(),
         Command::ManPages(pages) => pages.run(),
         Command::Setup(setup) => setup.run(format),

@@ -59,9 +59,13 @@ impl Keeper {
     }
 
     fn keep(&self) -> io::Result<()> {
-        while self.pack_oldest()? {}
+        let mut packed = Ok(true);
+        while matches!(packed, Ok(true)) {
+            packed = self.pack_oldest();
+        }
+        // Also when there is no room to compress one: this is what makes room.
         while self.remove_oldest()? {}
-        Ok(())
+        packed.map(drop)
     }
 
     /// Compresses the oldest segment that nobody follows any more, if there is one.

@@ -117,6 +117,11 @@ fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>> {
             fs::remove_file(&raw)?;
         }
         let index = read_index(folder, first, is_packed)?;
+        if !is_packed && index.next() == first && !fs::read(&raw)?.contains(&b'\n') {
+            // The node ended before the segment had a line: the chain goes on from the one before it.
+            fs::remove_file(&raw)?;
+            continue;
+        }
         let size = |path: &Path| fs::metadata(path).map_or(0, |found| found.len());
         closed.insert(
             first,
@@ -139,6 +144,11 @@ fn go_on_in(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scanned> {
     let path = raw_path(folder, first);
     let bytes = fs::read(&path)?;
     let scanned = scan(first, &bytes);
+    // One that was closed before has an index, which would lack the lines to come.
+    let index = index_path(folder, first);
+    if index.exists() {
+        fs::remove_file(index)?;
+    }
     let file = File::options().write(true).mode(0o600).open(&path)?;
     let whole = u64::from(scanned.index.bytes);
     if whole < bytes.len() as u64 {
@@ -149,7 +159,7 @@ fn go_on_in(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scanned> {
     let lines = bytes.get(..scanned.index.bytes as usize).unwrap_or_default();
     let last = lines.split(|byte| *byte == b'\n').rfind(|line| !line.is_empty());
     if let Some(link) = last.and_then(link_of) {
-        tail.next = link.sequence + 1;
+        tail.next = link.sequence.saturating_add(1);
         tail.last = scanned.index.last;
     }
     tail.head = scanned.head;

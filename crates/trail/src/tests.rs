@@ -464,3 +464,62 @@ fn nothing_that_a_caller_sends_looks_like_a_place_in_the_chain() {
     assert_eq!(crate::link_of(line.strip_suffix(b"\n").unwrap()), Some(link));
     assert!(line.starts_with(b"{\"eventTime\":\"1970-01-01T00:00:05Z\",\"eventVersion\":"));
 }
+
+#[tokio::test]
+async fn a_trail_that_was_written_anew_is_found_although_others_have_seen_more_of_it_since() {
+    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let open = |at: usize, node| {
+        Trail::open(Options {
+            node,
+            ..options(folders[at].path())
+        })
+        .unwrap()
+    };
+    let (true_one, forged, witness) = (open(0, 1), open(1, 1), open(2, 2));
+    write(&witness, 1, 1).await;
+    write(&true_one, 1, 10).await;
+    write(&forged, 101, 120).await;
+    for trail in [&true_one, &forged] {
+        let head = sign(trail, 1, Vec::new()).await;
+        sign(&witness, 2, vec![head]).await;
+    }
+    let found = problems(&verified(&[lines(&forged), lines(&witness)].concat()));
+    assert_eq!(
+        found,
+        ["us-east-1/1, line 12: us-east-1/2 has seen another line there"]
+    );
+}
+
+#[tokio::test]
+async fn a_node_that_died_between_two_segments_goes_on_in_its_chain() {
+    for left in ["", "{\"eventTime\":"] {
+        let folder = tempfile::tempdir().unwrap();
+        let trail = Trail::open(options(folder.path())).unwrap();
+        write(&trail, 1, 10).await;
+        let next = crate::store::raw_path(folder.path(), trail.last() + 1);
+        drop(trail);
+        std::fs::write(next, left).unwrap();
+        let trail = Trail::open(options(folder.path())).unwrap();
+        write(&trail, 11, 50).await;
+        assert_eq!(problems(&verified(&lines(&trail))), Vec::<String>::new());
+        assert_eq!(trail.search(&wanted(&[Term::Name("Encrypt")])).unwrap().len(), 50);
+    }
+}
+
+#[tokio::test]
+async fn old_lines_are_removed_although_they_cannot_be_compressed() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join(format!("{:020}.jsonl.lz4.new", 1))).unwrap();
+    let trail = Trail::open(Options {
+        bytes_max: 200_000,
+        ..options(folder.path())
+    })
+    .unwrap();
+    for number in 1.. {
+        write(&trail, number, number).await;
+        if !crate::store::raw_path(folder.path(), 1).exists() {
+            break;
+        }
+        assert!(number < 20_000, "the oldest segment stays");
+    }
+}

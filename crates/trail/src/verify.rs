@@ -5,6 +5,7 @@ use crate::line::digest_of;
 use crate::{Digest, Event, NOTE, link_of};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::sync::Arc;
 
 /// Lines of which a checkpoint can speak. More are not written between a node's look at its trail and its signature.
 const RECENT_MAX: usize = 1 << 20;
@@ -71,13 +72,21 @@ struct Reading {
     removed: BTreeMap<u64, Digest>,
 }
 
+impl Reading {
+    /// The digest of a line that was signed, or is among the last.
+    fn digest(&self, sequence: u64) -> Option<&Digest> {
+        let back = usize::try_from(self.report.last.checked_sub(sequence)?).ok()?;
+        self.recent.iter().nth_back(back).or(self.signed.get(&sequence))
+    }
+}
+
 /// Reads lines of any number of trails, each in its order.
 #[derive(Default)]
 pub struct Verifier {
     trails: BTreeMap<Place, Reading>,
     findings: Vec<Finding>,
-    /// The newest that trails have seen of each other: of whom, and who. It vouches for all lines before it.
-    seen: BTreeMap<(Place, Place), (u64, Digest)>,
+    /// All that others have seen of each trail, and who was first. The newest alone would vouch for a trail that was written anew before.
+    seen: BTreeMap<Place, BTreeMap<(u64, Digest), Arc<Place>>>,
     /// Of which trail the last line was.
     current: Place,
 }
@@ -96,7 +105,7 @@ impl Verifier {
                 .get(&self.current)
                 .map_or(0, |reading| reading.report.last);
             let problem = "what stands there is no line of a trail".to_owned();
-            self.find(after + 1, problem);
+            self.find(after.saturating_add(1), problem);
             return;
         };
         let Ok(event) = serde_json::from_slice::<Event<'_>>(line) else {
@@ -106,7 +115,7 @@ impl Verifier {
         self.current = (event.aws_region.to_string(), link.node);
         let is_first = !self.trails.contains_key(&self.current);
         let reading = self.trails.entry(self.current.clone()).or_default();
-        let expected = reading.report.last + 1;
+        let expected = reading.report.last.saturating_add(1);
         let mut problem = None;
         if is_first {
             reading.report.first = link.sequence;
@@ -141,6 +150,14 @@ impl Verifier {
         }
     }
 
+    /// The last line of a trail of which the others speak; 0 if they do not. It has to be read that far.
+    pub fn seen_up_to(&self, region: &str, node: u64) -> u64 {
+        let sights = self.seen.get(&(region.to_owned(), node));
+        sights
+            .and_then(|sights| sights.keys().next_back())
+            .map_or(0, |(sequence, _)| *sequence)
+    }
+
     fn find(&mut self, sequence: u64, problem: String) {
         self.findings.push(Finding {
             trail: self.current.clone(),
@@ -159,11 +176,7 @@ impl Verifier {
             Some(Note::LinesRemoved { through, digest }) => drop(reading.removed.insert(through, digest)),
             Some(Note::Checkpoint(checkpoint)) => {
                 let head = &checkpoint.head;
-                let back = usize::try_from(reading.report.last - head.sequence.min(reading.report.last));
-                let place = back
-                    .ok()
-                    .and_then(|back| reading.recent.len().checked_sub(back + 1));
-                let own = place.and_then(|place| reading.recent.get(place));
+                let own = reading.digest(head.sequence.min(reading.report.last));
                 let is_own = (&head.region, head.node) == (&self.current.0, self.current.1);
                 let holds = is_own && checkpoint.is_signed() && own.is_none_or(|own| *own == head.digest);
                 if holds {
@@ -177,9 +190,12 @@ impl Verifier {
                     reading.report.keys.insert(key);
                     reading.signed.insert(head.sequence, head.digest);
                 }
+                let witness = Arc::new(self.current.clone());
                 for seen in checkpoint.seen {
-                    let (of, by) = ((seen.region, seen.node), self.current.clone());
-                    self.seen.insert((of, by), (seen.sequence, seen.digest));
+                    let sights = self.seen.entry((seen.region, seen.node)).or_default();
+                    sights
+                        .entry((seen.sequence, seen.digest))
+                        .or_insert_with(|| Arc::clone(&witness));
                 }
                 if !holds {
                     self.find(
@@ -219,27 +235,33 @@ impl Verifier {
         }
     }
 
-    /// Each trail against what others have seen of it.
+    /// Each trail against what others have seen of it: the first sight that does not fit is named.
     fn compare_with_seen(&mut self) {
-        for ((trail, (region, node)), (sequence, digest)) in &self.seen {
-            let problem = match self.trails.get(trail) {
-                Some(reading) if *sequence > reading.report.last => format!(
-                    "the trail ends at line {}, and {region}/{node} has seen this one",
-                    reading.report.last
-                ),
-                Some(reading) => match reading.signed.get(sequence) {
-                    Some(own) if own != digest => format!("{region}/{node} has seen another line there"),
-                    _ => continue,
-                },
-                // Another region's trails are checked where they are.
-                None if !self.trails.keys().any(|(known, _)| *known == trail.0) => continue,
-                None => format!("the whole trail is missing, and {region}/{node} has seen this line"),
-            };
-            self.findings.push(Finding {
-                trail: trail.clone(),
-                sequence: *sequence,
-                problem,
-            });
+        for (trail, sights) in &self.seen {
+            let reading = self.trails.get(trail);
+            // Another region's trails are checked where they are.
+            if !self.trails.keys().any(|(known, _)| *known == trail.0) {
+                continue;
+            }
+            self.findings
+                .extend(sights.iter().find_map(|((sequence, digest), witness)| {
+                    let (region, node) = &**witness;
+                    let problem = match reading {
+                        None => format!("the whole trail is missing, and {region}/{node} has seen this line"),
+                        Some(reading) if *sequence > reading.report.last => format!(
+                            "the trail ends at line {}, and {region}/{node} has seen this one",
+                            reading.report.last
+                        ),
+                        Some(reading) if *sequence < reading.report.first => return None,
+                        Some(reading) if reading.digest(*sequence) == Some(digest) => return None,
+                        Some(_) => format!("{region}/{node} has seen another line there"),
+                    };
+                    Some(Finding {
+                        trail: trail.clone(),
+                        sequence: *sequence,
+                        problem,
+                    })
+                }));
         }
     }
 }

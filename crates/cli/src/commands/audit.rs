@@ -1,17 +1,15 @@
 //! `kmsctl audit`: what became of calls, and whether the trails that say so are whole.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+pub(crate) mod checking;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::admin::v1::{
-    AuditEvent, AuditFilter, GetRegionIdentityRequest, ReadAuditTrailRequest, ReadAuditTrailResponse,
-    RegionStatusRequest, SearchAuditTrailRequest, SearchAuditTrailResponse,
-};
-use kms_trail::{Event, Report, Verifier};
+use kms_proto::admin::v1::{AuditEvent, AuditFilter, SearchAuditTrailRequest, SearchAuditTrailResponse};
+use kms_trail::Event;
 use prost_types::Timestamp;
 use serde_json::{Value, json};
 
@@ -19,7 +17,7 @@ use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::Session;
-use crate::{json as message, output, parse};
+use crate::{output, parse};
 
 /// Nodes look into files, and may have to ask each other.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,8 +59,11 @@ pub(crate) enum AuditCommand {
     /// Check that no line was changed, taken out or cut off: of all nodes of the region, or of files that `export` has written. Ends with 8
     /// if one was
     Verify {
-        /// Files, in any order
+        /// Files; of one node's, the oldest first
         files: Vec<PathBuf>,
+        /// The region's key, as `export` has shown it: anybody can sign a file with another one
+        #[arg(long, value_name = "KEY", requires = "files")]
+        signed_by: Option<String>,
     },
     /// Save the trails of all nodes, as JSON lines that `verify` checks without the region
     Export {
@@ -111,15 +112,6 @@ const EVENTS: &[Column] = &[
     ("WHY", "/DecidedBy"),
 ];
 
-const TRAILS: &[Column] = &[
-    ("TRAIL", "/Trail"),
-    ("LINES", "/Lines"),
-    ("FROM", "/From"),
-    ("TO", "/To"),
-    ("SIGNED UP TO LINE", "/SignedUpTo"),
-    ("SIGNED BY", "/SignedBy"),
-];
-
 impl AuditCommand {
     /// Runs the command. Checking files needs no region.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
@@ -134,27 +126,18 @@ impl AuditCommand {
                     to: *until,
                     ..wanted.filter()
                 };
-                let events = search(session, &filter, *limit).await?;
-                show(session, &events, *lines)
+                match lines {
+                    // They may be millions: each page is let go once it is shown.
+                    true => search(session, &filter, *limit, |page| show(session, &page, true)).await,
+                    false => show(session, &found(session, &filter, *limit).await?, false),
+                }
             }
             Self::Tail { wanted, lines } => tail(session, wanted, *lines).await,
-            Self::Verify { files } if files.is_empty() => {
-                let mut verifier = Verifier::new();
-                let mut take = |line: &[u8]| {
-                    verifier.line(line);
-                    Ok(())
-                };
-                let key = read_all(session, &mut take).await?;
-                tell(session, &verifier.finish(), Some(&key))
+            Self::Verify { files, .. } if files.is_empty() => checking::verify_region(session).await,
+            Self::Verify { files, signed_by } => {
+                checking::verify_files(session.format(), files, signed_by.as_deref())
             }
-            Self::Verify { files } => {
-                let mut verifier = Verifier::new();
-                for file in files {
-                    verify_file(file, &mut verifier)?;
-                }
-                tell(session, &verifier.finish(), None)
-            }
-            Self::Export { out } => export(session, out).await,
+            Self::Export { out } => checking::export(session, out).await,
         }
     }
 }
@@ -193,24 +176,40 @@ async fn page(
     Ok(answer)
 }
 
-/// The newest events that are wanted.
-async fn search(session: &Session, filter: &AuditFilter, limit: u32) -> Result<Vec<AuditEvent>, Failure> {
+/// Hands on the newest events that are wanted, page by page.
+async fn search(
+    session: &Session,
+    filter: &AuditFilter,
+    mut left: u32,
+    mut take: impl FnMut(Vec<AuditEvent>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let connection = session.admin(TIMEOUT)?;
-    let (mut events, mut marker) = (Vec::new(), None);
+    let mut marker = None;
     loop {
-        let left = limit - u32::try_from(events.len()).unwrap_or(limit).min(limit);
         let request = SearchAuditTrailRequest {
             filter: Some(filter.clone()),
             limit: Some(left.min(PAGE_EVENTS)),
             marker,
         };
         let answer = page(&connection, request).await?;
-        events.extend(answer.events);
+        left = left.saturating_sub(u32::try_from(answer.events.len()).unwrap_or(left));
+        take(answer.events)?;
         marker = answer.next_marker;
-        if marker.is_none() || events.len() >= limit as usize {
-            return Ok(events);
+        if marker.is_none() || left == 0 {
+            return Ok(());
         }
     }
+}
+
+/// The same, all together.
+async fn found(session: &Session, filter: &AuditFilter, limit: u32) -> Result<Vec<AuditEvent>, Failure> {
+    let mut events = Vec::new();
+    let keep = |page| {
+        events.extend(page);
+        Ok(())
+    };
+    search(session, filter, limit, keep).await?;
+    Ok(events)
 }
 
 /// Shows new events once each, oldest first. What a node writes later than others is not lost: each look goes back a little.
@@ -219,27 +218,25 @@ async fn tail(session: &Session, wanted: &Wanted, lines: bool) -> Result<(), Fai
         seconds: jiff::Timestamp::now().as_second() - seconds,
         nanos: 0,
     };
-    let mut shown: Vec<String> = Vec::new();
+    let mut shown = BTreeSet::new();
     let mut from = wanted.since.unwrap_or_else(|| seconds_ago(0));
     loop {
         let filter = AuditFilter {
             from: Some(from),
             ..wanted.filter()
         };
-        let mut events = search(session, &filter, u32::MAX).await?;
+        from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
+        let mut events = found(session, &filter, u32::MAX).await?;
+        let id = |event: &AuditEvent| kms_trail::digest_of(event.record.as_bytes());
+        let before = std::mem::replace(&mut shown, events.iter().map(id).collect());
+        // Each look is on record itself, and shown only to who asks for that.
+        let is_look =
+            |event: &AuditEvent| wanted.event.is_none() && event_of(event).event_name == "SearchAuditTrail";
+        events.retain(|event| !before.contains(&id(event)) && !is_look(event));
         events.reverse();
-        let id = |event: &AuditEvent| event_of(event).event_id.into_owned();
-        let seen: Vec<String> = events.iter().map(id).collect();
-        let new = events
-            .into_iter()
-            .zip(&seen)
-            .filter(|(_, id)| !shown.contains(id));
-        let new: Vec<AuditEvent> = new.map(|(event, _)| event).collect();
-        if !new.is_empty() {
-            show(session, &new, lines)?;
+        if !events.is_empty() {
+            show(session, &events, lines)?;
         }
-        shown = seen;
-        from = seconds_ago(10);
         tokio::time::sleep(TAIL_INTERVAL).await;
     }
 }
@@ -287,132 +284,4 @@ fn row(event: &AuditEvent) -> Value {
         "NodeId": node,
         "Record": record,
     })
-}
-
-/// Reads the trails of all nodes, line by line, up to where they went when it began. Gives the region's key.
-async fn read_all(
-    session: &Session,
-    take: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<String, Failure> {
-    let connection = session.admin(TIMEOUT)?;
-    let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
-    let status = connection
-        .call(Repeat::Reads, RegionStatusRequest {}, send)
-        .await?;
-    for member in &status.members {
-        let (mut from, mut last) = (1, None);
-        while last.is_none_or(|last| from <= last) {
-            let answer = read(&connection, member.node_id, from).await?;
-            let last = *last.get_or_insert(answer.last);
-            let lines = answer
-                .lines
-                .split(|byte| *byte == b'\n')
-                .filter(|line| !line.is_empty());
-            for line in lines {
-                // What is written meanwhile is none of it, this command's own traces among it.
-                if kms_trail::link_of(line).is_none_or(|link| link.sequence <= last) {
-                    take(line)?;
-                }
-            }
-            if answer.lines.is_empty() {
-                break;
-            }
-            from = answer.next;
-        }
-    }
-    let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
-    let identity = connection
-        .call(Repeat::Reads, GetRegionIdentityRequest {}, send)
-        .await?;
-    let key = identity.identity.unwrap_or_default().signing_public_key;
-    Ok(key.iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
-async fn read(connection: &Connection, node_id: u64, from: u64) -> Result<ReadAuditTrailResponse, Failure> {
-    let send = async |channel, request| {
-        let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        { client }.read_audit_trail(request).await
-    };
-    connection
-        .call(Repeat::Reads, ReadAuditTrailRequest { node_id, from }, send)
-        .await
-}
-
-async fn export(session: &Session, out: &Path) -> Result<(), Failure> {
-    if out.exists() {
-        return Err(Failure::Usage(format!(
-            "{} exists; it is not overwritten",
-            out.display()
-        )));
-    }
-    let cannot = || Failure::local(format!("cannot write {}", out.display()));
-    let folder = match out.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
-        _ => Path::new("."),
-    };
-    let file = tempfile::Builder::new()
-        .prefix(".audit-")
-        .tempfile_in(folder)
-        .map_err(cannot())?;
-    let mut writer = io::BufWriter::new(file);
-    let mut verifier = Verifier::new();
-    let mut take = |line: &[u8]| {
-        verifier.line(line);
-        writer
-            .write_all(line)
-            .and_then(|()| writer.write_all(b"\n"))
-            .map_err(cannot())
-    };
-    let key = read_all(session, &mut take).await?;
-    let file = writer
-        .into_inner()
-        .map_err(|error| cannot()(error.into_error()))?;
-    file.as_file().sync_all().map_err(cannot())?;
-    file.persist_noclobber(out)
-        .map_err(|error| cannot()(error.error))?;
-    tell(session, &verifier.finish(), Some(&key))
-}
-
-fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
-    let cannot = || Failure::local(format!("cannot read {}", path.display()));
-    let file = File::open(path).map_err(cannot())?;
-    for line in BufReader::new(file).split(b'\n') {
-        verifier.line(&line.map_err(cannot())?);
-    }
-    Ok(())
-}
-
-/// Shows what was found. `key` is the region's, if the region was asked.
-fn tell(session: &Session, report: &Report, key: Option<&str>) -> Result<(), Failure> {
-    let trails = report.trails.iter().map(|((region, node), trail)| {
-        json!({
-            "Trail": format!("{region}/{node}"),
-            "Lines": format!("{} to {}", trail.first, trail.last),
-            "From": time(trail.first_ms),
-            "To": time(trail.last_ms),
-            "SignedUpTo": trail.signed,
-            "SignedBy": trail.keys,
-        })
-    });
-    let trails: Vec<Value> = trails.collect();
-    let mut findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
-    // A region that was restored has signed with other keys before. Whoever wrote a trail anew has no key of it now.
-    for ((region, node), trail) in &report.trails {
-        if key.is_some_and(|key| !trail.keys.is_empty() && !trail.keys.contains(key)) {
-            findings.push(format!(
-                "{region}/{node}: none of it is signed with the region's present key"
-            ));
-        }
-    }
-    let answer = json!({ "Trails": trails, "Findings": findings });
-    output::print(session.format(), &answer, || output::list(&trails, TRAILS))?;
-    match findings.as_slice() {
-        [] => Ok(()),
-        findings => Err(Failure::Damaged(findings.join("\n"))),
-    }
-}
-
-fn time(ms: u64) -> String {
-    let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
-    message::time(seconds, i32::try_from(ms % 1_000 * 1_000_000).unwrap_or_default())
 }

@@ -93,6 +93,19 @@ fn ms_of(time: Option<&prost_types::Timestamp>) -> Option<u64> {
     Some(u64::try_from(ms).unwrap_or(0))
 }
 
+/// Merges the lines of nodes. Each node's keep their order, however its clock went: a listing goes on behind the last that it gave.
+fn newest_first(lines: Vec<(u64, TrailLine)>) -> Vec<(u64, TrailLine)> {
+    let mut earliest = BTreeMap::new();
+    let timed = lines.into_iter().map(|(node, line)| {
+        let ms = earliest.entry(node).or_insert(line.ms);
+        *ms = line.ms.min(*ms);
+        (std::cmp::Reverse(*ms), (node, line))
+    });
+    let mut timed: Vec<_> = timed.collect();
+    timed.sort_by_key(|(ms, _)| *ms);
+    timed.into_iter().map(|(_, line)| line).collect()
+}
+
 impl Audit {
     /// The next part of a listing.
     pub(crate) async fn look_up(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
@@ -131,8 +144,7 @@ impl Audit {
                 }
             }
         }
-        // Stable: a node's own lines keep their order, however its clock went.
-        page.events.sort_by_key(|(_, line)| std::cmp::Reverse(line.ms));
+        page.events = newest_first(page.events);
         has_more |= page.events.len() > limit as usize;
         page.events.truncate(limit as usize);
         for (node, line) in &page.events {
@@ -164,7 +176,27 @@ impl Audit {
 
 #[cfg(test)]
 mod tests {
-    use super::Position;
+    use super::{Position, TrailLine, newest_first};
+
+    #[test]
+    fn a_clock_that_went_back_lets_no_line_pass_another_of_its_node() {
+        let lines = [(1, 9, 50), (1, 8, 90), (1, 7, 10), (2, 4, 70), (2, 3, 30)];
+        let lines = lines.map(|(node, sequence, ms)| {
+            (
+                node,
+                TrailLine {
+                    sequence,
+                    ms,
+                    text: String::new(),
+                },
+            )
+        });
+        let order: Vec<u64> = newest_first(lines.into())
+            .iter()
+            .map(|(_, line)| line.sequence)
+            .collect();
+        assert_eq!(order, [4, 9, 8, 3, 7]);
+    }
 
     #[test]
     fn a_position_is_read_as_it_was_written() {

@@ -53,9 +53,12 @@ impl Audit {
             let entry = Entry::new(&event, Record::Intent(recording.event_id.clone()));
             // What is borrowed from the call may not outlive it.
             let owned = serde_json::to_vec(&event).and_then(|json| serde_json::from_slice(&json));
-            let written = self.trail.write(entry).await;
-            written.map_err(|error| OperationError::Unavailable(error.to_string()))?;
+            // Before it is waited for: a caller who leaves meanwhile does not take the intent back.
             recording.under_way = owned.ok();
+            if let Err(error) = self.trail.write(entry).await {
+                recording.under_way = None;
+                return Err(OperationError::Unavailable(error.to_string()));
+            }
         }
         Ok(recording)
     }

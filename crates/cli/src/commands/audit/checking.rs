@@ -1,0 +1,189 @@
+//! `kmsctl audit verify` and `export`: reading whole trails, and saying whether something is missing.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{
+    GetRegionIdentityRequest, ReadAuditTrailRequest, ReadAuditTrailResponse, RegionStatusRequest,
+};
+use kms_trail::{Report, Verifier, link_of};
+use serde_json::{Value, json};
+
+use super::{ANSWER_BYTES_MAX, TIMEOUT};
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::output::{Column, Format};
+use crate::session::Session;
+use crate::{json as message, output};
+
+const TRAILS: &[Column] = &[
+    ("TRAIL", "/Trail"),
+    ("LINES", "/Lines"),
+    ("FROM", "/From"),
+    ("TO", "/To"),
+    ("SIGNED UP TO LINE", "/SignedUpTo"),
+    ("SIGNED BY", "/SignedBy"),
+];
+
+/// Checks the trails of all nodes.
+pub(super) async fn verify_region(session: &Session) -> Result<(), Failure> {
+    let (report, key) = read_all(session, &mut |_| Ok(())).await?;
+    tell(session.format(), &report, Some(&key))
+}
+
+/// Checks files; needs neither a region nor a configuration.
+pub(crate) fn verify_files(format: Format, files: &[PathBuf], key: Option<&str>) -> Result<(), Failure> {
+    let mut verifier = Verifier::new();
+    for file in files {
+        verify_file(file, &mut verifier)?;
+    }
+    let report = verifier.finish();
+    tell(format, &report, key)?;
+    match report
+        .trails
+        .values()
+        .any(|trail| trail.signed > 0 || key.is_none())
+    {
+        true => Ok(()),
+        false => Err(Failure::Damaged("there is no signed trail in it".to_owned())),
+    }
+}
+
+/// Reads the trails of all nodes, line by line, up to where they went when it began. Gives what was found, and the region's key.
+async fn read_all(
+    session: &Session,
+    take: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(Report, String), Failure> {
+    let connection = session.admin(TIMEOUT)?;
+    let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
+    let status = connection
+        .call(Repeat::Reads, RegionStatusRequest {}, send)
+        .await?;
+    let mut verifier = Verifier::new();
+    // Of each node the next line, and the last that is wanted.
+    let mut left = BTreeMap::new();
+    for member in &status.members {
+        left.insert(
+            member.node_id,
+            (1, read(&connection, member.node_id, 1).await?.last),
+        );
+    }
+    while let Some((node, (from, last))) = left.iter_mut().find(|(_, (from, last))| from <= last) {
+        let answer = read(&connection, *node, *from).await?;
+        for line in answer.lines.split(|byte| *byte == b'\n') {
+            // What is written meanwhile is none of it, this command's own traces among it.
+            if !line.is_empty() && link_of(line).is_none_or(|link| link.sequence <= *last) {
+                verifier.line(line);
+                take(line)?;
+            }
+        }
+        *from = answer.next.min(last.saturating_add(1));
+        if answer.lines.is_empty() {
+            let ended = *node;
+            left.remove(&ended);
+        }
+        // A node that was asked later may have seen more of another: without those lines that would look cut off.
+        for (node, (_, last)) in &mut left {
+            *last = verifier.seen_up_to(&status.region, *node).max(*last);
+        }
+    }
+    let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
+    let identity = connection
+        .call(Repeat::Reads, GetRegionIdentityRequest {}, send)
+        .await?;
+    let key = identity.identity.unwrap_or_default().signing_public_key;
+    Ok((
+        verifier.finish(),
+        key.iter().map(|byte| format!("{byte:02x}")).collect(),
+    ))
+}
+
+async fn read(connection: &Connection, node_id: u64, from: u64) -> Result<ReadAuditTrailResponse, Failure> {
+    let send = async |channel, request| {
+        let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        { client }.read_audit_trail(request).await
+    };
+    connection
+        .call(Repeat::Reads, ReadAuditTrailRequest { node_id, from }, send)
+        .await
+}
+
+pub(super) async fn export(session: &Session, out: &Path) -> Result<(), Failure> {
+    if out.exists() {
+        return Err(Failure::Usage(format!(
+            "{} exists; it is not overwritten",
+            out.display()
+        )));
+    }
+    let cannot = || Failure::local(format!("cannot write {}", out.display()));
+    let folder = match out.parent() {
+        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        _ => Path::new("."),
+    };
+    let file = tempfile::Builder::new()
+        .prefix(".audit-")
+        .tempfile_in(folder)
+        .map_err(cannot())?;
+    let mut writer = io::BufWriter::new(file);
+    let mut take = |line: &[u8]| {
+        writer
+            .write_all(line)
+            .and_then(|()| writer.write_all(b"\n"))
+            .map_err(cannot())
+    };
+    let (report, key) = read_all(session, &mut take).await?;
+    let file = writer
+        .into_inner()
+        .map_err(|error| cannot()(error.into_error()))?;
+    file.as_file().sync_all().map_err(cannot())?;
+    file.persist_noclobber(out)
+        .map_err(|error| cannot()(error.error))?;
+    tell(session.format(), &report, Some(&key))
+}
+
+fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
+    let cannot = || Failure::local(format!("cannot read {}", path.display()));
+    let file = File::open(path).map_err(cannot())?;
+    for line in BufReader::new(file).split(b'\n') {
+        verifier.line(&line.map_err(cannot())?);
+    }
+    Ok(())
+}
+
+/// Shows what was found. `key` is the region's, if it is known.
+fn tell(format: Format, report: &Report, key: Option<&str>) -> Result<(), Failure> {
+    let trails = report.trails.iter().map(|((region, node), trail)| {
+        json!({
+            "Trail": format!("{region}/{node}"),
+            "Lines": format!("{} to {}", trail.first, trail.last),
+            "From": time(trail.first_ms),
+            "To": time(trail.last_ms),
+            "SignedUpTo": trail.signed,
+            "SignedBy": trail.keys,
+        })
+    });
+    let trails: Vec<Value> = trails.collect();
+    let mut findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
+    // A region that was restored has signed with other keys before. Whoever wrote a trail anew has no key of it now.
+    for ((region, node), trail) in &report.trails {
+        if key.is_some_and(|key| !trail.keys.is_empty() && !trail.keys.contains(key)) {
+            findings.push(format!(
+                "{region}/{node}: none of it is signed with the region's key"
+            ));
+        }
+    }
+    let answer = json!({ "Trails": trails, "Findings": findings });
+    output::print(format, &answer, || output::list(&trails, TRAILS))?;
+    match findings.as_slice() {
+        [] => Ok(()),
+        findings => Err(Failure::Damaged(findings.join("\n"))),
+    }
+}
+
+fn time(ms: u64) -> String {
+    let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
+    message::time(seconds, i32::try_from(ms % 1_000 * 1_000_000).unwrap_or_default())
+}
