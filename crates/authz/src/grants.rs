@@ -26,9 +26,12 @@ pub(crate) fn is_granted(state: &State, request: &Request<'_>, key: KeyName, gra
             retires_its_own || grant.retiring.as_ref().is_some_and(names)
         });
     }
-    let known = grantees.iter().filter(|grantee| !grantee.is_empty());
-    let mut grants = known.flat_map(|grantee| state.grants_to(grantee, key));
-    grants.any(|grant| grant.operations.contains(&operation) && fits(grant, operation, request))
+    let context = request
+        .encryption_context
+        .filter(|_| operation != GrantOperation::CreateGrant);
+    let allows = |grant: &Grant| grant.operations.contains(&operation) && fits(grant, operation, request);
+    let mut known = grantees.iter().filter(|grantee| !grantee.is_empty());
+    state.grant_count_on(&key) > 0 && known.any(|grantee| state.has_grant(grantee, key, context, allows))
 }
 
 /// A constraint is about the encryption context, and looked at where an operation has one. Of what a grant allows, its grantee passes on no

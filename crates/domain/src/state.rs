@@ -94,8 +94,8 @@ pub(crate) struct Derived {
     pub(crate) iam_names: OrdSet<(AccountId, IamKind, String, IamId)>,
     /// IAM resources that are named by others, each with those.
     pub(crate) iam_references: OrdSet<(IamId, IamId)>,
-    /// Grants by whom they are for, by who may retire them, and by their names.
-    pub(crate) grants_by_grantee: OrdSet<(String, KeyName, GrantId)>,
+    /// Grants by whom they are for and the mark of their constraint, by who may retire them, and by their names.
+    pub(crate) grants_by_grantee: OrdSet<(String, KeyName, u64, GrantId)>,
     pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
     pub(crate) grants_by_name: OrdSet<(KeyName, String, GrantId)>,
     pub(crate) grants_per_key: OrdMap<KeyName, u64>,

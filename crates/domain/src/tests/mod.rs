@@ -6,6 +6,7 @@ mod any_command;
 mod any_identity;
 mod any_message;
 mod deletion;
+mod grants;
 mod iam;
 mod identities;
 mod importing;

@@ -1,0 +1,54 @@
+//! Grants are looked up, not gone through.
+
+use crate::grant::{Grant, GrantConstraint, GrantPrincipal};
+use crate::key::KeyName;
+use crate::rows::Row;
+use crate::vocabulary::{AccountId, EncryptionContext, GrantId, Timestamp};
+use crate::{Changes, State};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+fn pairs(volume: u8) -> BTreeMap<String, String> {
+    [("app".into(), "db".into()), ("volume".into(), volume.to_string())].into()
+}
+
+#[test]
+fn of_many_grants_to_one_grantee_the_one_that_fits_is_found_without_the_others() {
+    let (mut state, mut changes) = (State::default(), Changes::none());
+    for volume in 0..200 {
+        changes.put(Row::Grant(Arc::new(Grant {
+            key: KeyName::FIRST,
+            id: GrantId([volume; 32]),
+            name: String::new(),
+            creation_date: Timestamp(0),
+            grantee: GrantPrincipal {
+                arn: "volumes".into(),
+                id: None,
+            },
+            retiring: None,
+            issuing_account: AccountId::FIRST,
+            operations: [].into(),
+            constraint: Some(GrantConstraint {
+                is_subset: true,
+                context: pairs(volume),
+            }),
+        })));
+    }
+    state.write(changes.into_parts().0);
+    for (volume, more) in (0..210).flat_map(|volume| [(volume, 0), (volume, 1), (volume, 20)]) {
+        let mut context = pairs(volume);
+        context.extend((0..more).map(|at| (format!("more-{at}"), String::new())));
+        let context = EncryptionContext::new(context).expect("a context");
+        let looked_at = Cell::new(0);
+        let fits = |grant: &Grant| {
+            looked_at.set(looked_at.get() + 1);
+            grant.constraint.iter().all(|wants| wants.fits(&context))
+        };
+        assert_eq!(
+            state.has_grant("volumes", KeyName::FIRST, Some(&context), fits),
+            volume < 200
+        );
+        assert!(more == 20 || looked_at.get() < 10, "{looked_at:?}");
+    }
+}
