@@ -2,8 +2,12 @@
 //! page cache is gone when the current fails. Needs root.
 
 use anyhow::Context;
+use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The size of a file system unless another is asked for, in MiB.
@@ -121,6 +125,54 @@ impl Drop for BlockDevice {
     fn drop(&mut self) {
         if let Err(error) = self.unmount() {
             tracing::error!(%error, "cannot unmount {}", self.folder.display());
+        }
+    }
+}
+
+/// Somebody else's file on a node's disk. It takes every block there is until it is dropped, which gives them all back.
+#[derive(Debug)]
+pub struct Filler {
+    path: PathBuf,
+    stop: Arc<AtomicBool>,
+    thread: Option<std::thread::JoinHandle<()>>,
+}
+
+impl Filler {
+    /// Begins to fill the disk of a folder.
+    ///
+    /// # Errors
+    /// When no file can be made there.
+    pub fn start(folder: &Path) -> anyhow::Result<Self> {
+        let path = folder.join("somebody-elses-file");
+        let mut file = File::create(&path)?;
+        let stop = Arc::new(AtomicBool::new(false));
+        let stopped = Arc::clone(&stop);
+        let thread = std::thread::spawn(move || {
+            let block = vec![7; 1 << 20];
+            while !stopped.load(Ordering::Relaxed) {
+                let mut size = block.len();
+                while size >= 4_096 {
+                    if file.write(&block[..size]).is_err() {
+                        size /= 2;
+                    }
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        });
+        Ok(Self {
+            path,
+            stop,
+            thread: Some(thread),
+        })
+    }
+}
+
+impl Drop for Filler {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        let ended = self.thread.take().map(std::thread::JoinHandle::join);
+        if !matches!(ended, Some(Ok(()))) || std::fs::remove_file(&self.path).is_err() {
+            tracing::error!("{} is still there", self.path.display());
         }
     }
 }

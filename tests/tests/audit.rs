@@ -1,11 +1,10 @@
 //! The audit trail: nothing is answered without a record, and nothing can be taken out of the records unseen.
 
-use crate::full_disk::Filler;
 use crate::hostile_http;
 use crate::support::{CALL, any_kms, create_key, encrypt, status};
 use anyhow::Context;
 use kms_proto::kms::v1::{DescribeKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest};
-use kms_tests::block_device::{BlockDevice, available};
+use kms_tests::block_device::{BlockDevice, Filler, available};
 use kms_tests::client::{Kms, exception};
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::ledger::{decrypt, within};

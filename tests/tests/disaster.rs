@@ -22,9 +22,9 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tonic::Status;
 
-const LOST: &str = "us-east-1";
-const HEIR: &str = "eu-west-1";
-const THIRD: &str = "ap-southeast-1";
+pub(crate) const LOST: &str = "us-east-1";
+pub(crate) const HEIR: &str = "eu-west-1";
+pub(crate) const THIRD: &str = "ap-southeast-1";
 
 /// An account that has its home in the region that is lost.
 const TENANT: &str = "444455556666";
@@ -35,7 +35,7 @@ const PROMOTED_WITHIN: Duration = Duration::from_secs(20);
 /// Longest time from the start of the lost region to its following for every key.
 const RETURNED_WITHIN: Duration = Duration::from_secs(30);
 
-fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
     let command = [&["--context", region, "--output", "json", "disaster"], arguments].concat();
     Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
 }
@@ -77,7 +77,7 @@ async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTre
 }
 
 /// The region that decides for a key, as a region knows it.
-async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<String> {
+pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<String> {
     let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
     let set = metadata
         .multi_region_configuration

@@ -7,7 +7,7 @@ use crate::backups::{keep_backups, kmsd, plan_first, restore_on};
 use crate::support::{CALL, any_kms, create_key, describe, encrypt, log_lines, same_state_hash};
 use anyhow::Context;
 use kms_proto::kms::v1::{DisableKeyRequest, UpdateKeyDescriptionRequest};
-use kms_tests::block_device::{BlockDevice, available};
+use kms_tests::block_device::{BlockDevice, Filler, available};
 use kms_tests::client::Kms;
 use kms_tests::cluster::Cluster;
 use kms_tests::ledger::{Writers, count, decrypt, verify, within};
@@ -15,8 +15,7 @@ use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, rounds};
 use kms_tests::wait::until;
 use std::fs::File;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -33,49 +32,6 @@ const RECOVERED_WITHIN: Duration = Duration::from_secs(10);
 
 /// How long the load may take to use up what a full disk's node has left for changes.
 const REFUSED_WITHIN: Duration = Duration::from_secs(120);
-
-/// Somebody else's file on a node's disk. It takes every block there is until it is dropped, which gives them all back.
-pub(crate) struct Filler {
-    path: PathBuf,
-    stop: Arc<AtomicBool>,
-    thread: Option<std::thread::JoinHandle<()>>,
-}
-
-impl Filler {
-    pub(crate) fn start(folder: &Path) -> anyhow::Result<Self> {
-        let path = folder.join("somebody-elses-file");
-        let mut file = File::create(&path)?;
-        let stop = Arc::new(AtomicBool::new(false));
-        let stopped = Arc::clone(&stop);
-        let thread = std::thread::spawn(move || {
-            let block = vec![7; 1 << 20];
-            while !stopped.load(Ordering::Relaxed) {
-                let mut size = block.len();
-                while size >= 4_096 {
-                    if file.write(&block[..size]).is_err() {
-                        size /= 2;
-                    }
-                }
-                std::thread::sleep(Duration::from_millis(20));
-            }
-        });
-        Ok(Self {
-            path,
-            stop,
-            thread: Some(thread),
-        })
-    }
-}
-
-impl Drop for Filler {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        let ended = self.thread.take().map(std::thread::JoinHandle::join);
-        if !matches!(ended, Some(Ok(()))) || std::fs::remove_file(&self.path).is_err() {
-            tracing::error!("{} is still there", self.path.display());
-        }
-    }
-}
 
 /// Callers that repeat one call each until they are stopped. The first call that fails fails the test.
 struct Callers {

@@ -4,6 +4,7 @@
 //! the copies. What only the page cache held is gone.
 
 use crate::support::same_state_hash;
+use anyhow::Context;
 use kms_tests::block_device::{BlockDevice, available};
 use kms_tests::ledger::{Writers, count, verify};
 use kms_tests::summary::{figure, skipped};
@@ -12,6 +13,7 @@ use nix::sys::signal::Signal;
 use std::time::Duration;
 
 const REGION: &str = "us-east-1";
+const AFTER: &str = "after the power cut";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() -> anyhow::Result<()> {
@@ -20,23 +22,32 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() -> anyho
         return Ok(());
     }
     let cluster = TestCluster::make("power-cut", &[REGION], 3, |_| ()).await?;
+    cut_power(&cluster).await?;
+    cluster.passed();
+    Ok(())
+}
+
+/// Brings a cluster up on devices of its own, and cuts their power.
+pub(crate) async fn cut_power(cluster: &TestCluster) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(REGION);
     let mut devices = Vec::new();
     for node in &nodes {
         let files = cluster.node(node);
         devices.push(BlockDevice::make(files.folder.join("disk.ext4"), files.data())?);
     }
-    let outcome = cut_power_repeatedly(&cluster, &mut devices).await;
+    let outcome = cut_power_repeatedly(cluster, &mut devices).await;
     cluster.kill_all(&nodes)?;
     drop(devices);
-    outcome?;
-    cluster.passed();
-    Ok(())
+    outcome
 }
 
 async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(REGION);
     cluster.bring_up().await?;
+    // Whatever a cut loses is of the load then, and found by its ledger.
+    for node in &nodes {
+        nix::unistd::syncfs(std::fs::File::open(cluster.node(node).data())?)?;
+    }
     for round in 0..rounds(2, 20) {
         let writers = Writers::start(cluster, REGION, 6).await?;
         tokio::time::sleep(Duration::from_millis(700 + 37 * round as u64)).await;
@@ -53,10 +64,10 @@ async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]
         for (device, copy) in devices.iter_mut().zip(&copies) {
             device.power_up(copy)?;
         }
-        cluster.start_all()?;
-        cluster.region_ready(REGION).await?;
+        cluster.start_all().context(AFTER)?;
+        cluster.region_ready(REGION).await.context(AFTER)?;
         for node in &nodes {
-            verify(cluster, node, &promises).await?;
+            verify(cluster, node, &promises).await.context(AFTER)?;
         }
         same_state_hash(cluster, REGION).await?;
         let kept = count(&promises);

@@ -187,7 +187,11 @@ impl Cluster {
             .position(|r| *r == node.region)
             .unwrap_or(0);
         let region = u16::try_from(region).unwrap_or(0);
-        let id = u16::try_from(node.id).unwrap_or(0);
+        let mut id = u16::try_from(node.id).unwrap_or(0);
+        // Later nodes get the ports of those that they have replaced, rather than the next region's.
+        if self.plan.region_order.len() > 1 {
+            id %= PORTS_PER_REGION / PORTS_PER_NODE;
+        }
         self.plan.port_base + region * PORTS_PER_REGION + id * PORTS_PER_NODE + endpoint as u16
     }
 

@@ -24,6 +24,8 @@ pub mod logging;
 pub mod memory;
 pub mod node;
 pub mod operations;
+#[cfg(feature = "faults")]
+mod planted;
 pub mod seal;
 pub mod service;
 pub mod tls;

@@ -2,26 +2,29 @@
 
 use anyhow::Context;
 use clap::Parser;
-use kms_tests::chaos::plan::Plan;
+use kms_tests::block_device;
+use kms_tests::chaos::plan::{FaultKind, Plan};
 use kms_tests::chaos::report::Verdict;
 use kms_tests::chaos::run::run;
 use kms_tests::process::told_to_end;
+use kms_tests::summary::skipped;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
 /// Fewer entries than a run makes, so that snapshots and purges happen under load.
 const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
 
-/// Kills, wipes and stops nodes of a cluster under load, and checks that nothing acknowledged is lost.
+/// Hurts nodes, disks, clocks and links of a cluster under load, and checks that nothing acknowledged is lost.
 ///
 /// Ends with 0 when every promise was kept, with 1 when one was broken, and with 3 when too little happened to prove
 /// anything.
 #[derive(Parser)]
 #[command(name = "chaos", version)]
 struct Arguments {
-    /// About a quarter of an hour instead of a minute or two.
+    /// About twenty minutes instead of a minute or two.
     #[arg(long)]
     long: bool,
     /// Where all choices come from; a new one each time if absent. Processes and clocks are not repeated by it.
@@ -30,6 +33,12 @@ struct Arguments {
     /// Keep the cluster's files and logs also when it passed.
     #[arg(long)]
     keep: bool,
+    /// Only faults of these kinds.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<FaultKind>,
+    /// Another build of kmsd, with the feature `faults`, for changes of the version; otherwise this one plays a later one.
+    #[arg(long)]
+    other_program: Option<PathBuf>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -71,11 +80,19 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     })?;
     writeln!(out, "{:>6.1} s  the cluster is up", began.elapsed().as_secs_f64())?;
     let regions = cluster.regions().to_vec();
-    let plan = if arguments.long {
+    cluster.kmsctl(&["--context", THREE_REGIONS[0], "council", "form"])?;
+    let mut plan = if arguments.long {
         Plan::long(seed, &regions)
     } else {
         Plan::short(seed, &regions)
     };
+    plan.other_program.clone_from(&arguments.other_program);
+    plan.steps
+        .retain(|step| arguments.only.is_empty() || arguments.only.contains(&step.fault.kind));
+    if !block_device::available() {
+        skipped("chaos on full disks", "they need root and loop devices");
+        plan.steps.retain(|step| step.fault.kind != FaultKind::FillDisk);
+    }
     let report = run(&mut cluster, plan, began, &mut out)
         .await
         .with_context(|| format!("the run was broken off; its logs are in {}", folder.display()))?;

@@ -1,18 +1,26 @@
 //! Carries out the plan on the cluster, and measures how long callers notice.
 
-use crate::chaos::plan::{Fault, Step, one_of};
+mod between;
+mod machines;
+mod upkeep;
+
+use crate::chaos::plan::{Fault, FaultKind, Plan, Step, one_of};
 use crate::chaos::roster::Publisher;
 use crate::client::Kms;
 use crate::cluster::Cluster;
+use crate::fault_proxy::FaultProxy;
 use crate::ledger::within;
 use crate::names::NodeName;
+use crate::region_links::RegionLinks;
 use crate::replacement::wipe_and_replace;
 use crate::wait::until;
 use anyhow::Context;
 use kms_proto::kms::v1::{CreateKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest};
 use nix::sys::signal::Signal;
 use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -45,18 +53,16 @@ pub struct Conductor<'a> {
     publisher: Publisher,
     random: SmallRng,
     probes: BTreeMap<String, String>,
+    links: RegionLinks,
+    other_program: Option<PathBuf>,
 }
 
 impl<'a> Conductor<'a> {
-    /// Makes a key in each region to probe it with.
+    /// Puts links between the regions, and makes a key in each region to probe it with.
     ///
     /// # Errors
     /// When a region does not answer.
-    pub async fn new(
-        cluster: &'a mut Cluster,
-        publisher: Publisher,
-        random: SmallRng,
-    ) -> anyhow::Result<Self> {
+    pub async fn new(cluster: &'a mut Cluster, publisher: Publisher, plan: &Plan) -> anyhow::Result<Self> {
         let mut probes = BTreeMap::new();
         for region in cluster.regions() {
             let node = cluster
@@ -75,9 +81,11 @@ impl<'a> Conductor<'a> {
             probes.insert(region.clone(), key.key_id);
         }
         Ok(Self {
+            links: RegionLinks::between(cluster).await?,
             cluster,
             publisher,
-            random,
+            random: SmallRng::seed_from_u64(plan.seed),
+            other_program: plan.other_program.clone(),
             probes,
         })
     }
@@ -93,34 +101,58 @@ impl<'a> Conductor<'a> {
     /// When the fault could not be carried out. That it was not recovered from is no error but a result.
     pub async fn carry_out(&mut self, step: &Step) -> anyhow::Result<Done> {
         tokio::time::sleep(step.quiet).await;
-        // Killing one of two nodes left by an earlier trouble proves nothing more.
-        if let Fault::KillLeader { region } | Fault::KillFollower { region } = &step.fault {
-            let nodes = self.cluster.nodes_of(region).len();
-            anyhow::ensure!(nodes >= NODES_TO_LOSE_ONE, "{region} has only {nodes} nodes left");
-        }
-        match &step.fault {
-            Fault::KillLeader { region } => {
-                let leader = until("a leader", LEADER_WITHIN, || self.cluster.leader(region)).await?;
-                self.kill_one(step, &leader, true).await
-            }
-            Fault::KillFollower { region } => {
-                let leader = until("a leader", LEADER_WITHIN, || self.cluster.leader(region)).await?;
+        let region = &step.fault.region;
+        let nodes = self.cluster.nodes_of(region);
+        // Hurting one of two nodes left by an earlier trouble proves nothing more.
+        anyhow::ensure!(
+            nodes.len() >= NODES_TO_LOSE_ONE,
+            "{region} has only {nodes:?} left"
+        );
+        let leader = until("a leader", LEADER_WITHIN, || self.cluster.leader(region)).await?;
+        let any = one_of(&nodes, &mut self.random).context("a region has nodes")?;
+        let detail = match step.fault.kind {
+            FaultKind::KillLeader => return self.kill_one(step, &leader, true).await,
+            FaultKind::KillFollower => {
                 let followers = self.others(&leader);
-                let victim = one_of(&followers, &mut self.random)
-                    .context("a region has followers")?
-                    .clone();
-                self.kill_one(step, &victim, false).await
+                let victim = one_of(&followers, &mut self.random).context("a region has followers")?;
+                return self.kill_one(step, victim, false).await;
             }
-            Fault::WipeAndReplace { region } => {
-                let nodes = self.cluster.nodes_of(region);
-                let victim = one_of(&nodes, &mut self.random)
-                    .context("a region has nodes")?
-                    .clone();
-                self.wipe(step, &victim).await
+            FaultKind::WipeAndReplace => return self.wipe(step, any).await,
+            FaultKind::StopRegion => return self.stop_region(step, region).await,
+            FaultKind::KillAll => return self.kill_all(step).await,
+            FaultKind::CutLinks => self.hurt_links(step, FaultProxy::cut).await?,
+            FaultKind::CutLinksOneWay => {
+                let way = self.some_way();
+                self.hurt_links(step, |link| link.cut_one_way(way)).await?
             }
-            Fault::StopRegion { region } => self.stop_region(step, region).await,
-            Fault::KillAll => self.kill_all(step).await,
-        }
+            FaultKind::DelayLinks => {
+                let delay = Duration::from_millis(self.random.random_range(50..400));
+                self.hurt_links(step, |link| link.delay(delay)).await?
+            }
+            FaultKind::LimitLinks => {
+                let bytes_per_second = self.random.random_range(1_000..8_000);
+                self.hurt_links(step, |link| link.limit(bytes_per_second)).await?
+            }
+            FaultKind::BreakLinks => self.break_links(step).await?,
+            FaultKind::FreezeNode => self.freeze(step, std::slice::from_ref(any)).await?,
+            FaultKind::FreezeRegion => self.freeze(step, &nodes).await?,
+            FaultKind::FillDisk => self.fill_disk(step, any).await?,
+            FaultKind::FailSync => self.fail_sync(any).await?,
+            FaultKind::FlipBit => self.flip_bit(any).await?,
+            FaultKind::JumpClock => self.jump_clock(step, any).await?,
+            FaultKind::RestartRolling => self.restart_rolling(step).await?,
+            FaultKind::Churn => self.churn(step).await?,
+            FaultKind::PromoteNeedlessly => self.promote_needlessly(step).await?,
+        };
+        let trouble = self.ready(std::slice::from_ref(region)).await;
+        Ok(done(step, detail, None, &trouble))
+    }
+
+    /// Tells callers and other regions which nodes there are now.
+    async fn make_members_known(&mut self) -> anyhow::Result<()> {
+        self.publisher.publish(self.cluster)?;
+        self.links = until("new links", WORKING_WITHIN, || RegionLinks::between(self.cluster)).await?;
+        Ok(())
     }
 
     fn others(&self, node: &NodeName) -> Vec<NodeName> {
@@ -163,7 +195,7 @@ impl<'a> Conductor<'a> {
                 return Ok(done(step, format!("{victim} is gone"), None, &trouble));
             }
         };
-        self.publisher.publish(self.cluster)?;
+        self.make_members_known().await?;
         let trouble = self.ready(std::slice::from_ref(&victim.region)).await;
         let took = began.elapsed().as_millis();
         Ok(done(

@@ -1,75 +1,71 @@
 //! What a run will do, all of it from one seed, and how much of it must have happened for the run to count.
 
 use crate::chaos::history::Kind;
+use clap::ValueEnum;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use std::fmt;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Something that is done to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fault {
+pub struct Fault {
+    /// What.
+    pub kind: FaultKind,
+    /// Where, unless it is everywhere.
+    pub region: String,
+}
+
+/// What can be done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum FaultKind {
     /// kill -9 of a region's leader; started again later.
-    KillLeader {
-        /// The region.
-        region: String,
-    },
+    KillLeader,
     /// kill -9 of a node that does not lead; started again later.
-    KillFollower {
-        /// The region.
-        region: String,
-    },
+    KillFollower,
     /// kill -9, the disk emptied, the node replaced under a new id.
-    WipeAndReplace {
-        /// The region.
-        region: String,
-    },
+    WipeAndReplace,
     /// All nodes of a region stopped in good order, and started again later.
-    StopRegion {
-        /// The region.
-        region: String,
-    },
+    StopRegion,
     /// kill -9 of every node of every region at once, and all started again.
     KillAll,
+    /// Nothing passes between a region and the others.
+    CutLinks,
+    /// Calls do not pass, or their answers do not.
+    CutLinksOneWay,
+    /// Everything takes up to 400 ms longer each way.
+    DelayLinks,
+    /// A few kilobytes pass in a second.
+    LimitLinks,
+    /// Connections are reset in the middle of messages.
+    BreakLinks,
+    /// SIGSTOP of any node, and SIGCONT.
+    FreezeNode,
+    /// The same of all nodes of a region.
+    FreezeRegion,
+    /// Somebody else takes every block of a node's disk. Needs root.
+    FillDisk,
+    /// A node's syncs fail.
+    FailSync,
+    /// One bit of a node's log, image or snapshot.
+    FlipBit,
+    /// A node's clock jumps, and back.
+    JumpClock,
+    /// Node after node becomes another version.
+    RestartRolling,
+    /// A node joins, and another one leaves.
+    Churn,
+    /// A region that lives is named lost.
+    PromoteNeedlessly,
 }
 
-/// [`Fault`] without its region, as the report counts it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FaultKind {
-    /// See [`Fault::KillLeader`].
-    KillLeader,
-    /// See [`Fault::KillFollower`].
-    KillFollower,
-    /// See [`Fault::WipeAndReplace`].
-    WipeAndReplace,
-    /// See [`Fault::StopRegion`].
-    StopRegion,
-    /// See [`Fault::KillAll`].
-    KillAll,
-}
-
-impl Fault {
-    /// The fault's kind.
-    pub const fn kind(&self) -> FaultKind {
-        match self {
-            Self::KillLeader { .. } => FaultKind::KillLeader,
-            Self::KillFollower { .. } => FaultKind::KillFollower,
-            Self::WipeAndReplace { .. } => FaultKind::WipeAndReplace,
-            Self::StopRegion { .. } => FaultKind::StopRegion,
-            Self::KillAll => FaultKind::KillAll,
-        }
-    }
-
-    const fn region(&self) -> Option<&String> {
-        match self {
-            Self::KillLeader { region }
-            | Self::KillFollower { region }
-            | Self::WipeAndReplace { region }
-            | Self::StopRegion { region } => Some(region),
-            Self::KillAll => None,
-        }
+impl FaultKind {
+    /// All there are.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::value_variants().iter().copied()
     }
 }
 
@@ -81,16 +77,29 @@ impl fmt::Display for FaultKind {
             Self::WipeAndReplace => "disk wiped, node replaced",
             Self::StopRegion => "region stopped",
             Self::KillAll => "all nodes killed",
+            Self::CutLinks => "links cut",
+            Self::CutLinksOneWay => "links cut one way",
+            Self::DelayLinks => "links delayed",
+            Self::LimitLinks => "links limited",
+            Self::BreakLinks => "connections broken",
+            Self::FreezeNode => "node frozen",
+            Self::FreezeRegion => "region frozen",
+            Self::FillDisk => "disk full",
+            Self::FailSync => "sync failed",
+            Self::FlipBit => "bit flipped",
+            Self::JumpClock => "clock jumped",
+            Self::RestartRolling => "version changed",
+            Self::Churn => "members changed",
+            Self::PromoteNeedlessly => "needless promotion",
         })
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.kind())?;
-        match self.region() {
-            Some(region) => write!(f, " in {region}"),
-            None => Ok(()),
+        match self.kind {
+            FaultKind::KillAll => write!(f, "{}", self.kind),
+            kind => write!(f, "{kind} in {}", self.region),
         }
     }
 }
@@ -113,6 +122,8 @@ pub struct Plan {
     pub seed: u64,
     /// Faults in order.
     pub steps: Vec<Step>,
+    /// Another build of the server, to which nodes change.
+    pub other_program: Option<PathBuf>,
     /// Load after the last fault.
     pub quiet_at_the_end: Duration,
     /// Callers in each region.
@@ -126,45 +137,38 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The short form: about a minute of faults.
+    /// The short form: each fault, in about a minute.
     pub fn short(seed: u64, regions: &[String]) -> Self {
-        let counts = [
-            (FaultKind::KillLeader, 3),
-            (FaultKind::KillFollower, 1),
-            (FaultKind::WipeAndReplace, 1),
-            (FaultKind::StopRegion, 1),
-            (FaultKind::KillAll, 1),
-        ];
-        Self::new(seed, regions, &counts, 1, 1_000..2_500)
+        let count = |kind| if kind == FaultKind::KillLeader { 3 } else { 1 };
+        Self::new(seed, regions, count, 1, 300..1_500)
     }
 
-    /// The long form: about a quarter of an hour of faults.
+    /// The long form: about twenty minutes of faults.
     pub fn long(seed: u64, regions: &[String]) -> Self {
-        let counts = [
-            (FaultKind::KillLeader, 20),
-            (FaultKind::KillFollower, 6),
-            (FaultKind::WipeAndReplace, 6),
-            (FaultKind::StopRegion, 5),
-            (FaultKind::KillAll, 10),
-        ];
-        Self::new(seed, regions, &counts, 5, 5_000..16_000)
+        let count = |kind| match kind {
+            FaultKind::KillFollower | FaultKind::WipeAndReplace => 6,
+            FaultKind::StopRegion => 5,
+            FaultKind::KillAll => 10,
+            _ => 20,
+        };
+        Self::new(seed, regions, count, 5, 300..3_000)
     }
 
     /// How often each kind of fault is planned.
     pub fn planned(&self, kind: FaultKind) -> usize {
-        self.steps.iter().filter(|step| step.fault.kind() == kind).count()
+        self.steps.iter().filter(|step| step.fault.kind == kind).count()
     }
 
     fn new(
         seed: u64,
         regions: &[String],
-        counts: &[(FaultKind, usize)],
+        count: fn(FaultKind) -> usize,
         scale: u64,
-        quiet_ms: Range<u64>,
+        held_ms: Range<u64>,
     ) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
         let mut faults = Vec::new();
-        for (kind, count) in counts {
+        for kind in FaultKind::all() {
             // Every region gets its turn before any gets a second one.
             let mut turns = regions.to_vec();
             turns.shuffle(&mut random);
@@ -172,8 +176,9 @@ impl Plan {
                 turns
                     .iter()
                     .cycle()
-                    .take(*count)
-                    .map(|region| fault(*kind, region)),
+                    .take(count(kind))
+                    .cloned()
+                    .map(|region| Fault { kind, region }),
             );
         }
         faults.shuffle(&mut random);
@@ -181,14 +186,15 @@ impl Plan {
         let steps = faults
             .into_iter()
             .map(|fault| Step {
-                quiet: between(quiet_ms.clone()),
-                held: between(300..3_000),
+                quiet: between(200..1_200),
+                held: between(held_ms.clone()),
                 fault,
             })
             .collect();
         Self {
             seed,
             steps,
+            other_program: None,
             quiet_at_the_end: Duration::from_secs(3),
             callers_per_region: 3,
             keys_per_region_max: 40 * usize::try_from(scale).unwrap_or(1),
@@ -198,17 +204,6 @@ impl Plan {
                 .collect(),
             least_tested_encrypts: 10 * scale,
         }
-    }
-}
-
-fn fault(kind: FaultKind, region: &str) -> Fault {
-    let region = region.to_owned();
-    match kind {
-        FaultKind::KillLeader => Fault::KillLeader { region },
-        FaultKind::KillFollower => Fault::KillFollower { region },
-        FaultKind::WipeAndReplace => Fault::WipeAndReplace { region },
-        FaultKind::StopRegion => Fault::StopRegion { region },
-        FaultKind::KillAll => Fault::KillAll,
     }
 }
 
@@ -249,10 +244,14 @@ mod tests {
     }
 
     #[test]
-    fn the_long_form_has_what_the_issue_asks_for() {
+    fn the_short_form_has_every_fault_and_the_long_one_has_each_often() {
         let plan = Plan::long(1, &regions());
         assert_eq!(plan.planned(FaultKind::KillLeader), 20);
         assert_eq!(plan.planned(FaultKind::KillAll), 10);
+        for kind in FaultKind::all() {
+            assert!(Plan::short(1, &regions()).planned(kind) >= 1);
+            assert!(kind <= FaultKind::KillAll || plan.planned(kind) >= 20);
+        }
         assert!(plan.planned(FaultKind::WipeAndReplace) >= 3 && plan.planned(FaultKind::StopRegion) >= 3);
     }
 

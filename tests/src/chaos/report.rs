@@ -7,14 +7,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
-const FAULTS: [FaultKind; 5] = [
-    FaultKind::KillLeader,
-    FaultKind::KillFollower,
-    FaultKind::WipeAndReplace,
-    FaultKind::StopRegion,
-    FaultKind::KillAll,
-];
-
 /// Findings shown of one promise; the number of the others is said.
 const SHOWN_PER_PROMISE: usize = 8;
 
@@ -106,7 +98,7 @@ impl Report {
                 missing.push(format!("{kind}: {had} acknowledged, {least} needed"));
             }
         }
-        for kind in FAULTS {
+        for kind in FaultKind::all() {
             let (had, planned) = (self.done_of(kind), self.plan.planned(kind));
             if had < planned {
                 missing.push(format!("{kind}: {had} carried out, {planned} planned"));
@@ -142,7 +134,7 @@ impl Report {
     }
 
     fn done_of(&self, kind: FaultKind) -> usize {
-        self.done.iter().filter(|done| done.fault.kind() == kind).count()
+        self.done.iter().filter(|done| done.fault.kind == kind).count()
     }
 
     /// The report as text.
@@ -168,7 +160,7 @@ impl Report {
         }
         self.write_refusals(&mut text)?;
         writeln!(text, "\n{:<26} {:>12} {:>9}", "FAULT", "CARRIED OUT", "PLANNED")?;
-        for kind in FAULTS {
+        for kind in FaultKind::all() {
             writeln!(
                 text,
                 "{kind:<26} {:>12} {:>9}",

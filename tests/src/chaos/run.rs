@@ -11,8 +11,6 @@ use crate::chaos::traffic::keys::Keys;
 use crate::chaos::validate::{convergence, disabled_keys, lost_changes, primaries};
 use crate::chaos::watch::Watch;
 use crate::cluster::Cluster;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,8 +30,7 @@ pub async fn run(
     let (publisher, roster) = roster(cluster)?;
     let history = Arc::new(History::default());
     let keys = Arc::new(Keys::default());
-    let random = SmallRng::seed_from_u64(plan.seed);
-    let mut conductor = Conductor::new(cluster, publisher, random).await?;
+    let mut conductor = Conductor::new(cluster, publisher, &plan).await?;
     let load = Load::start(&plan, &history, &keys, &roster);
     let watch = Watch::start(plan.seed, &history, &keys, &roster);
     let (mut done, mut not_done) = (Vec::new(), Vec::new());

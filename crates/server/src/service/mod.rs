@@ -188,7 +188,10 @@ impl Service {
     }
 
     async fn see(&self, deadline: Instant) -> Result<Seen, OperationError> {
-        Ok(Seen::now(self.node.read(deadline).await?))
+        let view = self.node.read(deadline).await?;
+        #[cfg(feature = "faults")]
+        let view = crate::planted::read(view);
+        Ok(Seen::now(view))
     }
 
     /// Private operations of RSA keys wait for a thread of their own, because many at once would keep everything else

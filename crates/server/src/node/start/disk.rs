@@ -57,6 +57,9 @@ impl DiskCalls for NodeDisk {
         if self.fault.exists() {
             return Err(Errno::ENOSPC.into());
         }
+        if crate::planted::skips_syncs() {
+            return Ok(());
+        }
         file.sync_data()
     }
 }

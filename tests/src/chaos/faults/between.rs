@@ -1,0 +1,99 @@
+//! What happens between regions: links fail, and operators name a region lost that is not.
+
+use super::{Conductor, WORKING_WITHIN};
+use crate::chaos::plan::Step;
+use crate::fault_proxy::{FaultProxy, Way};
+use crate::wait::until;
+use anyhow::Context;
+use rand::RngExt;
+use serde_json::Value;
+use std::time::Duration;
+
+/// Regions greet each other every second: so long a fault lasts at least, to be noticed.
+const NOTICED_AFTER: Duration = Duration::from_millis(1_200);
+
+/// How often connections break while that lasts.
+const BREAKS: u32 = 10;
+
+impl Conductor<'_> {
+    /// Does something to all links of the region for a while.
+    pub(super) async fn hurt_links(&self, step: &Step, hurt: impl Fn(&FaultProxy)) -> anyhow::Result<String> {
+        self.links_in_use(step).await?;
+        self.links.of(&step.fault.region).for_each(hurt);
+        let held = step.held + NOTICED_AFTER;
+        tokio::time::sleep(held).await;
+        self.links.mend(&step.fault.region);
+        Ok(format!("for {} ms", held.as_millis()))
+    }
+
+    pub(super) async fn break_links(&mut self, step: &Step) -> anyhow::Result<String> {
+        self.links_in_use(step).await?;
+        for _ in 0..BREAKS {
+            let (way, bytes) = (self.some_way(), self.random.random_range(1..2_000));
+            self.links
+                .of(&step.fault.region)
+                .for_each(|link| link.break_after(way, bytes));
+            tokio::time::sleep((step.held + NOTICED_AFTER) / BREAKS).await;
+        }
+        self.links.mend(&step.fault.region);
+        Ok(format!("{BREAKS} times"))
+    }
+
+    pub(super) fn some_way(&mut self) -> Way {
+        if self.random.random() {
+            Way::There
+        } else {
+            Way::Back
+        }
+    }
+
+    /// A fault of a link that nobody uses is none.
+    async fn links_in_use(&self, step: &Step) -> anyhow::Result<()> {
+        let passed = || -> u64 {
+            self.links
+                .of(&step.fault.region)
+                .map(|link| link.passed_bytes(Way::Back))
+                .sum()
+        };
+        let before = passed();
+        until("the links to be used", WORKING_WITHIN, || async {
+            anyhow::ensure!(passed() > before, "nothing passes");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Names the region lost while its callers go on, and waits until it has found its place again.
+    pub(super) async fn promote_needlessly(&self, step: &Step) -> anyhow::Result<String> {
+        let lost = &step.fault.region;
+        let heir = self.cluster.regions().iter().find(|region| *region != lost);
+        let heir = heir.context("there is another region")?;
+        let disaster = |arguments: &[&str]| -> anyhow::Result<Value> {
+            let command = [&["--context", heir, "--output", "json", "disaster"], arguments].concat();
+            let answer = tokio::task::block_in_place(|| self.cluster.kmsctl(&command))?;
+            Ok(serde_json::from_str(&answer)?)
+        };
+        let promote = [
+            "promote",
+            "--lost",
+            lost,
+            "--to",
+            heir,
+            "--although-it-answers",
+            "--yes",
+        ];
+        // Refused while the third region has not been heard since the fault before.
+        let promoted = until("the promotion", WORKING_WITHIN, || async { disaster(&promote) }).await?;
+        until("the region to return", WORKING_WITHIN, || async {
+            let losses = &disaster(&["status"])?["Losses"];
+            let regions = losses["Regions"].as_array().context("a list")?;
+            anyhow::ensure!(
+                regions.iter().all(|region| region["Returned"] == true),
+                "{losses}"
+            );
+            Ok(())
+        })
+        .await?;
+        Ok(format!("resolution {}", promoted["Resolution"]))
+    }
+}

@@ -1,0 +1,174 @@
+//! What happens to the machine under a node: it stands still, its clock jumps, its disk fills, fails or flips a bit.
+
+use super::{Conductor, STOP_WITHIN, WORKING_WITHIN};
+use crate::bench::scale::folder_bytes;
+use crate::block_device::{BlockDevice, Filler};
+use crate::chaos::plan::{Step, one_of};
+use crate::names::NodeName;
+use crate::programs;
+use crate::wait::until;
+use anyhow::Context;
+use nix::sys::signal::Signal;
+use rand::RngExt;
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::Duration;
+use tokio::task::block_in_place;
+
+/// Longer than an election takes.
+const STANDS_AT_LEAST: Duration = Duration::from_millis(1_500);
+
+/// By how much a clock jumps: a minute, an hour, a year.
+const JUMPS_MS: [i64; 6] = [
+    60_000,
+    -60_000,
+    3_600_000,
+    -3_600_000,
+    31_536_000_000,
+    -31_536_000_000,
+];
+
+/// What a disk has beyond the node's files, and a quarter of them for the file system.
+const SPARE_MIB: u64 = 96;
+
+impl Conductor<'_> {
+    pub(super) async fn freeze(&self, step: &Step, nodes: &[NodeName]) -> anyhow::Result<String> {
+        let signal = |signal| {
+            nodes
+                .iter()
+                .try_for_each(|node| self.cluster.node(node).signal(signal))
+        };
+        signal(Signal::SIGSTOP)?;
+        let held = step.held + STANDS_AT_LEAST;
+        tokio::time::sleep(held).await;
+        signal(Signal::SIGCONT)?;
+        Ok(format!("for {} ms", held.as_millis()))
+    }
+
+    pub(super) async fn jump_clock(&mut self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
+        let by = one_of(&JUMPS_MS, &mut self.random).context("there are jumps")?;
+        let file = self.cluster.node(victim).data().join("fault-clock-offset-ms");
+        fs::write(&file, by.to_string())?;
+        tokio::time::sleep(step.held).await;
+        fs::remove_file(file)?;
+        Ok(format!("{victim} by {by} ms, and back"))
+    }
+
+    /// A node whose sync fails has to end by itself.
+    pub(super) async fn fail_sync(&self, victim: &NodeName) -> anyhow::Result<String> {
+        let files = self.cluster.node(victim);
+        let fault = files.data().join("fault-sync");
+        fs::write(&fault, "")?;
+        let ended = until("the node to end", STOP_WITHIN, || async {
+            anyhow::ensure!(files.running().is_none(), "it runs");
+            Ok(File::open(files.data().join("lock"))?.try_lock()?)
+        })
+        .await;
+        fs::remove_file(fault)?;
+        ended?;
+        self.cluster.start(victim)?;
+        Ok(format!("{victim} ended"))
+    }
+
+    /// Moves a node to a file system of its own, fills that until the node says so, and moves it back.
+    pub(super) async fn fill_disk(&self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
+        let files = self.cluster.node(victim);
+        let (data, aside, image) = (
+            files.data(),
+            files.folder.join("aside"),
+            files.folder.join("disk.ext4"),
+        );
+        block_in_place(|| self.cluster.stop(victim))?;
+        let size_mib = (folder_bytes(&data)? >> 20) * 5 / 4 + SPARE_MIB;
+        fs::rename(&data, &aside)?;
+        let device = BlockDevice::make_of(size_mib, image.clone(), data.clone())?;
+        copy(&aside, &data).await?;
+        fs::remove_dir_all(&aside)?;
+        let filled = async {
+            self.cluster.start(victim)?;
+            self.cluster.region_ready(&victim.region).await?;
+            let before = self.log_length(victim)?;
+            let filler = Filler::start(&data)?;
+            until("the node to find its disk full", WORKING_WITHIN, || async {
+                anyhow::ensure!(
+                    self.said_since(victim, before)?.contains("disk is full"),
+                    "not yet"
+                );
+                Ok(())
+            })
+            .await?;
+            tokio::time::sleep(step.held).await;
+            drop(filler);
+            self.cluster.region_ready(&victim.region).await
+        };
+        let filled = filled.await;
+        block_in_place(|| self.cluster.stop(victim))?;
+        copy(&data, &aside).await?;
+        drop(device);
+        fs::rename(aside, data)?;
+        fs::remove_file(image)?;
+        self.cluster.start(victim)?;
+        filled.map(|()| victim.to_string())
+    }
+
+    /// The node serves as before, or names the file and ends: then it gets the file as it was.
+    pub(super) async fn flip_bit(&mut self, victim: &NodeName) -> anyhow::Result<String> {
+        let files = self.cluster.node(victim);
+        block_in_place(|| self.cluster.stop(victim))?;
+        let data = files.data();
+        let mut kinds = vec![
+            (data.join("log.redb"), "log.redb"),
+            (data.join("image/db"), "image"),
+        ];
+        let snapshots = fs::read_dir(data.join("snapshots"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        kinds.extend(snapshots.map(|file| (file.path(), "snapshot")));
+        kinds.retain(|(path, _)| path.metadata().is_ok_and(|file| file.len() > 0));
+        let (path, word) = one_of(&kinds, &mut self.random).context("a node has files")?;
+        let whole = fs::read(path)?;
+        let mut spoiled = whole.clone();
+        let at = self.random.random_range(0..whole.len());
+        spoiled[at] ^= 1 << self.random.random_range(0..8);
+        fs::write(path, spoiled)?;
+        let before = self.log_length(victim)?;
+        let serves = self.cluster.start(victim).is_ok()
+            && until("the node to serve or to end", WORKING_WITHIN, || async {
+                match files.running() {
+                    Some(_) => self.cluster.answers(victim).await.map(|()| true),
+                    None => Ok(false),
+                }
+            })
+            .await?;
+        if !serves {
+            let said = self.said_since(victim, before)?;
+            anyhow::ensure!(said.contains(word) && !said.contains("panicked"), "{said}");
+            fs::write(path, whole)?;
+            self.cluster.start(victim)?;
+        }
+        let outcome = if serves { "it serves" } else { "refused by name" };
+        Ok(format!("byte {at} of {victim}'s {word}: {outcome}"))
+    }
+
+    fn log_length(&self, node: &NodeName) -> anyhow::Result<usize> {
+        Ok(usize::try_from(self.cluster.node(node).log().metadata()?.len())?)
+    }
+
+    fn said_since(&self, node: &NodeName, length: usize) -> anyhow::Result<String> {
+        let log = fs::read(self.cluster.node(node).log())?;
+        Ok(String::from_utf8_lossy(&log[length..]).into_owned())
+    }
+}
+
+/// Copies a data folder without holes, as its node has written it. Room is kept aside anew.
+async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    for reserve in ["reserve", "audit/reserve"].map(|name| from.join(name)) {
+        if reserve.exists() {
+            fs::remove_file(reserve)?;
+        }
+    }
+    let mut command = programs::command("cp");
+    command.args(["-aT", "--sparse=never"]).args([from, to]);
+    programs::run("cp", &mut command, WORKING_WITHIN).await.map(drop)
+}

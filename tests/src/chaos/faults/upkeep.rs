@@ -1,0 +1,47 @@
+//! What operators do to a region that serves: another program, other members.
+
+use super::Conductor;
+use crate::chaos::plan::Step;
+use crate::replacement::{add_node, remove_node, start_newcomer};
+use anyhow::Context;
+use std::fs;
+use tokio::task::block_in_place;
+
+impl Conductor<'_> {
+    /// Restarts node after node: as a version that knows a later feature level, by the other program if there is one; or back again.
+    pub(super) async fn restart_rolling(&self, step: &Step) -> anyhow::Result<String> {
+        let region = &step.fault.region;
+        let mut forward = 0;
+        for node in self.cluster.nodes_of(region) {
+            let files = self.cluster.node(&node);
+            let level = self.cluster.status(&node).await?.newest_feature_level;
+            block_in_place(|| self.cluster.stop(&node))?;
+            let later = files.data().join("fault-feature-level");
+            let mut program = &self.cluster.binaries().kmsd;
+            if later.exists() {
+                fs::remove_file(later)?;
+            } else {
+                fs::write(later, (level + 1).to_string())?;
+                program = self.other_program.as_ref().unwrap_or(program);
+                forward += 1;
+            }
+            files.start(program, &[])?;
+            self.cluster.region_ready(region).await?;
+        }
+        Ok(format!("{forward} nodes forward, the others back"))
+    }
+
+    /// A fourth node joins, and the oldest leaves, whether it leads or not.
+    pub(super) async fn churn(&mut self, step: &Step) -> anyhow::Result<String> {
+        let region = &step.fault.region;
+        let oldest = self.cluster.nodes_of(region).into_iter().next();
+        let oldest = oldest.context("a region has nodes")?;
+        let newcomer = start_newcomer(self.cluster, region).await?;
+        add_node(self.cluster, &newcomer).await?;
+        remove_node(self.cluster, &oldest).await?;
+        block_in_place(|| self.cluster.stop(&oldest))?;
+        self.cluster.forget_node(&oldest)?;
+        self.make_members_known().await?;
+        Ok(format!("{newcomer} in the place of {oldest}"))
+    }
+}

@@ -1,0 +1,280 @@
+//! A region is lost in the middle of something. A link that is cut holds it there: one survivor knows of it, and the heir does not.
+
+use crate::calls::{create, external, random_bytes};
+use crate::disaster::{HEIR, LOST, THIRD, disaster, primary};
+use crate::imports::{NEW, import_as, import_material, materials, rotate_now};
+use crate::support::{SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use kms_proto::kms::v1::{CreateKeyRequest, ReplicateKeyRequest, UpdatePrimaryRegionRequest};
+use kms_tests::client::Kms;
+use kms_tests::fault_proxy::FaultProxy;
+use kms_tests::interop::Peer;
+use kms_tests::ledger::{decrypt, within};
+use kms_tests::region_links::RegionLinks;
+use kms_tests::summary::skipped;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_tests::wait::until;
+use std::time::Duration;
+
+/// A call waits half of this for a region that does not answer.
+const BRIEFLY: Duration = Duration::from_secs(2);
+
+/// Three regions, one key, and what was encrypted under it.
+struct Scene {
+    cluster: TestCluster,
+    links: RegionLinks,
+    key: String,
+    ciphertexts: Vec<Vec<u8>>,
+}
+
+impl Scene {
+    async fn new(name: &str, home: &str, replicas: &[&str]) -> anyhow::Result<Self> {
+        let mut cluster = TestCluster::start(name, &THREE_REGIONS, 1).await?;
+        cluster.beside_others();
+        let links = RegionLinks::between(&cluster).await?;
+        cluster.kmsctl(&["--context", home, "council", "form"])?;
+        let key = create_key(&mut any_kms(&cluster, home)?, true).await?;
+        for region in replicas {
+            replicate(&cluster, home, region, &key).await?;
+        }
+        let ciphertexts = Vec::new();
+        let mut scene = Self {
+            cluster,
+            links,
+            key,
+            ciphertexts,
+        };
+        scene.encrypt_in(home).await?;
+        Ok(scene)
+    }
+
+    fn kms(&self, region: &str) -> Kms {
+        any_kms(&self.cluster, region).unwrap()
+    }
+
+    fn cut(&self, from: &str, to: &str) {
+        self.links
+            .from_to(from, to)
+            .unwrap()
+            .iter()
+            .for_each(FaultProxy::cut);
+    }
+
+    async fn encrypt_in(&mut self, region: &str) -> anyhow::Result<()> {
+        self.ciphertexts
+            .push(encrypt(&mut self.kms(region), &self.key, b"kept").await?);
+        Ok(())
+    }
+
+    async fn ask_for_replica(&self, from: &str, to: &str) -> Result<(), tonic::Status> {
+        let request = ReplicateKeyRequest {
+            key_id: self.key.clone(),
+            replica_region: to.to_owned(),
+            ..Default::default()
+        };
+        self.kms(from)
+            .replicate_key(within(request, BRIEFLY))
+            .await
+            .map(drop)
+    }
+
+    async fn begin_move(&self, from: &str, to: &str) -> anyhow::Result<()> {
+        self.cut(from, to);
+        let (key_id, primary_region) = (self.key.clone(), to.to_owned());
+        let request = UpdatePrimaryRegionRequest {
+            key_id,
+            primary_region,
+        };
+        self.kms(from)
+            .update_primary_region(within(request, BRIEFLY))
+            .await?;
+        self.becomes(from, "Updating").await
+    }
+
+    async fn becomes(&self, region: &str, state: &str) -> anyhow::Result<()> {
+        until(&format!("the key to be {state} in {region}"), SETTLED, || async {
+            let is = describe(&mut self.kms(region), &self.key).await?.key_state;
+            anyhow::ensure!(is == state, "it is {is}");
+            Ok(())
+        })
+        .await
+    }
+
+    async fn newest_material(&self, region: &str) -> anyhow::Result<Option<String>> {
+        let mut all = materials(&mut self.kms(region), &self.key).await?;
+        assert_eq!(all.len(), 2);
+        Ok(all.pop().unwrap().key_material_id)
+    }
+
+    async fn encrypts_with(&mut self, region: &str, material: &Option<String>) -> anyhow::Result<()> {
+        until("the rotation to complete", SETTLED, || async {
+            let current = describe(&mut self.kms(region), &self.key)
+                .await?
+                .current_key_material_id;
+            anyhow::ensure!(current == *material, "{current:?} encrypts");
+            Ok(())
+        })
+        .await?;
+        self.encrypt_in(region).await
+    }
+
+    async fn lose(&self) -> anyhow::Result<()> {
+        self.cluster.kill_all(&self.cluster.nodes_of(LOST))?;
+        let promote = [
+            "promote",
+            "--lost",
+            LOST,
+            "--to",
+            HEIR,
+            "--yes",
+            "--although-it-answers",
+        ];
+        disaster(&self.cluster, HEIR, &promote)?;
+        self.all_is_well_in(HEIR).await
+    }
+
+    /// What the links have held back arrives now, too.
+    async fn bring_back(&self) -> anyhow::Result<()> {
+        self.links.mend(LOST);
+        self.cluster.start_all()?;
+        self.cluster.region_ready(LOST).await
+    }
+
+    async fn all_is_well_in(&self, region: &str) -> anyhow::Result<()> {
+        until(
+            &format!("{region} to follow the heir and open everything"),
+            SETTLED,
+            || async {
+                let primary = primary(&self.cluster, region, &self.key).await?;
+                anyhow::ensure!(primary == HEIR, "the key is {primary}'s");
+                for ciphertext in &self.ciphertexts {
+                    assert_eq!(decrypt(&mut self.kms(region), ciphertext).await?, b"kept");
+                }
+                Ok(())
+            },
+        )
+        .await?;
+        enabled(&self.cluster, region, &self.key).await
+    }
+
+    async fn end(self) -> anyhow::Result<()> {
+        self.bring_back().await?;
+        for region in THREE_REGIONS {
+            self.all_is_well_in(region).await?;
+        }
+        self.cluster.passed();
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_during_a_move_from_the_lost_region_goes_by_the_order() -> anyhow::Result<()> {
+    let scene = Scene::new("move-from", LOST, &[HEIR, THIRD]).await?;
+    scene.begin_move(LOST, THIRD).await?;
+    scene.lose().await?;
+    scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_during_a_move_to_the_lost_region_ends_the_move() -> anyhow::Result<()> {
+    let scene = Scene::new("move-to", HEIR, &[LOST, THIRD]).await?;
+    scene.begin_move(HEIR, LOST).await?;
+    scene.lose().await?;
+    scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_during_a_rotation_completes_it_with_the_same_material() -> anyhow::Result<()> {
+    let mut scene = Scene::new("rotating", LOST, &[HEIR, THIRD]).await?;
+    scene.cut(LOST, HEIR);
+    rotate_now(&mut scene.kms(LOST), &scene.key).await?;
+    let prepared = scene.newest_material(LOST).await?;
+    scene.lose().await?;
+    scene.encrypts_with(HEIR, &prepared).await?;
+    scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_of_an_excluded_replica_brings_it_what_it_has_missed() -> anyhow::Result<()> {
+    let mut scene = Scene::new("excluded-heir", LOST, &[HEIR, THIRD]).await?;
+    scene.cut(LOST, HEIR);
+    rotate_now(&mut scene.kms(LOST), &scene.key).await?;
+    scene
+        .cluster
+        .kmsctl(&["--context", LOST, "replication", "exclude", HEIR])?;
+    let prepared = scene.newest_material(LOST).await?;
+    scene.encrypts_with(LOST, &prepared).await?;
+    assert!(
+        decrypt(&mut scene.kms(HEIR), &scene.ciphertexts[1])
+            .await
+            .is_err()
+    );
+    scene.lose().await?;
+    scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_during_the_making_of_a_replica_lets_it_be_asked_for_again() -> anyhow::Result<()> {
+    let scene = Scene::new("creating", LOST, &[HEIR]).await?;
+    scene.cut(LOST, THIRD);
+    scene.ask_for_replica(LOST, THIRD).await?;
+    scene.lose().await?;
+    until("the replica to be asked for", SETTLED, || {
+        replicate(&scene.cluster, HEIR, THIRD, &scene.key)
+    })
+    .await?;
+    scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_during_a_deletion_leaves_it_to_the_lost_copy() -> anyhow::Result<()> {
+    let scene = Scene::new("deleting", LOST, &[HEIR, THIRD]).await?;
+    let keys = |command| {
+        scene
+            .cluster
+            .kmsctl(&["--context", LOST, "keys", command, &scene.key])
+    };
+    keys("schedule-deletion")?;
+    scene.becomes(LOST, "PendingReplicaDeletion").await?;
+    scene.lose().await?;
+    scene.bring_back().await?;
+    scene.becomes(LOST, "PendingDeletion").await?;
+    keys("cancel-deletion")?;
+    keys("enable")?;
+    scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_during_an_import_lets_the_heir_take_the_same_bytes_and_rotate() -> anyhow::Result<()> {
+    let Some(mut peer) = Peer::start()? else {
+        skipped("a promotion during an import", "no Python is named");
+        return Ok(());
+    };
+    let mut scene = Scene::new("importing", LOST, &[]).await?;
+    let request = CreateKeyRequest {
+        multi_region: Some(true),
+        ..external("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT")
+    };
+    let key = create(&mut scene.kms(LOST), request).await?.key_id;
+    (scene.key, scene.ciphertexts) = (key.clone(), Vec::new());
+    let (first, second) = (random_bytes(32), random_bytes(32));
+    for region in [LOST, HEIR, THIRD] {
+        if region != LOST {
+            scene.ask_for_replica(LOST, region).await?;
+        }
+        scene.becomes(region, "PendingImport").await?;
+        import_material(&mut scene.kms(region), &mut peer, &key, &first).await?;
+    }
+    scene.encrypt_in(LOST).await?;
+    scene.cut(LOST, HEIR);
+    let waiting = import_as(&mut scene.kms(LOST), &mut peer, &key, &second, NEW).await??;
+    scene.lose().await?;
+    for region in [HEIR, THIRD] {
+        import_material(&mut scene.kms(region), &mut peer, &key, &second).await?;
+    }
+    until("both to have the bytes", SETTLED, || async {
+        Ok(rotate_now(&mut scene.kms(HEIR), &key).await?)
+    })
+    .await?;
+    scene.encrypts_with(HEIR, &waiting.key_material_id).await?;
+    scene.end().await
+}
