@@ -70,15 +70,21 @@ impl Cluster {
     /// # Errors
     /// When the node is unknown or its certificates cannot be read.
     pub fn kms(&self, node: &NodeName) -> anyhow::Result<Kms> {
+        self.caller_channel(node).map(KmsClient::new)
+    }
+
+    /// The connection of such a client.
+    ///
+    /// # Errors
+    /// As [`Cluster::kms`].
+    pub fn caller_channel(&self, node: &NodeName) -> anyhow::Result<Channel> {
         let files = self.caller_files();
         let credentials = Credentials {
             identity: Some((&files.certificate, &files.key)),
             server_ca: &self.client_ca(),
             server_name: "localhost",
         };
-        Ok(KmsClient::new(
-            credentials.lazy_channel(&self.address(node, Endpoint::Client))?,
-        ))
+        credentials.lazy_channel(&self.address(node, Endpoint::Client))
     }
 
     /// A client of one node's operators' API.

@@ -2,7 +2,7 @@
 
 use crate::bench::operations::{CALLERS, Connections, Material, Operation};
 use crate::bench::report::{Figure, Latency, Threshold, median};
-use crate::bench::scale::memory;
+use crate::bench::scale::{memory, mib};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
 use std::process::Command;
@@ -67,7 +67,6 @@ pub async fn backed_up(
     material: &Arc<Material>,
     keys: u64,
 ) -> anyhow::Result<Vec<Figure>> {
-    let mib = |bytes: u64| bytes as f64 / 1_048_576.0;
     let load = Duration::from_secs(2);
     let full = connections
         .closed(Operation::Encrypt, material, CALLERS, load)

@@ -16,6 +16,8 @@ const LATENCY_US_MAX: u64 = 60_000_000;
 const SIGNIFICANT_DIGITS: u8 = 3;
 /// Requests under way at a time in an open loop; more are sent late, and their lateness is counted.
 const IN_FLIGHT_MAX: usize = 20_000;
+/// Calls under way at a time where things are made.
+const MADE_AT_ONCE: usize = 128;
 
 /// What one load measured.
 #[derive(Debug, Clone)]
@@ -70,6 +72,22 @@ impl Measured {
         Ok(())
     }
 
+    /// The same, if every call succeeded.
+    ///
+    /// # Errors
+    /// The first failure.
+    pub fn without_failures(self) -> anyhow::Result<Self> {
+        match &self.first_failure {
+            Some(failure) => anyhow::bail!("{} calls failed: {failure}", self.failed),
+            None => Ok(self),
+        }
+    }
+
+    /// The median latency.
+    pub fn median_us(&self) -> f64 {
+        self.latency_us.value_at_quantile(0.5) as f64
+    }
+
     /// Successful calls a second.
     #[expect(clippy::cast_precision_loss, reason = "a rate is not exact")]
     pub fn per_second(&self) -> f64 {
@@ -114,6 +132,27 @@ where
     }
     all.took = began.elapsed();
     Ok(all)
+}
+
+/// Makes so many calls, several at a time, and gives their answers in any order.
+///
+/// # Errors
+/// The first that fails.
+pub async fn each_of<T, F>(count: u64, call: impl Fn(usize) -> F) -> anyhow::Result<Vec<T>>
+where
+    T: Send + 'static,
+    F: Future<Output = anyhow::Result<T>> + Send + 'static,
+{
+    let mut calls = (0..usize::try_from(count)?).map(call);
+    let mut tasks: JoinSet<_> = calls.by_ref().take(MADE_AT_ONCE).collect();
+    let mut answers = Vec::new();
+    while let Some(answer) = tasks.join_next().await {
+        answers.push(answer??);
+        if let Some(next) = calls.next() {
+            tasks.spawn(next);
+        }
+    }
+    Ok(answers)
 }
 
 /// `per_second` calls a second for `duration`, latency counted from when each was to be sent. `call` is given the

@@ -8,7 +8,9 @@ use crate::bench::in_process::{Signers, decrypt_by_materials};
 use crate::bench::load::Measured;
 use crate::bench::operations::{CALLERS, Connections, Material, Operation};
 use crate::bench::report::{Figure, Latency, Report, Threshold, median};
-use crate::bench::scale::{Memory, fill, folder_bytes, memory, replicated_key, restart, visible_in_peer};
+use crate::bench::scale::{
+    Memory, fill, folder_bytes, memory, mib, replicated_key, restart, visible_in_peer,
+};
 use crate::bench::storm::{Turns, encrypt_beside_generation};
 use crate::cluster::{Cluster, Endpoint};
 use crate::names::NodeName;
@@ -20,7 +22,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
-const MIB: f64 = 1_048_576.0;
 
 /// How often memory and disk are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -160,7 +161,11 @@ pub async fn run(cluster: &Cluster, form: &Form, out: &mut (impl Write + Send)) 
     report(form, figures)
 }
 
-fn report(form: &Form, mut figures: Vec<Figure>) -> anyhow::Result<Report> {
+/// The figures of a run.
+///
+/// # Errors
+/// When the processors cannot be counted.
+pub fn report(form: &Form, mut figures: Vec<Figure>) -> anyhow::Result<Report> {
     if form.smoke {
         figures.iter_mut().for_each(|figure| figure.met = None);
     }
@@ -169,11 +174,6 @@ fn report(form: &Form, mut figures: Vec<Figure>) -> anyhow::Result<Report> {
         processors: std::thread::available_parallelism()?.get(),
         figures,
     })
-}
-
-#[expect(clippy::cast_precision_loss, reason = "MiB are shown with one digit")]
-fn mib(bytes: u64) -> f64 {
-    bytes as f64 / MIB
 }
 
 fn idle_memory(cluster: &Cluster, region: &str) -> anyhow::Result<Vec<Figure>> {

@@ -55,6 +55,33 @@ pub fn memory(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Memory> {
     })
 }
 
+/// Bytes as MiB.
+#[expect(clippy::cast_precision_loss, reason = "MiB are shown with one digit")]
+pub fn mib(bytes: u64) -> f64 {
+    bytes as f64 / 1_048_576.0
+}
+
+/// The processor time that running nodes have had since their start.
+///
+/// # Errors
+/// When one does not run, or /proc does not say.
+pub fn processor_seconds(cluster: &Cluster, nodes: &[NodeName]) -> anyhow::Result<f64> {
+    let mut hundredths = 0.0;
+    for node in nodes {
+        let pid = cluster
+            .node(node)
+            .running()
+            .with_context(|| format!("{node} does not run"))?;
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let (_, fields) = stat.rsplit_once(')').context("a process has a name")?;
+        // utime and stime.
+        for field in fields.split_whitespace().skip(11).take(2) {
+            hundredths += field.parse::<f64>()?;
+        }
+    }
+    Ok(hundredths / 100.0)
+}
+
 /// What the files below a folder take. Files come and go while it is looked at.
 ///
 /// # Errors

@@ -3,15 +3,16 @@
 use anyhow::Context;
 use clap::{Parser, Subcommand};
 use kms_tests::bench::echo::{self, Protocol};
-use kms_tests::bench::http;
 use kms_tests::bench::operations::Operation;
-use kms_tests::bench::run::{Form, run};
+use kms_tests::bench::run::{Form, report, run};
 use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
+use kms_tests::bench::{audit, decisions, drain, http};
 use kms_tests::cluster::Cluster;
 use kms_tests::process::told_to_end;
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -50,6 +51,18 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Part {
+    /// What its record in the audit trail costs Encrypt.
+    Audit,
+    /// Looking things up in a long audit trail. Ten million records take 3 GiB of the disk.
+    Search {
+        /// Records of one node, over a month.
+        #[arg(long, default_value_t = 10_000_000)]
+        records: u64,
+    },
+    /// What policies, grants and users cost a call, and whether the time of a refusal tells a stranger anything.
+    Decisions,
+    /// `--keys` multi-Region keys change while two regions are down, which then catch up.
+    Drain,
     /// Whether the time to refuse a ciphertext or MAC tells which check refused it: Welch's t between kinds of damage.
     Timing {
         /// Refusals of each kind; a twentieth of them for RSA.
@@ -94,7 +107,7 @@ fn main() -> anyhow::Result<ExitCode> {
                 }
             })
             .map(|()| ExitCode::SUCCESS),
-        None => runtime.block_on(async {
+        _ => runtime.block_on(async {
             tokio::select! {
                 code = bench(&arguments) => code,
                 told = told_to_end() => {
@@ -119,13 +132,34 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         sizes_only: arguments.sizes_only,
         ..form
     };
-    let cluster = TestCluster::make("bench", &REGIONS, 3, |plan| plan.http_tls = true).await?;
+    let (regions, nodes) = match arguments.part {
+        Some(Part::Drain) => (&THREE_REGIONS[..], 1),
+        _ => (&REGIONS[..], 3),
+    };
+    let mut cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = true).await?;
+    let (name, id) = audit::UNRECORDED;
+    for node in cluster.nodes() {
+        cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
+    }
     let folder = cluster.folder().to_owned();
-    writeln!(out, "one region of three nodes, in {}", folder.display())?;
+    writeln!(out, "regions of {nodes} nodes, in {}", folder.display())?;
     let measured = async {
         cluster.bring_up_region(REGIONS[0]).await?;
-        must_be_locked(&cluster, &form)?;
-        run(&cluster, &form, &mut out).await
+        let leader = wait_for_leader(&cluster, REGIONS[0]).await?;
+        let figures = match arguments.part {
+            Some(Part::Audit) => audit::cost(&cluster, &leader, &form).await?,
+            Some(Part::Search { records }) => audit::long_trail(&cluster, &leader, records).await?,
+            Some(Part::Decisions) => decisions::decisions(&cluster, &leader, &form).await?,
+            Some(Part::Drain) => {
+                cluster.bring_up().await?;
+                drain::drain(&cluster, arguments.keys, form.rest).await?
+            }
+            _ => {
+                must_be_locked(&cluster, &form)?;
+                return run(&cluster, &form, &mut out).await;
+            }
+        };
+        report(&form, figures)
     }
     .await
     .with_context(|| format!("the bench was broken off; its logs are in {}", folder.display()));

@@ -22,7 +22,7 @@ pub(crate) use peers::TrailService;
 pub(crate) use told::{Tell, Untold};
 
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::config::{Config, Mode};
 use crate::keyring::Keyring;
 use crate::node::NodeError;
 use crate::tls::NodeDialler;
@@ -63,6 +63,8 @@ pub(crate) struct Audit {
     region: String,
     heads: Mutex<Heads>,
     peers: Peers,
+    /// The request id of calls that the bench makes without a record. Only builds for it have one, and only in development.
+    unrecorded: Option<String>,
 }
 
 /// Lines are written with the room that is kept aside for them.
@@ -128,6 +130,9 @@ impl Audit {
             region: config.region.to_string(),
             heads: Mutex::default(),
             peers: Peers::new(dialler),
+            unrecorded: (cfg!(feature = "unrecorded") && config.mode == Mode::Development)
+                .then(|| std::env::var("CONCORD_UNRECORDED_REQUEST_ID").ok())
+                .flatten(),
         })
     }
 

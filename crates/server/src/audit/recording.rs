@@ -28,7 +28,7 @@ pub(crate) struct Recording<'a> {
 }
 
 impl Audit {
-    /// Begins to put a call on record. That a change is about to be made is on the disk when this returns.
+    /// Begins to put a call on record, if it gets one. That a change is about to be made is on the disk when this returns.
     ///
     /// # Errors
     /// When it is not.
@@ -36,7 +36,11 @@ impl Audit {
         &self,
         call: &Call<A>,
         request: Option<&impl Tell>,
-    ) -> Result<Recording<'_>, OperationError> {
+    ) -> Result<Option<Recording<'_>>, OperationError> {
+        let id = call.request_id.as_ref().map(RequestId::as_str);
+        if call.action.into() == UNRECORDED || id.is_some_and(|id| Some(id) == self.unrecorded.as_deref()) {
+            return Ok(None);
+        }
         let mut recording = Recording {
             audit: self,
             action: call.action.into(),
@@ -60,7 +64,7 @@ impl Audit {
                 return Err(OperationError::Unavailable(error.to_string()));
             }
         }
-        Ok(recording)
+        Ok(Some(recording))
     }
 }
 
@@ -73,7 +77,7 @@ impl<'a> Recording<'a> {
     ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A, R> {
         let is_change = self.under_way.take().is_some();
         let is_made = is_change && outcome.is_ok();
-        let entry = (self.action != UNRECORDED).then(|| {
+        let entry = {
             let view = self.audit.node.view();
             let mut event = self.event(call, &view.state);
             event.event_type = CALL.into();
@@ -92,10 +96,9 @@ impl<'a> Recording<'a> {
                 false => Record::Look,
             };
             Entry::new(&event, record)
-        });
+        };
         let trail = &self.audit.trail;
         async move {
-            let Some(entry) = entry else { return Ok(()) };
             let written = trail.write(entry).await;
             written.map_err(|error| match (error, is_made) {
                 (Unwritten::Overloaded, false) => {

@@ -39,6 +39,8 @@ where
             }
         }
     };
-    recording.end(&call, result.as_ref()).await?;
+    if let Some(recording) = recording {
+        recording.end(&call, result.as_ref()).await?;
+    }
     result
 }

@@ -9,7 +9,7 @@ use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, si
 use aws_sigv4::sign::v4::SigningParams;
 use aws_smithy_runtime_api::client::identity::Identity;
 use bytes::Bytes;
-use http::header::HOST;
+use http::header::{CONTENT_TYPE, HOST, HeaderValue};
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -160,6 +160,21 @@ impl Call {
 }
 
 impl Signed {
+    /// A form without a signature.
+    pub fn by_nobody(form: String) -> Self {
+        let headers = [
+            (HOST, SERVER_NAME),
+            (CONTENT_TYPE, "application/x-www-form-urlencoded"),
+        ];
+        Self {
+            headers: headers
+                .into_iter()
+                .map(|(name, value)| (name, HeaderValue::from_static(value)))
+                .collect(),
+            body: form.into(),
+        }
+    }
+
     /// Its headers.
     pub fn headers(&self) -> &HeaderMap {
         &self.headers

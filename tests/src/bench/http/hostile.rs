@@ -18,6 +18,9 @@ const IDLE: u64 = 10_000;
 const SLOW: u64 = 1_000;
 /// Connections that send as fast as they can.
 const FAST: u64 = 4;
+/// Connections that send bad tokens, and how often each does.
+const FLOODING: u64 = 50;
+const TOKEN_EVERY: Duration = Duration::from_millis(10);
 /// Between the bytes of those that send slowly.
 const BYTE_EVERY: Duration = Duration::from_secs(1);
 /// Before a connection that was ended is made again.
@@ -51,11 +54,13 @@ pub enum Harm {
     DeepJson,
     /// Signed bodies that are not UTF-8.
     InvalidUtf8,
+    /// 5,000 web identity tokens a second that nobody has issued.
+    BadTokens,
 }
 
 impl Harm {
     /// All there are.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::LargeBodies,
         Self::SlowHeaders,
         Self::SlowBodies,
@@ -63,6 +68,7 @@ impl Harm {
         Self::RapidResets,
         Self::DeepJson,
         Self::InvalidUtf8,
+        Self::BadTokens,
     ];
 
     /// How often it must have been done before it counts as being done.
@@ -70,6 +76,7 @@ impl Harm {
         match self {
             Self::IdleConnections => IDLE,
             Self::SlowHeaders | Self::SlowBodies => SLOW,
+            Self::BadTokens => FLOODING,
             _ => FAST,
         }
     }
@@ -85,6 +92,7 @@ impl fmt::Display for Harm {
             Self::RapidResets => "streams are reset rapidly",
             Self::DeepJson => "deep JSON is sent",
             Self::InvalidUtf8 => "invalid UTF-8 is sent",
+            Self::BadTokens => "5,000 bad tokens a second are sent",
         })
     }
 }
@@ -139,6 +147,13 @@ impl Enemies {
 
     fn signed(&self, harm: Harm) -> anyhow::Result<Signed> {
         let body = match harm {
+            Harm::BadTokens => {
+                let token = format!("eyJhbGciOiJSUzI1NiJ9.{}.{}", "e".repeat(500), "A".repeat(342));
+                return Ok(Signed::by_nobody(format!(
+                    "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleSessionName=flood&WebIdentityToken={token}\
+                     &RoleArn=arn:aws:iam::111122223333:role/job"
+                )));
+            }
             Harm::DeepJson => [&b"{\"KeyId\":"[..], &vec![b'['; ACCEPTED_BYTES - 16]].concat(),
             Harm::InvalidUtf8 => vec![0xff; ACCEPTED_BYTES],
             _ => b"{}".to_vec(),
@@ -156,7 +171,9 @@ impl Enemies {
             }
             Harm::IdleConnections => self.idle(done).await,
             Harm::RapidResets => self.rapid_resets(done).await,
-            Harm::DeepJson | Harm::InvalidUtf8 => self.refused_bodies(signed, done).await,
+            Harm::DeepJson | Harm::InvalidUtf8 | Harm::BadTokens => {
+                self.refused_bodies(harm, signed, done).await
+            }
         }
     }
 
@@ -213,9 +230,13 @@ impl Enemies {
         Ok(())
     }
 
-    async fn refused_bodies(&self, signed: &Signed, done: &AtomicU64) -> anyhow::Result<()> {
+    async fn refused_bodies(&self, harm: Harm, signed: &Signed, done: &AtomicU64) -> anyhow::Result<()> {
         let callers = Callers::new(&self.target, 1);
+        let mut pace = tokio::time::interval(TOKEN_EVERY);
         loop {
+            if harm == Harm::BadTokens {
+                pace.tick().await;
+            }
             let (status, _) = callers.call(0, signed).await?;
             anyhow::ensure!(status == StatusCode::BAD_REQUEST, "answered with {status}");
             done.fetch_add(1, Ordering::Relaxed);

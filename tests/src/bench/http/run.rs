@@ -158,7 +158,11 @@ impl Part {
         Ok(beside.map(|beside| {
             Figure::rate(format!("Encrypt over HTTP/1.1 while {harm}"), &beside)
                 .by("without", ratio)
-                .ratio_must_be(Threshold::AtLeast(0.5))
+                .ratio_must_be(Threshold::AtLeast(if harm == Harm::BadTokens {
+                    0.8
+                } else {
+                    0.5
+                }))
         }))
     }
 }

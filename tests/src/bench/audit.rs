@@ -1,0 +1,194 @@
+//! What the audit trail costs a call, and how long it takes to look something up in a long one.
+
+use crate::bench::ceilings::raw_appends;
+use crate::bench::load::closed_loop;
+use crate::bench::operations::{Connections, Material};
+use crate::bench::report::{Figure, Threshold, median};
+use crate::bench::run::Form;
+use crate::bench::scale::{folder_bytes, memory, mib};
+use crate::cluster::{ACCOUNT, Cluster, Endpoint};
+use crate::names::NodeName;
+use crate::wait::until;
+use anyhow::Context;
+use kms_proto::kms::v1::EncryptRequest;
+use kms_trail::{Entry, Event, Options, PlainDisk, Record, Trail};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant, SystemTime};
+use tonic::metadata::MetadataValue;
+use uuid::Uuid;
+
+/// With this variable a node that is built for it writes no record of calls with this request id.
+pub const UNRECORDED: (&str, &str) = ("CONCORD_UNRECORDED_REQUEST_ID", "unrecorded");
+
+/// So many that the processors have work while the disk syncs.
+const SATURATING_CALLERS: usize = 256;
+
+/// Who made the calls of a long trail, and with which keys; they take turns, so that each is in every part of it.
+const USERS: u64 = 100;
+const KEYS: u64 = 101;
+
+const MONTH_MS: u64 = 30 * 86_400_000;
+
+/// Encrypt with and without records, in turns on one node.
+///
+/// # Errors
+/// When a call fails, or the node cannot leave records out.
+pub async fn cost(cluster: &Cluster, node: &NodeName, form: &Form) -> anyhow::Result<Vec<Figure>> {
+    let connections = Connections::open(cluster, &cluster.address(node, Endpoint::Client))?;
+    let material = Arc::new(Material::make(&mut cluster.kms(node)?).await?);
+    let load = async |id: &'static str, callers, duration| {
+        let (connections, material) = (connections.clone(), Arc::clone(&material));
+        let measured = closed_loop(callers, duration, move |caller, _| {
+            let mut request = tonic::Request::new(EncryptRequest {
+                key_id: material.key_id.clone(),
+                plaintext: material.plaintext.clone(),
+                ..Default::default()
+            });
+            request
+                .metadata_mut()
+                .insert("amz-sdk-invocation-id", MetadataValue::from_static(id));
+            let mut kms = connections.client(caller);
+            async move {
+                kms.encrypt(request)
+                    .await
+                    .map(drop)
+                    .map_err(|status| status.to_string())
+            }
+        });
+        measured.await?.without_failures()
+    };
+    let (with, without) = ("on-record", UNRECORDED.1);
+    load(without, SATURATING_CALLERS, form.load / 4).await?;
+    let newest = search(cluster, node, &["--event", "Encrypt", "--limit", "1"])?;
+    anyhow::ensure!(
+        !newest.contains(without),
+        "kmsd is built without the feature `unrecorded`"
+    );
+    let (mut rates, mut ratios, mut delays, mut syncs) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..form.repetitions {
+        let ceiling = load(without, SATURATING_CALLERS, form.load).await?.per_second();
+        let rate = load(with, SATURATING_CALLERS, form.load).await?.per_second();
+        rates.push(rate);
+        ratios.push(rate / ceiling);
+        let delay = load(with, 1, form.load / 4).await?.median_us()
+            - load(without, 1, form.load / 4).await?.median_us();
+        let sync = tokio::task::block_in_place(|| raw_appends(cluster.folder(), 1, form.load / 4))?;
+        delays.push(delay);
+        syncs.push(delay / sync.sync_us.value_at_quantile(0.5).max(1) as f64);
+    }
+    Ok(vec![
+        Figure::plain("Encrypt at saturation, on record", median(&rates), "1/s")
+            .by("without records", median(&ratios))
+            .ratio_must_be(Threshold::AtLeast(0.85)),
+        Figure::plain("what its record adds to the median answer", median(&delays), "us")
+            .by("fdatasync", median(&syncs))
+            .ratio_must_be(Threshold::Below(2.0)),
+    ])
+}
+
+fn search(cluster: &Cluster, node: &NodeName, wanted: &[&str]) -> anyhow::Result<String> {
+    let command = [&["--context", &node.region, "audit", "search", "--lines"], wanted].concat();
+    tokio::task::block_in_place(|| cluster.kmsctl(&command))
+}
+
+/// Gives a node a month of records, and has `kmsctl` look into them.
+///
+/// # Errors
+/// When not all are found.
+pub async fn long_trail(cluster: &Cluster, node: &NodeName, records: u64) -> anyhow::Result<Vec<Figure>> {
+    Material::make(&mut cluster.kms(node)?).await?;
+    let model = search(cluster, node, &["--event", "Encrypt", "--limit", "1"])?;
+    let before = memory(cluster, node)?.resident_bytes;
+    cluster.stop(node)?;
+    write_month(cluster, node, serde_json::from_str(&model)?, records).await?;
+    cluster.start(node)?;
+    cluster.region_ready(&node.region).await?;
+    let timed = |wanted: &[&str]| {
+        let (mut times, mut found) = (Vec::new(), 0);
+        for _ in 0..3 {
+            let began = Instant::now();
+            found = search(cluster, node, &[wanted, &["--limit", "100000000"]].concat())?
+                .lines()
+                .count() as u64;
+            times.push(began.elapsed().as_secs_f64());
+        }
+        anyhow::Ok((found, median(&times)))
+    };
+    let (of_user, month) = timed(&["--user", "user-0", "--since", "31d"])?;
+    let (of_key, hour) = timed(&["--on", &key_id(records), "--since", "1h"])?;
+    anyhow::ensure!(
+        of_user == records / USERS && of_key > 0,
+        "{of_user} and {of_key} records were found"
+    );
+    let after = memory(cluster, node)?.resident_bytes;
+    let disk = folder_bytes(&cluster.node(node).data().join("audit"))?;
+    Ok(vec![
+        Figure::plain(
+            format!("the last hour of one key: {of_key} of {records} records"),
+            hour * 1e3,
+            "ms",
+        )
+        .must_be(Threshold::Below(100.0)),
+        Figure::plain(format!("a month of one user: {of_user} records"), month, "s")
+            .must_be(Threshold::Below(5.0)),
+        Figure::plain("memory of their node afterwards", mib(after), "MiB")
+            .by("without them", mib(after) / mib(before)),
+        Figure::plain("their files", mib(disk), "MiB"),
+    ])
+}
+
+fn key_id(record: u64) -> String {
+    Uuid::from_u128(u128::from(record % KEYS + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
+        .to_string()
+}
+
+/// Appends records like a real one to the trail of a node that is stopped, by the code that the node writes it with.
+async fn write_month(
+    cluster: &Cluster,
+    node: &NodeName,
+    mut event: Event<'_>,
+    records: u64,
+) -> anyhow::Result<()> {
+    let begin_ms = u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())? - MONTH_MS;
+    let now = Arc::new(AtomicU64::new(begin_ms));
+    let (clock, folder) = (Arc::clone(&now), cluster.node(node).data().join("audit"));
+    let trail = Trail::open(Options {
+        folder: folder.clone(),
+        region: node.region.clone(),
+        node: node.id,
+        version: "bench".to_owned(),
+        segment_bytes: 32 << 20,
+        keep_ms: u64::MAX,
+        bytes_max: u64::MAX,
+        known: None,
+        clock: Arc::new(move || clock.load(Ordering::Relaxed)),
+        disk: Arc::new(PlainDisk),
+        give_way: || (),
+    })?;
+    for record in 1..=records {
+        now.store(begin_ms + MONTH_MS * record / records, Ordering::Relaxed);
+        let (user, key) = (format!("user-{}", record % USERS), key_id(record));
+        let identity = event.user_identity.as_mut().context("a call has a caller")?;
+        identity.arn = Some(format!("arn:aws:iam::{ACCOUNT}:user/{user}").into());
+        identity.user_name = Some(user.into());
+        let resource = event.resources.first_mut().context("Encrypt has a key")?;
+        resource.arn = format!("arn:aws:kms:{}:{ACCOUNT}:key/{key}", node.region).into();
+        event.event_id = Uuid::from_u128(rand::random()).to_string().into();
+        event.request_id = Some(Uuid::from_u128(rand::random()).to_string().into());
+        let entry = Entry::new(&event, Record::Look);
+        match record % 4_096 {
+            0 => trail.write(entry).await?,
+            _ => trail.write_unheard(entry),
+        }
+    }
+    until("old files to be compressed", Duration::from_secs(600), || async {
+        let files = folder.read_dir()?.flatten();
+        let plain = files
+            .filter(|file| file.path().extension().is_some_and(|kind| kind == "jsonl"))
+            .count();
+        anyhow::ensure!(plain <= 5, "{plain} are not");
+        Ok(())
+    })
+    .await
+}

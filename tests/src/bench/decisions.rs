@@ -1,0 +1,285 @@
+//! What policies, grants and users cost a call, as processor time of the region's nodes; and whether the time of a refusal tells a
+//! stranger that a key is there.
+
+use crate::aws_profiles::AwsCredentials;
+use crate::bench::http::callers::{Call, Callers, Signing, Target};
+use crate::bench::load::each_of;
+use crate::bench::operations::{CALLERS, PLAINTEXT_BYTES};
+use crate::bench::report::{Figure, Threshold, median};
+use crate::bench::run::Form;
+use crate::bench::scale::processor_seconds;
+use crate::cluster::{ACCOUNT, Cluster, Endpoint};
+use crate::names::NodeName;
+use anyhow::Context;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kms_proto::kms::v1::iam_client::IamClient;
+use kms_proto::kms::v1::{CreateGrantRequest, CreateKeyRequest, GrantConstraints, IamRequest};
+use serde_json::{Value, json};
+use std::time::Instant;
+use tonic::transport::Channel;
+
+/// An account with one user, and one key without a policy.
+const EMPTY_ACCOUNT: &str = "444455556666";
+
+struct Part<'a> {
+    cluster: &'a Cluster,
+    node: &'a NodeName,
+    form: &'a Form,
+    callers: Callers,
+    iam: IamClient<Channel>,
+}
+
+/// Measures through a region's leader.
+///
+/// # Errors
+/// When a call is not answered as its policies say.
+pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyhow::Result<Vec<Figure>> {
+    let target = Target::new(
+        cluster.port(node, Endpoint::Http),
+        &cluster.client_ca(),
+        b"http/1.1",
+    )?;
+    let (callers, iam) = (
+        Callers::new(&target, CALLERS),
+        IamClient::new(cluster.caller_channel(node)?),
+    );
+    let part = Part {
+        cluster,
+        node,
+        form,
+        callers,
+        iam,
+    };
+    let thousand = if form.smoke { 10 } else { 1_000 };
+    cluster.make_administrator_at_home(ACCOUNT).await?;
+    let stranger = cluster.make_administrator_at_home(EMPTY_ACCOUNT).await?;
+    let create = Call::new(&target, &node.region, &stranger, "CreateKey", "{}");
+    let made: Value = serde_json::from_slice(&part.callers.call(0, &create.sign()?).await?.1)?;
+    let plain = part.encrypt(&stranger, made["KeyMetadata"]["Arn"].as_str().context("a key")?);
+
+    let guarded = part.key(Some(key_policy())).await?;
+    let (application, volumes) = (part.user("application").await?, part.user("volumes").await?);
+    part.attach_policies("application", &guarded).await?;
+    let in_empty_account = part.grant(&guarded, 0, thousand).await?;
+    let name = format!("Encrypt: 4 KB key policy, ten policies, {thousand} grants");
+    let mut figures = vec![
+        part.compare(name, &part.encrypt(&application, &guarded), &plain, 1.1)
+            .await?,
+    ];
+    figures.push(part.refusals(&stranger, &guarded, 5 * thousand).await?);
+
+    let (users, grants) = (5 * thousand, 50 * thousand);
+    each_of(users - 3, |number| {
+        part.iam("CreateUser", &[("UserName", &format!("user-{number}"))])
+    })
+    .await?;
+    let full = part.key(None).await?;
+    part.grant(&full, 0, grants - 3 * thousand).await?;
+    let (mut costs, mut ratios) = (Vec::new(), Vec::new());
+    for left in [3, 2, 1] {
+        let on_empty_key = part.grant(&part.key(None).await?, 0, thousand).await?;
+        let cost = part.grant(&full, grants - left * thousand, thousand).await?;
+        costs.push(cost);
+        ratios.push(cost / on_empty_key.min(in_empty_account));
+    }
+    let crowd = format!("{users} users, {grants} grants to one of them");
+    figures.push(cost_figure(format!("CreateGrant: {crowd}"), &costs, &ratios, 2.0));
+    figures.push(
+        part.compare(
+            format!("Encrypt: {crowd}"),
+            &part.encrypt(&volumes, &full),
+            &plain,
+            2.0,
+        )
+        .await?,
+    );
+    Ok(figures)
+}
+
+fn cost_figure(name: String, costs: &[f64], ratios: &[f64], ratio_max: f64) -> Figure {
+    Figure::plain(name, median(costs) * 1e6, "us")
+        .by("without them", median(ratios))
+        .ratio_must_be(Threshold::Below(ratio_max))
+}
+
+/// The account decides; beside that, statements about Encrypt for other accounts and denials, none of which applies.
+fn key_policy() -> String {
+    let mut statements =
+        vec![json!({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"})];
+    loop {
+        let text = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+        if text.len() >= 4_096 {
+            return text;
+        }
+        let number = statements.len();
+        let (effect, who) = if number % 4 == 0 {
+            ("Deny", "*")
+        } else {
+            ("Allow", EMPTY_ACCOUNT)
+        };
+        statements.push(json!({
+            "Sid": format!("Team{number}"), "Effect": effect, "Principal": {"AWS": who}, "Resource": "*",
+            "Action": ["kms:Encrypt", "kms:Decrypt", "kms:ReEncrypt*", "kms:GenerateDataKey*", "kms:DescribeKey"],
+            "Condition": {"StringEquals": {"kms:EncryptionContext:team": format!("team-{number}")}},
+        }));
+    }
+}
+
+impl Part<'_> {
+    fn iam(
+        &self,
+        action: &str,
+        parameters: &[(&str, &str)],
+    ) -> impl Future<Output = anyhow::Result<Value>> + use<> {
+        let parameters = parameters
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let request = IamRequest {
+            action: action.to_owned(),
+            parameters: parameters.collect(),
+        };
+        let mut iam = self.iam.clone();
+        async move { Ok(serde_json::from_str(&iam.call(request).await?.into_inner().json)?) }
+    }
+
+    async fn user(&self, name: &str) -> anyhow::Result<AwsCredentials> {
+        self.iam("CreateUser", &[("UserName", name)]).await?;
+        let made = self.iam("CreateAccessKey", &[("UserName", name)]).await?;
+        let text = |member: &str| {
+            made["AccessKey"][member]
+                .as_str()
+                .map(str::to_owned)
+                .context("an access key")
+        };
+        Ok(AwsCredentials {
+            access_key_id: text("AccessKeyId")?,
+            secret_access_key: text("SecretAccessKey")?,
+        })
+    }
+
+    /// Ten policies about Encrypt, of which one is about this key.
+    async fn attach_policies(&self, user: &str, key: &str) -> anyhow::Result<()> {
+        for number in 0..10 {
+            let resource = if number == 0 {
+                key.to_owned()
+            } else {
+                format!("{key}{number}")
+            };
+            let document = json!({"Version": "2012-10-17", "Statement": [
+                {"Effect": "Allow", "Action": ["kms:Encrypt", "kms:Decrypt"], "Resource": resource},
+                {"Effect": "Deny", "Action": "kms:ScheduleKeyDeletion", "Resource": "*"},
+            ]});
+            let name = format!("policy-{number}");
+            self.iam(
+                "CreatePolicy",
+                &[("PolicyName", &name), ("PolicyDocument", &document.to_string())],
+            )
+            .await?;
+            let arn = format!("arn:aws:iam::{ACCOUNT}:policy/{name}");
+            self.iam("AttachUserPolicy", &[("UserName", user), ("PolicyArn", &arn)])
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn key(&self, policy: Option<String>) -> anyhow::Result<String> {
+        let made = self
+            .cluster
+            .kms(self.node)?
+            .create_key(CreateKeyRequest {
+                policy,
+                ..Default::default()
+            })
+            .await?;
+        Ok(made.into_inner().key_metadata.context("a key")?.arn)
+    }
+
+    fn worked(&self) -> anyhow::Result<f64> {
+        processor_seconds(self.cluster, &self.cluster.nodes_of(&self.node.region))
+    }
+
+    /// Makes a grant for each of so many volumes; gives what one has cost.
+    async fn grant(&self, key: &str, first: u64, count: u64) -> anyhow::Result<f64> {
+        let (kms, before) = (self.cluster.kms(self.node)?, self.worked()?);
+        each_of(count, |number| {
+            let request = CreateGrantRequest {
+                key_id: key.to_owned(),
+                grantee_principal: format!("arn:aws:iam::{ACCOUNT}:user/volumes"),
+                operations: vec!["Encrypt".to_owned()],
+                constraints: Some(GrantConstraints {
+                    encryption_context_subset: [("volume".to_owned(), (first + number as u64).to_string())]
+                        .into(),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            let mut kms = kms.clone();
+            async move { Ok(kms.create_grant(request).await.map(drop)?) }
+        })
+        .await?;
+        Ok((self.worked()? - before) / count as f64)
+    }
+
+    fn encrypt(&self, caller: &AwsCredentials, key: &str) -> Call {
+        let plaintext = STANDARD.encode([0x5a; PLAINTEXT_BYTES]);
+        let body = json!({"KeyId": key, "Plaintext": plaintext, "EncryptionContext": {"volume": "7"}});
+        Call::new(
+            self.callers.target(),
+            &self.node.region,
+            caller,
+            "Encrypt",
+            body.to_string(),
+        )
+    }
+
+    async fn compare(
+        &self,
+        name: String,
+        call: &Call,
+        plain: &Call,
+        ratio_max: f64,
+    ) -> anyhow::Result<Figure> {
+        let cost = async |call| {
+            let before = self.worked()?;
+            let measured = self
+                .callers
+                .closed(call, Signing::EachCall, self.form.load)
+                .await?
+                .without_failures()?;
+            anyhow::Ok((self.worked()? - before) / measured.succeeded as f64)
+        };
+        let (mut costs, mut ratios) = (Vec::new(), Vec::new());
+        for _ in 0..self.form.repetitions {
+            let (without, with) = (cost(plain).await?, cost(call).await?);
+            costs.push(with);
+            ratios.push(with / without);
+        }
+        Ok(cost_figure(name, &costs, &ratios, ratio_max))
+    }
+
+    /// A stranger asks for the key, and for one that is not there, in random order.
+    async fn refusals(&self, stranger: &AwsCredentials, key: &str, rounds: u64) -> anyhow::Result<Figure> {
+        let missing = format!("{}000000000000", &key[..key.len() - 12]);
+        let asked = [
+            self.encrypt(stranger, key).sign()?,
+            self.encrypt(stranger, &missing).sign()?,
+        ];
+        let mut times_us = [Vec::new(), Vec::new()];
+        for _ in 0..rounds {
+            let (which, began) = (rand::random_range(0..2), Instant::now());
+            let (_, answer) = self.callers.call(0, &asked[which]).await?;
+            times_us[which].push(began.elapsed().as_secs_f64() * 1e6);
+            anyhow::ensure!(
+                String::from_utf8_lossy(&answer).contains("AccessDenied"),
+                "{answer:?}"
+            );
+        }
+        let [forbidden, missing] = times_us.map(|times| median(&times));
+        Ok(
+            Figure::plain("a stranger is refused that key, median", forbidden, "us")
+                .by("a missing one", forbidden / missing)
+                .ratio_must_be(Threshold::Below(1.02)),
+        )
+    }
+}

@@ -1,0 +1,115 @@
+//! Many keys change while their replicas' regions are down: how fast they catch up, and what that takes of the sender.
+
+use crate::bench::load::each_of;
+use crate::bench::operations::Connections;
+use crate::bench::report::{Figure, Threshold};
+use crate::bench::scale::{memory, mib, processor_seconds};
+use crate::cluster::{Cluster, Endpoint};
+use crate::names::NodeName;
+use anyhow::Context;
+use kms_proto::admin::v1::DescribeReplicationRequest;
+use kms_proto::kms::v1::{CreateKeyRequest, EnableKeyRotationRequest, ReplicateKeyRequest};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const DRAINED_WITHIN: Duration = Duration::from_secs(1_200);
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// On a cluster of three regions of one node each, which is up.
+///
+/// # Errors
+/// When a call fails, or something stays untold.
+pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Result<Vec<Figure>> {
+    let nodes = cluster.nodes();
+    let (sender, receivers) = nodes.split_first().context("a cluster has nodes")?;
+    let connections = Connections::open(cluster, &cluster.address(sender, Endpoint::Client))?;
+    let regions: Arc<[String]> = receivers.iter().map(|node| node.region.clone()).collect();
+    let keys = each_of(count, |number| {
+        let (mut kms, regions) = (connections.client(number), Arc::clone(&regions));
+        async move {
+            let request = CreateKeyRequest {
+                multi_region: Some(true),
+                ..Default::default()
+            };
+            let key_id = kms
+                .create_key(request)
+                .await?
+                .into_inner()
+                .key_metadata
+                .unwrap_or_default()
+                .key_id;
+            for replica_region in regions.iter().cloned() {
+                let key_id = key_id.clone();
+                kms.replicate_key(ReplicateKeyRequest {
+                    key_id,
+                    replica_region,
+                    ..Default::default()
+                })
+                .await?;
+            }
+            Ok(key_id)
+        }
+    })
+    .await?;
+    drained(cluster, sender).await?;
+    receivers.iter().try_for_each(|node| cluster.stop(node))?;
+    each_of(count, |number| {
+        let (mut kms, key_id) = (connections.client(number), keys[number].clone());
+        let request = EnableKeyRotationRequest {
+            key_id,
+            rotation_period_in_days: None,
+        };
+        async move { Ok(kms.enable_key_rotation(request).await.map(drop)?) }
+    })
+    .await?;
+    anyhow::ensure!(untold(cluster, sender).await? == count * 2, "not all keys wait");
+    tokio::time::sleep(rest).await;
+    let before = memory(cluster, sender)?.resident_bytes;
+    let (began, worked) = (Instant::now(), processor_seconds(cluster, &nodes[..1])?);
+    cluster.start_all()?;
+    let most = drained(cluster, sender).await?;
+    let took = began.elapsed().as_secs_f64();
+    let worked = processor_seconds(cluster, &nodes[..1])? - worked;
+    Ok(vec![
+        Figure::plain(
+            format!("{count} changed keys reach two regions, from their start"),
+            count as f64 / took,
+            "keys/s",
+        ),
+        Figure::plain("most memory of the sender meanwhile", mib(most), "MiB")
+            .by("before", mib(most) / mib(before))
+            .ratio_must_be(Threshold::Below(1.2)),
+        Figure::plain("processors that the sender kept busy", worked / took, ""),
+        Figure::plain(
+            "processors that both receivers kept busy",
+            processor_seconds(cluster, receivers)? / took,
+            "",
+        ),
+    ])
+}
+
+async fn untold(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
+    let request = DescribeReplicationRequest {
+        limit: Some(1),
+        ..Default::default()
+    };
+    let shown = cluster
+        .admin(sender)?
+        .describe_replication(request)
+        .await?
+        .into_inner();
+    Ok(shown.peers.iter().map(|peer| peer.outbox_depth).sum())
+}
+
+/// Waits until nothing is left to tell; gives the most memory that the sender had.
+async fn drained(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
+    let (began, mut most) = (Instant::now(), 0);
+    loop {
+        most = most.max(memory(cluster, sender)?.resident_bytes);
+        match untold(cluster, sender).await? {
+            0 => return Ok(most),
+            left => anyhow::ensure!(began.elapsed() < DRAINED_WITHIN, "{left} records are left"),
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
