@@ -1,6 +1,6 @@
 """What is taken away from a user is taken away at every node of the region, once the call that takes it has returned.
 
-Usage: taken_away.py [--rounds N] REGION ENDPOINT...
+Usage: taken_away.py [--rounds N] [--nodes-die] --kmsctl PROGRAM --elsewhere OTHER-REGION REGION ENDPOINT...
 The endpoints are those of the region's nodes. At each of them a user encrypts and decrypts again and again, while an administrator
 gives it the right to do so and takes it away, in each of the ways that there are. Prints a line for each way, and ends with an
 exception at the first request that was sent afterwards and still allowed.
@@ -10,8 +10,10 @@ import argparse
 import collections
 import json
 import random
+import subprocess
 import threading
 import time
+from collections.abc import Iterator
 
 import boto3
 import botocore.exceptions
@@ -31,15 +33,20 @@ CHANGED = threading.Event()
 
 arguments = argparse.ArgumentParser()
 arguments.add_argument("--rounds", type=int, default=1)
+arguments.add_argument("--nodes-die", action="store_true")
+arguments.add_argument("--kmsctl", required=True)
+arguments.add_argument("--elsewhere", required=True)
 arguments.add_argument("region")
 arguments.add_argument("endpoints", nargs="+")
 ARGUMENTS = arguments.parse_args()
+# Where nodes die an administrator repeats its call, as SDKs do, and a request that nobody could decide counts for nothing.
+PATIENT = CLIENT.merge(Config(retries={"total_max_attempts": 10})) if ARGUMENTS.nodes_die else CLIENT
 
 SESSION = boto3.Session(profile_name=f"concord-{ARGUMENTS.region}")
-ACCOUNT = SESSION.client("sts", config=CLIENT).get_caller_identity()["Account"]
+ACCOUNT = SESSION.client("sts", config=PATIENT).get_caller_identity()["Account"]
 USER_ARN = f"arn:aws:iam::{ACCOUNT}:user/{USER}"
 ADMINISTRATORS = {
-    service: [SESSION.client(service, config=CLIENT, endpoint_url=endpoint) for endpoint in ARGUMENTS.endpoints]
+    service: [SESSION.client(service, config=PATIENT, endpoint_url=endpoint) for endpoint in ARGUMENTS.endpoints]
     for service in ("iam", "kms")
 }
 
@@ -215,6 +222,29 @@ def an_access_key_is_made_inactive():
     iam().update_access_key(UserName=USER, AccessKeyId=key, Status="Active")
 
 
+def blocks(*words: str) -> None:
+    command = [ARGUMENTS.kmsctl, "--context", ARGUMENTS.region, "--timeout", "30s", "blocks", *words]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+
+def the_user_is_blocked() -> Iterator[None]:
+    iam().put_user_policy(**OWN, PolicyDocument=USE)
+    yield
+    blocks("add", USER_ARN, "--reason", "watched")
+    yield
+    iam().delete_user_policy(**OWN)
+    blocks("remove", USER_ARN)
+
+
+def a_role_is_deleted() -> Iterator[None]:
+    """For watchers in a session of the role. Its grant stays."""
+    role = f"arn:aws:iam::{ACCOUNT}:role/{USER}"
+    kms().create_grant(KeyId=KEY, GranteePrincipal=role, Operations=["Encrypt", "Decrypt"])
+    yield
+    iam().delete_role(RoleName=USER)
+    yield
+
+
 def an_access_key_is_deleted():
     """The last way: the user ends with it, and the grant stays."""
     key = iam().list_access_keys(UserName=USER)["AccessKeyMetadata"][0]["AccessKeyId"]
@@ -243,11 +273,12 @@ WAYS = [
     a_grant_is_revoked,
     a_grant_is_retired,
     an_access_key_is_made_inactive,
+    the_user_is_blocked,
 ]
 
 
-def client(endpoint, credentials):
-    return SESSION.client("kms", config=CLIENT, endpoint_url=endpoint, **credentials)
+def client(endpoint, credentials, config=PATIENT):
+    return SESSION.client("kms", config=config, endpoint_url=endpoint, **credentials)
 
 
 def is_allowed(client, call):
@@ -266,18 +297,21 @@ class Watcher(threading.Thread):
     def __init__(self, endpoint, call, credentials):
         super().__init__(daemon=True)
         self.endpoint, self.call, self.ends, self.failure = endpoint, call, False, None
-        self.client = client(endpoint, credentials)
+        self.client = client(endpoint, credentials, CLIENT)
         # When a request was sent, and whether it was allowed.
         self.answers = collections.deque(maxlen=1_000)
 
     def run(self):
-        try:
-            while not self.ends:
-                sent = time.monotonic()
+        while not self.ends and not self.failure:
+            sent = time.monotonic()
+            try:
                 self.answers.append((sent, is_allowed(self.client, self.call)))
-                CHANGED.wait(PAUSE_S)
-        except (REFUSAL, botocore.exceptions.BotoCoreError) as failure:
-            self.failure = failure
+            except (REFUSAL, botocore.exceptions.BotoCoreError) as failure:
+                is_decided = isinstance(failure, REFUSAL) and failure.response["ResponseMetadata"]["HTTPStatusCode"] < 500
+                self.failure = failure if is_decided or not ARGUMENTS.nodes_die else None
+            CHANGED.wait(PAUSE_S)
+            # While they wait for a node to come back, they leave it the processors.
+            time.sleep(PAUSE_S / 3 if ARGUMENTS.nodes_die else 0)
 
     def since(self, moment):
         """Whether requests that were sent after this moment were allowed."""
@@ -325,28 +359,75 @@ def a_user_made_again_has_nothing():
 
 def new_user():
     iam().create_user(UserName=USER)
-    key = iam().create_access_key(UserName=USER)["AccessKey"]
+    return new_access_key()
+
+
+def new_access_key() -> dict[str, str]:
+    """A secret is told once: an access key whose answer went with its node is made again."""
+    key: dict[str, str] = {}
+
+    def make() -> bool:
+        for lost in iam().list_access_keys(UserName=USER)["AccessKeyMetadata"]:
+            iam().delete_access_key(UserName=USER, AccessKeyId=lost["AccessKeyId"])
+        key.update(iam().create_access_key(UserName=USER)["AccessKey"])
+        return len(iam().list_access_keys(UserName=USER)["AccessKeyMetadata"]) == 1
+
+    until("an access key", make, REFUSAL if ARGUMENTS.nodes_die else ())
     return {"aws_access_key_id": key["AccessKeyId"], "aws_secret_access_key": key["SecretAccessKey"]}
+
+
+def new_session() -> dict[str, str]:
+    trust = {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "sts:AssumeRole"}
+    document = json.dumps({"Version": "2012-10-17", "Statement": [trust]})
+    role = iam().create_role(RoleName=USER, AssumeRolePolicyDocument=document)["Role"]["Arn"]
+    given = SESSION.client("sts", config=PATIENT).assume_role(RoleArn=role, RoleSessionName="watched")["Credentials"]
+    return {
+        "aws_access_key_id": given["AccessKeyId"],
+        "aws_secret_access_key": given["SecretAccessKey"],
+        "aws_session_token": given["SessionToken"],
+    }
+
+
+def another_region_follows() -> float:
+    """Answers after how many seconds."""
+    profile = f"concord-{ARGUMENTS.elsewhere}"
+    there = boto3.Session(profile_name=profile).client("kms", config=CLIENT, **new_user())
+
+    def may_list() -> bool:
+        try:
+            return bool(there.list_keys())
+        except REFUSAL as error:
+            assert error.response["Error"]["Code"] in REFUSED, error
+            return False
+
+    iam().put_user_policy(**OWN, PolicyDocument=NOTHING)
+    until("the right in the other region", may_list, ())
+    iam().delete_user_policy(**OWN)
+    taken_at = time.monotonic()
+    until("its end there", lambda: not may_list(), ())
+    return time.monotonic() - taken_at
 
 
 def main():
     refused = collections.Counter()
     for _ in range(ARGUMENTS.rounds):
-        credentials = new_user()
-        watchers = [Watcher(endpoint, call, credentials) for endpoint in ARGUMENTS.endpoints for call in CALLS]
-        for watcher in watchers:
-            watcher.start()
-        for way in [*random.sample(WAYS, len(WAYS)), an_access_key_is_deleted]:
-            refused[way] += play(way, watchers)
-        for watcher in watchers:
-            watcher.ends = True
-            watcher.join()
+        of_user = [*random.sample(WAYS, len(WAYS)), an_access_key_is_deleted]
+        for credentials, ways in (new_user(), of_user), (new_session(), [a_role_is_deleted]):
+            watchers = [Watcher(endpoint, call, credentials) for endpoint in ARGUMENTS.endpoints for call in CALLS]
+            for watcher in watchers:
+                watcher.start()
+            for way in ways:
+                refused[way] += play(way, watchers)
+            for watcher in watchers:
+                watcher.ends = True
+                watcher.join()
         a_user_made_again_has_nothing()
     iam().delete_group(GroupName=USER)
     for arn in (MANAGED, HARMLESS):
         iam().delete_policy(PolicyArn=arn)
     for way, number in refused.items():
         print(f"{way.__name__.replace('_', ' ')}: {number} requests were sent afterwards and refused")
+    print(f"another region follows within {another_region_follows() * 1000:.0f} ms")
 
 
 main()

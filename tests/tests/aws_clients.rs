@@ -2,6 +2,7 @@
 //! One cluster serves them all, one after another.
 
 mod examples;
+mod taken_away;
 mod workplace;
 
 use kms_tests::summary::{figure, skipped};
@@ -62,30 +63,6 @@ async fn unmodified_aws_clients_work_against_two_regions() -> anyhow::Result<()>
         }
     }
     examples::run(&place).await?;
-    cluster.passed();
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_is_taken_away_from_a_user_is_gone_at_every_node() -> anyhow::Result<()> {
-    const PROMISE: &str = "AWS clients, rights that are taken away";
-    let cluster = TestCluster::start("taken_away", &REGIONS[..1], 3).await?;
-    cluster.make_aws_profiles().await?;
-    let place = Workplace::new(&cluster)?;
-    let program = "taken_away.py";
-    match place.program(Runtime::Python, program) {
-        None => skipped(PROMISE, Runtime::Python.absent()),
-        Some(mut command) => {
-            let nodes = place.http_ports(REGIONS[0]);
-            let endpoints = nodes.map(|port| format!("http://127.0.0.1:{port}"));
-            let kept = place
-                .run(program, command.arg(REGIONS[0]).args(endpoints))
-                .await?;
-            let (ways, seconds) = (kept.output.lines().count(), kept.took.as_secs_f32());
-            anyhow::ensure!(ways > 10, "{program} took hardly anything away");
-            figure(PROMISE, &format!("in {ways} ways in {seconds:.1} s"));
-        }
-    }
     cluster.passed();
     Ok(())
 }
