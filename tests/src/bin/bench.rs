@@ -189,14 +189,16 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What is promised is promised of nodes with locked memory, and the cluster's mode lets them go on without.
+/// What is promised is promised of nodes with locked memory, and the cluster's mode lets them go on without. A part of the bench
+/// says so, and goes on.
 fn must_be_locked(cluster: &Cluster, form: &Form) -> anyhow::Result<()> {
     for node in cluster.nodes_of(REGIONS[0]) {
         if memory(cluster, &node)?.locked_bytes > 0 {
             continue;
         }
         let why = format!("{node} could not lock its memory (mlockall): raise RLIMIT_MEMLOCK");
-        anyhow::ensure!(form.smoke, "{why}");
+        let is_part = form.only.is_some() || form.aws_clients_only || form.sizes_only;
+        anyhow::ensure!(form.smoke || is_part, "{why}");
         skipped("bench with locked memory", &why);
     }
     Ok(())
