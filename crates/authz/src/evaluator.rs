@@ -3,7 +3,7 @@
 use crate::facts::RequestFacts;
 use crate::grants::is_granted;
 use crate::identity::Identity;
-use crate::key_policy::principal_named;
+use crate::key_policy::{principal_named, resource_named};
 use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict};
 use kms_domain::iam::IamResource;
 use kms_domain::identity::IdentityId;
@@ -41,7 +41,7 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
     let mut reasons: Vec<Reason> = match (refusal, identity) {
         (Some(refusal), _) => request.resources.iter().map(|_| refusal).collect(),
         (None, None) => request.resources.iter().map(|_| Reason::AccessKeyEnded).collect(),
-        (None, Some(identity)) => asked.reasons(identity),
+        (None, Some(identity)) => asked.reasons(identity, &mut depended_on),
     };
     if reasons.is_empty() {
         reasons.push(Reason::NothingNamed);
@@ -139,7 +139,7 @@ struct Asked<'a> {
 
 impl Asked<'_> {
     /// One for each resource.
-    fn reasons(&self, identity: Identity<'_>) -> Vec<Reason> {
+    fn reasons(&self, identity: Identity<'_>, guard: &mut Guard) -> Vec<Reason> {
         let resources = &self.request.resources;
         let quick: Option<Vec<Reason>> = resources
             .iter()
@@ -147,9 +147,29 @@ impl Asked<'_> {
             .collect();
         quick.unwrap_or_else(|| {
             let identity = identity.spelled_out(self.state, &self.request.context.caller);
+            self.note_rows_for_policies(&identity, guard);
             let reason = |resource| self.by_policies(&identity, resource);
             resources.iter().map(reason).collect()
         })
+    }
+
+    /// Policies see more than the caller's rights: the user whom a certificate names, and path, tags and boundary of what is asked for.
+    fn note_rows_for_policies(&self, identity: &Identity<'_>, guard: &mut Guard) {
+        let asked_for = self
+            .request
+            .resources
+            .iter()
+            .filter_map(|resource| match resource {
+                Resource::Iam(_, arn) => resource_named(self.state, arn).map(|row| &**row),
+                _ => None,
+            });
+        for row in asked_for.chain(identity.user) {
+            let read = (row.id, Some(row.revision));
+            // No guard holds that names somebody who is blocked, and those have to be managed, too.
+            if !guard.iam.contains(&read) && self.state.block(&IdentityId::IamResource(row.id)).is_none() {
+                guard.iam.push(read);
+            }
+        }
     }
 
     /// What is clear before anybody reads a policy: that is nearly every request of an administrator.
@@ -186,13 +206,15 @@ impl Asked<'_> {
         if let Some(reason) = self.without_policies(identity, resource) {
             return reason;
         }
-        let decision = match self.judged(identity, resource) {
-            Ok(decision) => decision,
-            Err(reason) => return reason,
-        };
+        if identity.is_incomplete {
+            return Reason::PolicyMissing;
+        }
         let account = self.request.context.caller.principal().account();
-        if decision.allowed || resource.account().is_none_or(|owner| owner == account) {
-            return Reason::Policies(decision.reason);
+        let is_own = resource.account().is_none_or(|owner| owner == account);
+        match self.judged(identity, resource) {
+            Ok(decision) if decision.allowed || is_own => return Reason::Policies(decision.reason),
+            Err(reason) if is_own => return reason,
+            _ => {}
         }
         // What its own policies say of a key that lets everybody in is for the caller to hear, whether there is that key or not.
         let open = Self {
@@ -209,9 +231,6 @@ impl Asked<'_> {
     }
 
     fn judged(&self, identity: &Identity<'_>, resource: &Resource) -> Result<kms_policy::Decision, Reason> {
-        if identity.is_incomplete {
-            return Err(Reason::PolicyMissing);
-        }
         let (state, request) = (self.state, self.request);
         let principal = request.context.caller.principal();
         let (account, owner) = (
@@ -270,24 +289,46 @@ impl Asked<'_> {
             arn: principal.arn(),
             kind,
         };
-        Ok(kms_policy::decide(
-            &kms_policy::Request {
-                caller,
-                action: &request.action.to_string(),
-                resource: &resource.arn(&request.context.region),
-                owner: owner.as_str(),
-                facts: &facts,
-            },
-            &Policies {
-                resource: document.map(|document| ResourcePolicy {
-                    document,
-                    ids: &|_| None,
-                }),
-                identity: &identity.documents,
-                boundary: identity.boundary,
-                session: &identity.session,
-                grant: is_granted.then_some(grantee),
-            },
-        ))
+        let question = kms_policy::Request {
+            caller,
+            action: &request.action.to_string(),
+            resource: &resource.arn(&request.context.region),
+            owner: owner.as_str(),
+            facts: &facts,
+        };
+        let is_stranger = owner != account && !is_granted && self.key_policy.is_none();
+        if is_stranger && !document.is_some_and(|document| consents(document, &question)) {
+            return Err(Reason::OtherAccount);
+        }
+        let policies = Policies {
+            identity: &identity.documents,
+            boundary: identity.boundary,
+            session: &identity.session,
+            grant: is_granted.then_some(grantee),
+            ..alone(document)
+        };
+        Ok(kms_policy::decide(&question, &policies))
+    }
+}
+
+/// Whether a key's or role's policy lets a caller of another account in, whatever that account says. It is asked first, so that the time of a
+/// refusal tells nothing: a policy that does not name the caller is not gone through, and the caller's own policies, which it can make as slow as
+/// it likes for one tag or key spec, never see a key that is closed to it.
+fn consents(document: &Document, question: &kms_policy::Request<'_>) -> bool {
+    document.may_let_in(&question.caller)
+        && !is_of_key(kms_policy::decide(question, &alone(Some(document))).reason)
+}
+
+/// The policy of a resource, and no other.
+fn alone(document: Option<&Document>) -> Policies<'_> {
+    Policies {
+        resource: document.map(|document| ResourcePolicy {
+            document,
+            ids: &|_| None,
+        }),
+        identity: &[],
+        boundary: None,
+        session: &[],
+        grant: None,
     }
 }

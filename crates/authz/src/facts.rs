@@ -25,8 +25,16 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) caller: (&'a str, &'a str),
 }
 
+#[cfg(test)]
+thread_local! {
+    /// What conditions have asked on this thread: the work of a decision, told without a clock.
+    pub(crate) static ASKED: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
+}
+
 impl Facts for RequestFacts<'_> {
     fn fact(&self, key: &str) -> Fact<'_> {
+        #[cfg(test)]
+        ASKED.with_borrow_mut(|asked| asked.push(key.to_owned()));
         if let Some(given) = self.request.parameters.get(key) {
             return given;
         }

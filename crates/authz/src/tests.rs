@@ -188,16 +188,19 @@ impl Identities {
     }
 
     fn run(&mut self, command: Command) {
+        self.run_under(Guard::default(), command).expect("applied");
+    }
+
+    fn run_under(&mut self, guard: Guard, command: Command) -> Result<(), KmsError> {
         self.log_index += 1;
         let proposal = Proposal {
             time: Timestamp(1),
             principal: None,
             request: None,
-            guard: Guard::default(),
+            guard,
             command,
         };
-        let applied = self.state.apply(self.log_index, &proposal);
-        assert!(applied.result.is_ok(), "{:?}", applied.result);
+        self.state.apply(self.log_index, &proposal).result.map(drop)
     }
 
     fn set_account(&mut self, enabled: bool) {

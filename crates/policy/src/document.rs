@@ -8,7 +8,7 @@ use crate::json::Json;
 use crate::malformed::quoted;
 use crate::statement::{Effect, Statement};
 use crate::template::Variables;
-use crate::{Malformed, PrincipalName};
+use crate::{Caller, CallerKind, Malformed, PrincipalName};
 
 const VERSION_WITH_VARIABLES: &str = "2012-10-17";
 const VERSION_WITHOUT: &str = "2008-10-17";
@@ -30,6 +30,8 @@ pub struct Document {
     variables: Variables,
     statements: Vec<Statement>,
     principals: Vec<PrincipalName>,
+    /// Those whom an Allow names.
+    welcome: BTreeSet<PrincipalName>,
     keys: BTreeSet<String>,
     size: usize,
 }
@@ -61,6 +63,12 @@ impl Document {
         Ok(Self {
             variables,
             principals: principals(&statements),
+            welcome: statements
+                .iter()
+                .filter(|statement| statement.effect == Effect::Allow)
+                .filter_map(|statement| statement.principals.as_ref())
+                .flat_map(|principals| principals.names.iter().cloned())
+                .collect(),
             keys: statements
                 .iter()
                 .flat_map(Statement::keys)
@@ -82,6 +90,25 @@ impl Document {
     /// Every principal that a Principal or NotPrincipal names, each once.
     pub fn principals(&self) -> impl Iterator<Item = &PrincipalName> {
         self.principals.iter()
+    }
+
+    /// Whether an Allow names a caller as it is called now, its role, its account or everybody, for whatever action and under whatever
+    /// conditions. It reads no statement.
+    pub fn may_let_in(&self, caller: &Caller<'_>) -> bool {
+        use PrincipalName::{Account, Anyone, Arn, Federated, Id, Service};
+        let names = |name: PrincipalName| self.welcome.contains(&name);
+        names(Anyone)
+            || names(Account(caller.account.into()))
+            || names(Arn(caller.arn.into()))
+            || match caller.kind {
+                CallerKind::Root => false,
+                CallerKind::User { id } => names(Id(id.into())),
+                CallerKind::Session { role_arn, role_id } => {
+                    names(Arn(role_arn.into())) || names(Id(role_id.into()))
+                }
+                CallerKind::Federated { provider } => names(Federated(provider.into())),
+                CallerKind::Service { name } => names(Service(name.into())),
+            }
     }
 
     /// Every condition key and policy variable that it reads, in lower case, each once, sorted.

@@ -1,6 +1,8 @@
 //! What policies and grants of an account say, on whole states. How documents are read and compared is tested in `kms-policy`.
 
 mod every_operation;
+mod stale;
+mod strangers;
 
 use super::{Identities, access_key_id, account, request, signer};
 use crate::key_policy::{default_policy, policy_kept, policy_shown, principals_shown, read_policy};

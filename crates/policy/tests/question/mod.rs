@@ -10,7 +10,7 @@ use kms_policy::{
 use serde_json::Value;
 
 /// Who may do what to which resource.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Question {
     /// The caller's account.
     pub(crate) account: String,
@@ -56,7 +56,7 @@ pub(crate) enum Said {
 }
 
 /// The policy of the resource itself.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Guarded {
     pub(crate) policy: Value,
     pub(crate) kind: Kind,
@@ -155,6 +155,14 @@ pub(crate) fn ask_engine(question: &Question) -> Result<Answer, String> {
             grant: question.grant,
         },
     );
+    // Whoever comes in from another account by the resource's policy is among those whom that says it may let in.
+    if decision.allowed && question.account != question.owner && question.grant.is_none() {
+        assert!(
+            guarded
+                .as_ref()
+                .is_some_and(|document| document.may_let_in(&request.caller))
+        );
+    }
     let (message, statement) = match decision.reason {
         Reason::Allowed(statement) => ("", Some(statement)),
         Reason::AllowedByGrant | Reason::AllowedAsRoot => ("", None),

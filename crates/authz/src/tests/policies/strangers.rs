@@ -1,0 +1,122 @@
+//! A key that does not let a caller of another account in is to that caller like none: the same words, after the same work.
+
+use super::{Account, ENCRYPT};
+use crate::facts::ASKED;
+use crate::tests::{context, key_of, request};
+use crate::{Action, Resource, authorize};
+use kms_domain::command::CreateAccount;
+use kms_domain::iam::IamResource;
+use kms_domain::key::Key;
+use kms_domain::vocabulary::{IamId, IamKind, KeyReference, Timestamp};
+use kms_domain::{Command, KmsError, Operation, Resolved};
+use std::sync::Arc;
+
+const OWNER: &str = "444455556666";
+
+/// What strangers may write for themselves. The last would make a decision the longer if it could see the key's tag.
+const OWN_POLICIES: [&str; 4] = [
+    r#"{"Effect":"Allow","Action":"*","Resource":"*"}"#,
+    r#"{"Effect":"Allow","Action":"iam:*","Resource":"*"}"#,
+    r#"{"Effect":"Deny","Action":"*","Resource":"*"}"#,
+    r#"{"Effect":"Deny","Action":"*","Resource":"*","Condition":{
+        "StringEquals":{"aws:ResourceTag/Team":"payroll"},"StringLike":{"aws:username":"*a*"}}}"#,
+];
+
+/// So many statements that ask for the caller's account, and want another one.
+fn policy(effect: &str, principal: &str, count: usize) -> String {
+    let statement = format!(
+        r#"{{"Effect":"{effect}","Principal":{{"AWS":"{principal}"}},"Action":"kms:*","Resource":"*",
+        "Condition":{{"StringEquals":{{"kms:CallerAccount":"{OWNER}"}}}}}}"#
+    );
+    format!(r#"{{"Statement":[{}]}}"#, vec![statement; count].join(","))
+}
+
+/// A key like the account's own, of another account.
+fn foreign_key(account: &Account, policy: &str) -> Resource {
+    let own = account
+        .state()
+        .resolve(account.key.account, &KeyReference::KeyId(account.key.key_id));
+    let name = key_of(OWNER);
+    Resource::Key(Resolved {
+        key: Arc::new(Key {
+            name,
+            policy: policy.into(),
+            ..Key::clone(&own.expect("the key").key)
+        }),
+        arn: account.state().key_arn(&name).expect("an arn"),
+        alias: None,
+    })
+}
+
+/// What the account's user is told, and what conditions have asked until then.
+fn refused(account: &Account, action: Action, resource: &Resource) -> (KmsError, Vec<String>) {
+    let (state, context) = (Arc::new(account.state().clone()), context(&account.caller()));
+    ASKED.take();
+    let denied = authorize(&state, request(&context, action, vec![resource.clone()])).expect_err("denied");
+    (denied.into(), ASKED.take())
+}
+
+#[test]
+fn a_forbidden_key_costs_a_stranger_the_work_of_a_missing_one_and_gets_the_same_words() {
+    let (mut account, missing) = (Account::new(), Resource::AbsentKey(key_of(OWNER)));
+    let keys = [
+        ("the default policy", String::new()),
+        ("many Allows for others", policy("Allow", OWNER, 180)),
+        ("many Denys for everybody", policy("Deny", "*", 180)),
+        ("a policy that cannot be read", "{".to_owned()),
+    ]
+    .map(|(what, policy)| (what, foreign_key(&account, &policy)));
+    for own in OWN_POLICIES {
+        account.restrict(own);
+        for action in Operation::ALL.iter().copied().map(Action::Kms) {
+            for (what, key) in &keys {
+                assert_eq!(
+                    refused(&account, action, key),
+                    refused(&account, action, &missing),
+                    "{action}, {what}, {own}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_key_that_is_for_everybody_under_conditions_costs_those_and_shows_a_strangers_policies_nothing() {
+    let (mut account, missing) = (Account::new(), Resource::AbsentKey(key_of(OWNER)));
+    let key = foreign_key(&account, &policy("Allow", "*", 1));
+    for own in OWN_POLICIES {
+        account.restrict(own);
+        let (words, mut work) = refused(&account, ENCRYPT, &missing);
+        work.insert(0, "kms:calleraccount".to_owned());
+        assert_eq!(refused(&account, ENCRYPT, &key), (words, work), "{own}");
+    }
+}
+
+#[test]
+fn a_role_that_does_not_trust_a_stranger_is_like_none() {
+    let (id, assume) = (key_of(OWNER).account, Action::Sts("AssumeRole"));
+    let trust =
+        format!(r#"{{"Statement":{{"Effect":"Allow","Principal":{{"AWS":"{OWNER}"}},"Action":"sts:*"}}}}"#);
+    for own in OWN_POLICIES {
+        let mut account = Account::new();
+        account.restrict(own);
+        account.identities.run(Command::CreateAccount(CreateAccount {
+            id,
+            name: "Other".into(),
+        }));
+        let role = IamResource {
+            trust: Some(trust.as_str().into()),
+            ..IamResource::new(
+                IamId::from_random(IamKind::Role, [1; 17]),
+                id,
+                "job",
+                Timestamp(1),
+                account.user().home,
+            )
+        };
+        let wanted = Resource::Role(id, role.arn());
+        let while_missing = refused(&account, assume, &wanted);
+        account.put(role);
+        assert_eq!(refused(&account, assume, &wanted), while_missing, "{own}");
+    }
+}
