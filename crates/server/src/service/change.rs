@@ -54,6 +54,21 @@ impl Decided {
         self.guard.keys.push((key, None));
         self
     }
+
+    /// It rests on the keys and aliases of another right, too: moving an alias needs the key from which it is taken. Absent keys are left out,
+    /// since a replica that is to be made is asked for under the name that its primary has here.
+    fn rest_on(&mut self, other: &Guard) {
+        for key in other.keys.iter().filter(|(_, revision)| revision.is_some()) {
+            if !self.guard.keys.contains(key) {
+                self.guard.keys.push(*key);
+            }
+        }
+        for alias in &other.aliases {
+            if !self.guard.aliases.contains(alias) {
+                self.guard.aliases.push(alias.clone());
+            }
+        }
+    }
 }
 
 /// A change that was made, now or when the same request came before.
@@ -214,7 +229,10 @@ async fn attempt<A: Copy + Into<Action>, T>(
     if let Some(remembered) = view.state.remembered(call.principal(), &wanted.request) {
         return Ok(Attempt::Answered(remembered, allowed, Answered::In(view)));
     }
-    let decided = decide(&allowed)?;
+    let mut decided = decide(&allowed)?;
+    for ruling in call.decided().iter() {
+        decided.rest_on(&ruling.decision.depended_on);
+    }
     let proposal = Proposal {
         time: (wanted.now)(),
         principal: Some(call.principal().clone()),
@@ -253,5 +271,7 @@ async fn view_at(
     })
 }
 
+#[cfg(test)]
+mod overtaken;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,134 @@
+//! A change that needs several rights, and is overtaken on its way into the log.
+
+use super::{Decided, Region, Wanted, carry_out};
+use crate::errors::OperationError;
+use crate::testing::{call, founded_state};
+use kms_authz::Authorized;
+use kms_domain::command::{CreateKey, DeleteAlias, NewMaterial, PutKeyPolicy, RaiseFeatureLevel, SetAlias};
+use kms_domain::key::{KeyName, WrappedMaterial};
+use kms_domain::proposal::RequestKey;
+use kms_domain::vocabulary::{AliasName, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp};
+use kms_domain::{Command, Guard, Operation, Proposal, Reply, State};
+use kms_raft::{Applied, AppliedId, ProposeError, ReadError, View};
+use std::future::{Future, ready};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The real state machine, to which something else happens before every proposal.
+struct Overtaking {
+    state: Mutex<State>,
+    first: Command,
+}
+
+impl Overtaking {
+    fn run(&self, command: Command) {
+        let proposal = Proposal {
+            time: Timestamp(1),
+            principal: None,
+            request: None,
+            guard: Guard::default(),
+            command,
+        };
+        self.state.lock().unwrap().apply(2, &proposal).result.unwrap();
+    }
+}
+
+impl Region for Overtaking {
+    fn read(&self, _: Instant) -> impl Future<Output = Result<Arc<View>, ReadError>> + Send {
+        ready(Ok(self.view()))
+    }
+
+    fn view(&self) -> Arc<View> {
+        Arc::new(View {
+            state: Arc::new(self.state.lock().unwrap().clone()),
+            applied: Some(AppliedId { term: 1, index: 3 }),
+            ..View::default()
+        })
+    }
+
+    fn propose(
+        &self,
+        proposal: &Proposal,
+        _: Instant,
+    ) -> impl Future<Output = Result<Applied, ProposeError>> + Send {
+        self.run(self.first.clone());
+        let reply = self.state.lock().unwrap().apply(3, proposal).result;
+        ready(Ok(Applied { log_index: 3, reply }))
+    }
+}
+
+fn create(name: KeyName) -> Command {
+    Command::CreateKey(Box::new(CreateKey {
+        name,
+        spec: KeySpec::SymmetricDefault,
+        usage: KeyUsage::EncryptDecrypt,
+        origin: KeyOrigin::AwsKms,
+        description: String::new(),
+        policy: String::new(),
+        tags: Default::default(),
+        multi_region: None,
+        material: Some(NewMaterial {
+            material_id: MaterialId([1; 32]),
+            wrapped: WrappedMaterial {
+                wrapping_key: 1,
+                bytes: [0; 40].into(),
+            },
+        }),
+    }))
+}
+
+/// Deletes an alias, whose key is given a policy with this effect meanwhile.
+async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
+    let call = call(Operation::DeleteAlias, Duration::from_secs(10));
+    let (account, key_id) = (call.account(), KeyId::uuid([7; 16]));
+    let key = KeyName { account, key_id };
+    let alias: AliasName = "alias/a".parse().unwrap();
+    let policy =
+        format!(r#"{{"Statement":{{"Effect":"{effect}","Principal":"*","Action":"kms:*","Resource":"*"}}}}"#);
+    let region = Overtaking {
+        state: Mutex::new(founded_state()),
+        first: Command::PutKeyPolicy(PutKeyPolicy { key, policy }),
+    };
+    region.run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level: 7 }));
+    region.run(create(key));
+    region.run(Command::CreateAlias(SetAlias {
+        key,
+        alias: alias.clone(),
+    }));
+    let wanted = Wanted {
+        call: &call,
+        request: RequestKey {
+            operation: "DeleteAlias".to_owned(),
+            id: "1".to_owned(),
+            parameters_hash: [0; 32],
+        },
+        deadline: call.deadline,
+        now: &|| Timestamp(1),
+    };
+    let command = Command::DeleteAlias(DeleteAlias {
+        account,
+        alias: alias.clone(),
+    });
+    let changed = carry_out(
+        &region,
+        &wanted,
+        |asked| {
+            asked.key_of_alias(&alias)?;
+            // As ReplicateKey asks for the tags of a replica.
+            asked.new_key(key)?;
+            asked.alias(&alias)
+        },
+        |allowed: &Authorized| Ok(Decided::new(allowed, command.clone())),
+    );
+    Ok(changed.await?.reply)
+}
+
+#[tokio::test]
+async fn an_alias_is_not_taken_from_a_key_that_has_forbidden_it_meanwhile() {
+    assert_eq!(delete_alias("Allow").await, Ok(Reply::Done));
+    assert_eq!(
+        delete_alias("Deny").await.unwrap_err().exception(),
+        "AccessDeniedException"
+    );
+}
