@@ -3,6 +3,7 @@
 //! - `decisions/*.json` are decisions that AWS's pages state; every one is asked of the engine.
 //! - `second_opinion` is an evaluator of its own, written from the same pages, plain and slow. It has to answer the tables, too.
 //! - `random` gives both evaluators policies and requests that nearly match, and wants one answer.
+//! - `iam-simulate` is a public evaluator, which gets the same; its README explains where it answers otherwise.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 

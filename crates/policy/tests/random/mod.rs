@@ -5,7 +5,9 @@
 //! seed alone. What fails is made small and becomes a decision in the tables, under the rule that was broken.
 
 mod conditions;
+mod differences;
 mod documents;
+mod public;
 mod requests;
 
 use std::collections::BTreeMap;
