@@ -6,6 +6,7 @@
 mod fetch;
 mod refused;
 mod token;
+mod turns;
 
 pub(crate) use fetch::Fetcher;
 pub use refused::TokenRefused;
@@ -19,17 +20,15 @@ use kms_domain::iam::{IamResource, ProviderKeys};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_raft::Node;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use turns::{Told, Turn, Turns};
 
 /// Keys that were fetched this long ago are asked for again, while they are used.
 const FRESH_MS: u64 = 3_600_000;
 /// Keys that were fetched this long ago are used no more: the provider may have given them up long since.
 const KEPT_MS: u64 = 24 * 3_600_000;
-/// A provider is asked no more often, whatever tokens name.
-const ASKED_EVERY: Duration = Duration::from_secs(5);
 /// Longest wait for the region to keep what a provider has told.
 const KEEPING_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -39,11 +38,8 @@ pub(crate) struct WebIdentities {
     node: Node,
     clock: Clock,
     fetcher: Arc<Fetcher>,
-    asked: Arc<Mutex<BTreeMap<IamId, Arc<LastAsked>>>>,
+    turns: Arc<Turns>,
 }
-
-/// When a provider was asked for its keys last, and what it told. Whoever asks holds the lock.
-type LastAsked = tokio::sync::Mutex<Option<(Instant, Result<Arc<str>, TokenRefused>)>>;
 
 impl WebIdentities {
     pub(crate) fn new(node: Node, clock: Clock, fetcher: Arc<Fetcher>) -> Self {
@@ -51,7 +47,7 @@ impl WebIdentities {
             node,
             clock,
             fetcher,
-            asked: Arc::default(),
+            turns: Arc::default(),
         }
     }
 
@@ -97,26 +93,22 @@ impl WebIdentities {
             let age = self.clock.now().since_ms(known.fetched);
             let keys = token::read_keys(&known.key_set)?;
             if age < KEPT_MS && key_id.is_none_or(|id| keys.find(id).is_some()) {
-                if age >= FRESH_MS {
+                if age >= FRESH_MS
+                    && let Some(turn) = self.turns.if_due(id, Instant::now())
+                {
                     let (this, address) = (self.clone(), address.to_owned());
-                    tokio::spawn(async move { this.ask(id, &address).await });
+                    tokio::spawn(async move { this.ask(turn, id, &address).await });
                 }
                 return Ok(keys);
             }
         }
-        token::read_keys(&self.ask(id, address).await?)
+        let turn = self.turns.wait(id, Instant::now()).await;
+        token::read_keys(&self.ask(turn, id, address).await?)
     }
 
     /// Asks a provider for its keys, unless somebody has just done so, and has the region keep them.
-    async fn ask(&self, id: IamId, address: &str) -> Result<Arc<str>, TokenRefused> {
-        let last = {
-            let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(asked.entry(id).or_default())
-        };
-        let mut last = last.lock().await;
-        if let Some((at, told)) = &*last
-            && at.elapsed() < ASKED_EVERY
-        {
+    async fn ask(&self, mut turn: Turn, id: IamId, address: &str) -> Told {
+        if let Some(told) = turn.recent(Instant::now()) {
             return told.clone();
         }
         let told = self.fetcher.key_set(address).await;
@@ -124,7 +116,7 @@ impl WebIdentities {
             tracing::warn!(provider = address, %why, "a provider of web identities does not tell its keys");
             TokenRefused::Provider(format!("https://{address} does not tell its keys: {why}"))
         });
-        *last = Some((Instant::now(), told.clone()));
+        turn.note(told.clone(), Instant::now());
         if let Ok(key_set) = &told {
             self.keep(id, key_set).await;
         }
