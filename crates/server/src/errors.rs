@@ -33,6 +33,9 @@ pub enum OperationError {
     /// A grant token that was not made here.
     #[error("The grant token is not valid.")]
     InvalidGrantToken,
+    /// A session's policies and tags do not fit into its token.
+    #[error("The session's policies and tags are too long.")]
+    SessionTooLarge,
     /// A web identity token proves nobody.
     #[error(transparent)]
     Token(#[from] TokenRefused),
@@ -68,6 +71,7 @@ impl OperationError {
             Self::NotPrimary(..) => "KMSInvalidStateException",
             Self::InvalidGrantId => "InvalidGrantIdException",
             Self::InvalidGrantToken => "InvalidGrantTokenException",
+            Self::SessionTooLarge => "PackedPolicyTooLarge",
             Self::Token(refused) => refused.code(),
             Self::CloudTrail(exception, _) => exception,
             Self::ReservedAlias => "NotAuthorizedException",
@@ -86,9 +90,11 @@ impl OperationError {
         match self {
             Self::Kms(refusal) => kms_code(refusal),
             Self::NoSuchPolicy => Code::NotFound,
-            Self::AliasAsKey | Self::InvalidGrantId | Self::InvalidGrantToken | Self::CloudTrail(..) => {
-                Code::InvalidArgument
-            }
+            Self::AliasAsKey
+            | Self::InvalidGrantId
+            | Self::InvalidGrantToken
+            | Self::SessionTooLarge
+            | Self::CloudTrail(..) => Code::InvalidArgument,
             Self::NotPrimary(..) => Code::FailedPrecondition,
             Self::ReservedAlias => Code::PermissionDenied,
             Self::Token(_) => Code::Unauthenticated,
@@ -125,6 +131,7 @@ impl OperationError {
             | Self::InvalidGrantId
             | Self::InvalidGrantToken
             | Self::NotPrimary(..)
+            | Self::SessionTooLarge
             | Self::Token(_)
             | Self::CloudTrail(..)
             | Self::ReservedAlias => "refused",

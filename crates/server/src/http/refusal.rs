@@ -93,6 +93,7 @@ impl Refusal {
                 "AccessDeniedException" => ("AccessDenied", StatusCode::FORBIDDEN),
                 "UnrecognizedClientException" => ("InvalidClientTokenId", StatusCode::FORBIDDEN),
                 "ValidationException" => ("ValidationError", StatusCode::BAD_REQUEST),
+                "PackedPolicyTooLarge" => ("PackedPolicyTooLarge", StatusCode::BAD_REQUEST),
                 // Of IAM alone.
                 "NotFoundException" => ("NoSuchEntity", StatusCode::NOT_FOUND),
                 "AlreadyExistsException" => ("EntityAlreadyExists", StatusCode::CONFLICT),

@@ -1,7 +1,10 @@
-//! Every operation of IAM under every kind of policy: all that there are, and each by its own name.
+//! Every operation of IAM and STS under every kind of policy: all that there are, and each by its own name.
 
-use super::IamOperation;
-use kms_authz::{Action, Caller, Context, Parameters, Request, Resource, Session, Verdict, evaluate};
+use super::sessions::SIGNED;
+use super::{IamOperation, WITH_WEB_IDENTITY};
+use kms_authz::{
+    Action, Caller, Context, Parameters, Request, Resource, Session, Verdict, WebIdentity, evaluate,
+};
 use kms_domain::State;
 use kms_domain::iam::{IamResource, PolicyVersion};
 use kms_domain::key::WrappedMaterial;
@@ -13,6 +16,7 @@ use std::sync::Arc;
 
 const OWNER: &str = "111122223333";
 const OTHER: &str = "444455556666";
+const PROVIDER: &str = "arn:aws:iam::111122223333:oidc-provider/x";
 
 fn home() -> RegionName {
     "us-east-1".parse().unwrap()
@@ -31,6 +35,60 @@ fn statement(effect: &str, action: &str) -> PolicyText {
     format!(r#"{{"Version": "2012-10-17", "Statement": {statement}}}"#).into()
 }
 
+/// How somebody calls.
+#[derive(Clone, Copy)]
+enum By {
+    User,
+    Role,
+    Token,
+}
+
+/// Whose consent an operation needs.
+#[derive(Clone, Copy, PartialEq)]
+enum Needs {
+    /// That of the caller's policies.
+    Policies,
+    /// That of the role's trust policy, which may leave it to the caller's.
+    Trust,
+    /// That of the role's trust policy, for a token.
+    TrustInToken,
+    /// None that a policy could give or deny.
+    Nothing,
+}
+
+/// The table: every action with its name in policies.
+fn actions() -> Vec<(Action, String, Needs)> {
+    let iam = IamOperation::ALL.iter().map(|name| {
+        (
+            Action::from(IamOperation::named(name).unwrap()),
+            format!("iam:{name}"),
+            Needs::Policies,
+        )
+    });
+    let others = [WITH_WEB_IDENTITY.0, "TagSession"];
+    let sts = SIGNED.into_iter().chain(others).map(Action::Sts);
+    let sts = sts.chain([Action::GetCallerIdentity]).map(|action| {
+        let needs = match action.name() {
+            "AssumeRole" | "TagSession" => Needs::Trust,
+            "AssumeRoleWithWebIdentity" => Needs::TrustInToken,
+            // Who is a service, the nodes' configuration says.
+            "GetCallerIdentity" | "GetSessionToken" | "ActForCaller" => Needs::Nothing,
+            missing => panic!("{missing} is not in the table"),
+        };
+        (action, format!("sts:{}", action.name()), needs)
+    });
+    iam.chain(sts).collect()
+}
+
+/// A trust policy with a statement for each effect.
+fn trust(effects: &[&str], (kind, principal): (&str, &str), action: &str) -> PolicyText {
+    let statement = |effect: &&str| {
+        format!(r#"{{"Effect": "{effect}", "Principal": {{"{kind}": "{principal}"}}, "Action": "{action}"}}"#)
+    };
+    let statements: Vec<String> = effects.iter().map(statement).collect();
+    format!(r#"{{"Statement": [{}]}}"#, statements.join(",")).into()
+}
+
 /// Who there is in an account. What is none says nothing.
 #[derive(Default)]
 struct Account<'p> {
@@ -42,7 +100,8 @@ struct Account<'p> {
 }
 
 impl Account<'_> {
-    fn state(&self) -> State {
+    /// With one more role, of any account.
+    fn state(&self, wanted: IamResource) -> State {
         let account: AccountId = OWNER.parse().unwrap();
         let row = |kind: IamKind, policies: &[PolicyText]| IamResource {
             inline_policies: policies
@@ -86,19 +145,45 @@ impl Account<'_> {
             row(IamKind::Group, self.of_group),
             row(IamKind::Role, self.of_role),
         );
-        let rows = [user, group, role, boundary].map(|row| Row::IamResource(Arc::new(row)));
+        let provider = row(IamKind::Provider, &[]);
+        let rows = [user, group, role, boundary, provider, wanted].map(|row| Row::IamResource(Arc::new(row)));
         State::from_rows(rows.into_iter().chain([Row::AccessKey(Arc::new(access_key))]))
     }
 
-    fn allows(&self, operation: IamOperation, by_role: bool, owner: &str) -> bool {
-        let state = self.state();
-        let caller = match by_role {
-            false => Caller::AccessKey {
+    /// `owner` has what is asked for; if that is a role, with this trust policy.
+    fn allows(&self, (action, needs): (Action, Needs), by: By, owner: &str, trust: &PolicyText) -> bool {
+        let owner: AccountId = owner.parse().unwrap();
+        let wanted = IamResource {
+            trust: Some(trust.clone()),
+            ..IamResource::new(
+                IamId::from_random(IamKind::Role, [2; 17]),
+                owner,
+                "wanted",
+                Timestamp(1),
+                home(),
+            )
+        };
+        let resource = match needs {
+            Needs::Policies => Resource::Iam(owner, wanted.arn()),
+            Needs::Trust | Needs::TrustInToken => Resource::Role(owner, wanted.arn()),
+            Needs::Nothing => Resource::Caller,
+        };
+        let state = self.state(wanted);
+        let caller = match by {
+            By::Token => Caller::WebIdentity(Arc::new(WebIdentity {
+                provider: PROVIDER.parse().unwrap(),
+                provider_id: id(IamKind::Provider),
+                subject: "s".to_owned(),
+                audience: "a".to_owned(),
+                tags: BTreeMap::new(),
+                claims: BTreeMap::new(),
+            })),
+            By::User => Caller::AccessKey {
                 principal: format!("arn:aws:iam::{OWNER}:user/x").parse().unwrap(),
                 id: key_id(),
                 revision: 1,
             },
-            true => Caller::Session(Arc::new(Session {
+            By::Role => Caller::Session(Arc::new(Session {
                 id: AccessKeyId::temporary([2; 10]),
                 principal: format!("arn:aws:sts::{OWNER}:assumed-role/x/s").parse().unwrap(),
                 of: id(IamKind::Role),
@@ -118,13 +203,9 @@ impl Account<'_> {
             is_secure: true,
             user_agent: None,
         };
-        let resource = Resource::Iam(
-            owner.parse().unwrap(),
-            format!("arn:aws:iam::{owner}:user/somebody"),
-        );
         let request = Request {
             context: &context,
-            action: Action::from(operation),
+            action,
             resources: vec![resource],
             encryption_context: None,
             tags: None,
@@ -136,38 +217,51 @@ impl Account<'_> {
 }
 
 #[test]
-fn every_operation_of_iam_obeys_every_kind_of_policy() {
-    for name in IamOperation::ALL {
-        let operation = IamOperation::named(name).unwrap();
-        let own = [statement("Allow", &format!("iam:{name}"))];
+fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
+    for (action, name, needs) in actions() {
+        let own = [statement("Allow", &name)];
         let (other, all) = ([statement("Allow", "iam:Other")], [statement("Allow", "*")]);
-        let denied = [all[0].clone(), statement("Deny", &format!("iam:{name}"))];
+        let denied = [all[0].clone(), statement("Deny", &name)];
         let nobody = Account::default;
         let user = |of_user| Account { of_user, ..nobody() };
         let role = |of_role| Account { of_role, ..nobody() };
-        let by = |account: &Account<'_>, by_role| account.allows(operation, by_role, OWNER);
-        for (account, by_role, expected, what) in [
-            (nobody(), false, false, "nothing"),
-            (user(&own), false, true, "an identity policy"),
-            (user(&other), false, false, "a policy about another operation"),
+        let (by_trusted, trusted) = match needs {
+            Needs::TrustInToken => (By::Token, ("Federated", PROVIDER)),
+            _ => (By::User, ("AWS", OWNER)),
+        };
+        let consents = trust(&["Allow"], trusted, &name);
+        let refusals = [
+            trust(&["Allow", "Deny"], trusted, &name),
+            trust(&["Allow"], trusted, "sts:Other"),
+            trust(&["Allow"], ("AWS", "999999999999"), &name),
+        ];
+        for (account, by, by_policies, what) in [
+            (nobody(), By::User, false, "nothing"),
+            (user(&own), By::User, true, "an identity policy"),
+            (user(&other), By::User, false, "a policy about another operation"),
             (
                 Account {
                     of_group: &own,
                     ..nobody()
                 },
-                false,
+                By::User,
                 true,
                 "a group",
             ),
-            (role(&own), true, true, "a role"),
-            (role(&own), false, false, "a role that the caller has not assumed"),
-            (user(&denied), false, false, "an explicit deny"),
+            (role(&own), By::Role, true, "a role"),
+            (
+                role(&own),
+                By::User,
+                false,
+                "a role that the caller has not assumed",
+            ),
+            (user(&denied), By::User, false, "an explicit deny"),
             (
                 Account {
                     of_group: &denied,
                     ..user(&own)
                 },
-                false,
+                By::User,
                 false,
                 "an explicit deny of a group",
             ),
@@ -176,7 +270,7 @@ fn every_operation_of_iam_obeys_every_kind_of_policy() {
                     boundary: Some(&own[0]),
                     ..user(&all)
                 },
-                false,
+                By::User,
                 true,
                 "a boundary that allows it",
             ),
@@ -185,7 +279,7 @@ fn every_operation_of_iam_obeys_every_kind_of_policy() {
                     boundary: Some(&other[0]),
                     ..user(&all)
                 },
-                false,
+                By::User,
                 false,
                 "a boundary that does not",
             ),
@@ -194,7 +288,7 @@ fn every_operation_of_iam_obeys_every_kind_of_policy() {
                     session: &own,
                     ..role(&all)
                 },
-                true,
+                By::Role,
                 true,
                 "a session policy that allows it",
             ),
@@ -203,16 +297,69 @@ fn every_operation_of_iam_obeys_every_kind_of_policy() {
                     session: &other,
                     ..role(&all)
                 },
-                true,
+                By::Role,
                 false,
                 "a session policy that does not",
             ),
+            (role(&denied), By::Role, false, "an explicit deny of a role"),
+            (
+                Account {
+                    boundary: Some(&denied[1]),
+                    ..user(&own)
+                },
+                By::User,
+                false,
+                "an explicit deny of a boundary",
+            ),
+            (
+                Account {
+                    session: &denied,
+                    ..role(&own)
+                },
+                By::Role,
+                false,
+                "an explicit deny of a session",
+            ),
         ] {
-            assert_eq!(by(&account, by_role), expected, "{name}: {what}");
+            let expected = match needs {
+                Needs::Policies => [by_policies, false],
+                Needs::Trust => [by_policies; 2],
+                Needs::TrustInToken => [false; 2],
+                Needs::Nothing => [true; 2],
+            };
+            let allowed = [OWNER, OTHER].map(|owner| account.allows((action, needs), by, owner, &consents));
+            assert_eq!(
+                allowed, expected,
+                "{name}: {what}, in its own account and in another"
+            );
         }
-        assert!(
-            !user(&all).allows(operation, false, OTHER),
-            "{name}: another account"
-        );
+        if matches!(needs, Needs::Trust | Needs::TrustInToken) {
+            let under = |owner: &str, trust: &PolicyText| {
+                user(&all).allows((action, needs), by_trusted, owner, trust)
+            };
+            assert!(under(OWNER, &consents), "{name}: {consents:?}");
+            for refusal in &refusals {
+                assert!(
+                    !under(OWNER, refusal) && !under(OTHER, refusal),
+                    "{name}: {refusal:?}"
+                );
+            }
+        }
+        if needs == Needs::Trust {
+            let names = trust(&["Allow"], ("AWS", id(IamKind::User).as_str()), &name);
+            for (of_user, expected) in [
+                (&own[..], [true; 2]),
+                (&other[..], [true, false]),
+                (&denied[..], [false; 2]),
+            ] {
+                let account = Account { of_user, ..nobody() };
+                let allowed =
+                    [OWNER, OTHER].map(|owner| account.allows((action, needs), By::User, owner, &names));
+                assert_eq!(
+                    allowed, expected,
+                    "{name}: a user whom the role names, with {of_user:?}"
+                );
+            }
+        }
     }
 }

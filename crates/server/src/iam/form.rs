@@ -4,6 +4,7 @@ use crate::errors::OperationError;
 use kms_authz::{Parameter, Parameters, read_of_iam};
 use kms_domain::KmsError;
 use kms_domain::commands::rules::tags_from_list;
+use kms_domain::limits::TAGS_PER_REQUEST_MAX;
 use kms_domain::vocabulary::tags::Tags;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -194,7 +195,13 @@ impl Form {
             let of = |name| tag.get(name).unwrap_or_default().to_owned();
             (of("Key"), of("Value"))
         });
-        let tags = tags_from_list(&tags.collect::<Vec<_>>())?;
+        let tags: Vec<_> = tags.collect();
+        if tags.len() > TAGS_PER_REQUEST_MAX {
+            return Err(
+                KmsError::Validation(format!("Tags has at most {TAGS_PER_REQUEST_MAX} members")).into(),
+            );
+        }
+        let tags = tags_from_list(&tags)?;
         let keys: BTreeSet<String> = tags.keys().map(|key| key.to_lowercase()).collect();
         match keys.len() == tags.len() {
             true => Ok(tags),

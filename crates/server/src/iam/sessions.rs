@@ -2,7 +2,6 @@
 
 use super::acting::{ACT_FOR_CALLER, act_for_caller};
 use super::attached_policies::policy_with_arn;
-use super::documents::check_length;
 use super::editing::no_policy;
 use super::{Answer, Form};
 use crate::errors::OperationError;
@@ -43,11 +42,11 @@ impl From<StsOperation> for Action {
 pub(crate) const WITH_WEB_IDENTITY: StsOperation = StsOperation("AssumeRoleWithWebIdentity");
 
 /// The operations that begin sessions of callers who sign.
+pub(super) const SIGNED: [&str; 3] = ["AssumeRole", "GetSessionToken", ACT_FOR_CALLER];
+
+/// The one of them that has this name.
 pub(crate) fn sts_operation(name: &str) -> Option<StsOperation> {
-    ["AssumeRole", "GetSessionToken", ACT_FOR_CALLER]
-        .into_iter()
-        .find(|known| *known == name)
-        .map(StsOperation)
+    SIGNED.into_iter().find(|known| *known == name).map(StsOperation)
 }
 
 /// Begins a session.
@@ -188,7 +187,9 @@ fn session_policy(form: &Form) -> Result<Option<PolicyText>, OperationError> {
         return Ok(None);
     };
     read_policy(text, Kind::Identity)?;
-    check_length(counted_length(text), POLICY_CHARS_MAX)?;
+    if counted_length(text) > POLICY_CHARS_MAX {
+        return Err(OperationError::SessionTooLarge);
+    }
     Ok(Some(text.into()))
 }
 

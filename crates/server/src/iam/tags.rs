@@ -3,7 +3,9 @@
 use super::editing::no_such;
 use super::{Answer, Iam};
 use crate::errors::OperationError;
+use kms_domain::KmsError;
 use kms_domain::iam::IamResource;
+use kms_domain::limits::TAGS_PER_KEY_MAX;
 use kms_domain::vocabulary::IamKind;
 
 /// Tags as they are shown, in the order of their keys.
@@ -23,6 +25,10 @@ pub(super) async fn tag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationErr
         };
         row.tags.retain(|key, _| !is_given(key));
         row.tags.extend(tags.clone());
+        if row.tags.len() > TAGS_PER_KEY_MAX {
+            let text = "The number of tags has reached the maximum limit.";
+            return Err(KmsError::LimitExceeded(text.into()).into());
+        }
         Ok(row)
     })
     .await?;

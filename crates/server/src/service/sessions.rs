@@ -49,7 +49,7 @@ pub(crate) struct Credentials {
 /// Makes the credentials of a session.
 ///
 /// # Errors
-/// [`KmsError::LimitExceeded`] when policies and tags make the token too long.
+/// [`OperationError::SessionTooLarge`] when policies and tags make the token too long.
 pub(crate) fn credentials(
     keyring: &Keyring,
     state: &State,
@@ -87,9 +87,7 @@ pub(crate) fn credentials(
     )?;
     let token = STANDARD.encode(token);
     match token.len() > TOKEN_CHARS_MAX {
-        true => Err(
-            KmsError::LimitExceeded("The session's policies and tags are too long together.".into()).into(),
-        ),
+        true => Err(OperationError::SessionTooLarge),
         false => Ok(Credentials { secret, token }),
     }
 }
