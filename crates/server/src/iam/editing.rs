@@ -1,5 +1,6 @@
 //! How operations find, change and delete: the right to the resource first, then what is to become of it, then one command.
 
+use super::row_size::check_growth;
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -161,6 +162,7 @@ impl Iam {
                 },
                 |found| {
                     let row = decide(found.allowed.state(), found.row.as_deref())?;
+                    check_growth(found.row.as_deref(), &row)?;
                     Ok(Decided::new(
                         &found.allowed,
                         Command::PutIamResource(Box::new(row)),

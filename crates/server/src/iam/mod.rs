@@ -20,6 +20,7 @@ mod managed_policies;
 mod oidc_providers;
 mod pages;
 mod roles;
+mod row_size;
 mod sessions;
 mod simulation;
 mod tags;

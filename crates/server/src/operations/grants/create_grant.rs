@@ -13,6 +13,9 @@ use kms_domain::{Command, KmsError, Reply, State};
 use kms_proto::kms::v1;
 use std::collections::BTreeSet;
 
+/// A value in a constraint, as AWS KMS bounds it, and a name.
+const CONSTRAINT_TEXT_CHARS_MAX: usize = 384;
+
 impl Service {
     /// Makes a grant, or finds the one that the same words under the same name have made.
     pub async fn create_grant(
@@ -115,6 +118,12 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
     if context.len() > GRANT_CONSTRAINT_PAIRS_MAX || context.keys().any(String::is_empty) {
         return Err(KmsError::Validation(format!(
             "A grant constraint has at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs, each with a name"
+        )));
+    }
+    let mut texts = context.keys().chain(context.values());
+    if texts.any(|text| text.chars().count() > CONSTRAINT_TEXT_CHARS_MAX) {
+        return Err(KmsError::Validation(format!(
+            "Names and values of a grant constraint have at most {CONSTRAINT_TEXT_CHARS_MAX} characters"
         )));
     }
     Ok(Some(GrantConstraint {
