@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 
+from aws_calls import allow, policy
 from waiting import until
 
 HERE, THERE = sys.argv[1], sys.argv[2]
@@ -164,6 +165,31 @@ def refusals_name_their_exception():
     assert message == "The security token included in the request is invalid.", message
 
 
+def iam(*arguments: str) -> dict:
+    return json.loads(run(HERE, "iam", *arguments, "--output", "json") or "{}")
+
+
+def users_roles_policies_and_grants_are_managed() -> None:
+    """Access keys, inline policies and sessions are in the examples of docs/ACCESS.md, which are run as well."""
+    user = iam("create-user", "--user-name", "cli")["User"]["Arn"]
+    trust = policy({"Effect": "Allow", "Principal": {"AWS": user}, "Action": "sts:AssumeRole"})
+    role = iam("create-role", "--role-name", "cli", "--assume-role-policy-document", trust)["Role"]
+    assert role["AssumeRolePolicyDocument"] == json.loads(trust), role
+    managed = iam("create-policy", "--policy-name", "cli", "--policy-document", policy(allow("kms:Sign")))["Policy"]
+    iam("attach-role-policy", "--role-name", "cli", "--policy-arn", managed["Arn"])
+    asked = ("--policy-source-arn", role["Arn"], "--action-names", "kms:Sign", "kms:Verify")
+    results = iam("simulate-principal-policy", *asked)["EvaluationResults"]
+    assert [result["EvalDecision"] for result in results] == ["allowed", "implicitDeny"], results
+    of_key = policy(allow(["kms:PutKeyPolicy", "kms:*Grant*", "kms:Describe*"], Principal={"AWS": "111122223333"}))
+    key = ("--key-id", text(HERE, "create-key", "KeyMetadata.KeyId", "--policy", of_key))
+    assert "no resource-based policy" in refused("AccessDeniedException", "disable-key", *key)
+    granted = ("--grantee-principal", user, "--operations", "Encrypt", "--constraints", "EncryptionContextSubset={a=1}")
+    grant = text(HERE, "create-grant", "GrantId", *key, *granted)
+    listed = text(HERE, "list-grants", "Grants[].[GrantId,GranteePrincipal,Constraints.EncryptionContextSubset.a]", *key)
+    assert listed.split() == [grant, user, "1"], listed
+    assert kms(HERE, "revoke-grant", *key, "--grant-id", grant) == {}
+
+
 PROMISES = [
     a_profile_is_all_it_needs,
     callers_know_who_they_are,
@@ -172,6 +198,7 @@ PROMISES = [
     signatures_verify,
     lists_come_in_pages,
     refusals_name_their_exception,
+    users_roles_policies_and_grants_are_managed,
 ]
 
 if __name__ == "__main__":

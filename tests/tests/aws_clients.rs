@@ -12,7 +12,7 @@ use workplace::{Runtime, Workplace};
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
 /// Programs below `tests/interop`, with the client that each shows. They print a line for each promise that was kept.
-const PROGRAMS: [(Runtime, &str, &str); 9] = [
+const PROGRAMS: [(Runtime, &str, &str); 10] = [
     (Runtime::Python, "boto3_calls.py", "boto3"),
     (
         Runtime::Python,
@@ -37,6 +37,11 @@ const PROGRAMS: [(Runtime, &str, &str); 9] = [
         "Encryption SDK for Python",
     ),
     (Runtime::Node, "client_kms_calls.mjs", "@aws-sdk/client-kms"),
+    (
+        Runtime::Node,
+        "client_iam_calls.mjs",
+        "JavaScript for users, policies and grants",
+    ),
     (
         Runtime::Node,
         "encryption_sdk_calls.mjs",

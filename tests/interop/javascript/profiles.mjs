@@ -11,8 +11,16 @@ function endpointOf(profile) {
   return section.match(/^endpoint_url = (.*)$/m)[1];
 }
 
-/** A client of a region, with the profile of an account: "" or "-2". */
-export function kms(region, account = "", settings = {}) {
+/**
+ * What a client of any service needs for a region, with the profile of an account: "" or "-2".
+ * @type {(region: string, account?: string) => object}
+ */
+export function settingsOf(region, account = "") {
   const profile = `concord${account}-${region}`;
-  return new KMS({ profile, region, endpoint: endpointOf(profile), maxAttempts: 1, ...settings });
+  return { profile, region, endpoint: endpointOf(profile), maxAttempts: 1 };
+}
+
+/** A client of KMS with them. */
+export function kms(region, account = "", settings = {}) {
+  return new KMS({ ...settingsOf(region, account), ...settings });
 }
