@@ -3,6 +3,8 @@
 Usage: web_identity.py prepare FOLDER
        web_identity.py use FOLDER PORT REGION OTHER_REGION
        web_identity.py issuer-away FOLDER REGION
+       web_identity.py hours-later FOLDER REGION PORT
+       web_identity.py a-day-later FOLDER REGION
        web_identity.py home-away FOLDER OTHER_REGION
        web_identity.py blocked FOLDER OTHER_REGION
 The first makes the provider's certificates; the second is the provider, too. What it leaves in the folder the others go on with: a token when the
@@ -12,7 +14,10 @@ provider is gone, and a session when its region is. Prints one line for each pro
 import json
 import os
 import pathlib
+import select
+import socket
 import sys
+import time
 
 import boto3
 import botocore.exceptions
@@ -24,6 +29,7 @@ from waiting import until
 
 NOBODY = CLIENT.merge(Config(signature_version=UNSIGNED))
 SUBJECT = "system:serviceaccount:shop:orders"
+HOUR_S = 3_600
 SECRET = b"a plaintext of the shop"
 
 
@@ -191,6 +197,29 @@ def decrypts(region, folder):
     return kms.decrypt(CiphertextBlob=bytes.fromhex(kept["sealed"]))["Plaintext"] == SECRET
 
 
+def token_and_role(folder: pathlib.Path) -> tuple[str, str]:
+    kept = json.loads((folder / "session").read_text(encoding="utf-8"))
+    return (folder / "token").read_text(encoding="utf-8"), kept["role"]
+
+
+def nobody_waits_for_a_silent_provider(folder: pathlib.Path, region: str, port: str) -> None:
+    """The region's clock is two hours ahead; at the provider's address something takes connections and says nothing."""
+    sts, (token, role) = client(region, "sts", config=NOBODY), token_and_role(folder)
+
+    def is_renewed_hours_later() -> bool:
+        begun = sts.assume_role_with_web_identity(RoleArn=role, RoleSessionName="orders", WebIdentityToken=token)
+        return begun["Credentials"]["Expiration"].timestamp() > time.time() + 2.5 * HOUR_S
+
+    with socket.create_server(("127.0.0.1", int(port))) as silent:
+        silent.settimeout(30)
+        until("the region to go by its new time", is_renewed_hours_later, ())
+        with silent.accept()[0] as asking:
+            assert asking.recv(65_536), "the node does not ask for newer keys"
+            assert all(is_renewed_hours_later() for _ in range(5))
+            # Its one question is still open.
+            assert not select.select([silent, asking], [], [], 0)[0]
+
+
 def main(step, folder, *rest):
     folder = pathlib.Path(folder)
     if step == "prepare":
@@ -208,15 +237,21 @@ def main(step, folder, *rest):
         a_session_is_good_in_every_region(shop, other, folder, sealed)
         print("a session is good in every region")
         assert issuer.asked < 40, f"the provider was asked {issuer.asked} times"
-        (folder / "token").write_text(issuer.token(SUBJECT), encoding="utf-8")
+        (folder / "token").write_text(issuer.token(SUBJECT, exp=int(time.time()) + 48 * HOUR_S), encoding="utf-8")
         assume(region, (folder / "token").read_text(encoding="utf-8"), shop.role)
         issuer.end()
     elif step == "issuer-away":
         (region,) = rest
-        role = json.loads((folder / "session").read_text(encoding="utf-8"))["role"]
-        token = (folder / "token").read_text(encoding="utf-8")
+        token, role = token_and_role(folder)
         until("a token to be good without its provider", lambda: assume(region, token, role), REFUSAL)
         print("a token is good while its provider is away, and all nodes have been started again")
+    elif step == "hours-later":
+        nobody_waits_for_a_silent_provider(folder, *rest)
+        print("credentials are renewed after hours without the provider, and nobody waits for it")
+    elif step == "a-day-later":
+        asked = (*rest, *token_and_role(folder))
+        until("the provider to be missed", lambda: turned_away("IDPCommunicationError", *asked), AssertionError)
+        print("keys that a provider has not told for a day prove nobody")
     elif step == "blocked":
         (other,) = rest
         refused("UnrecognizedClientException", decrypts, region=other, folder=folder)

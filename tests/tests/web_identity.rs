@@ -1,5 +1,6 @@
 //! Jobs that have no stored secret: a provider vouches for them, and a role lets them in.
 
+use crate::clocks::{DAY_MS, move_clock};
 use crate::hostile_http;
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::interop::python;
@@ -50,6 +51,11 @@ async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_
     }
     cluster.region_ready(home).await?;
     kept += run("issuer-away", &[home]).await?;
+    let node = cluster.nodes_of(home)[0].clone();
+    move_clock(&cluster, &node, DAY_MS / 12)?;
+    kept += run("hours-later", &[home, &port]).await?;
+    move_clock(&cluster, &node, DAY_MS)?;
+    kept += run("a-day-later", &[home]).await?;
     cluster.kill_all(&cluster.nodes_of(home))?;
     kept += run("home-away", &[other]).await?;
     // Nobody can change the role now, and nobody waits for that.
@@ -61,8 +67,8 @@ async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_
     anyhow::ensure!(listed.contains(&role) && listed.contains("INC-4211"), "{listed}");
     blocks(&["remove", &role])?;
     kept += run("home-away", &[other]).await?;
-    anyhow::ensure!(kept == 8, "{kept} promises were kept, not 8");
-    figure(PROMISE, "8 promises kept");
+    anyhow::ensure!(kept == 10, "{kept} promises were kept, not 10");
+    figure(PROMISE, "10 promises kept");
     cluster.passed();
     Ok(())
 }
