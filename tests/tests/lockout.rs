@@ -1,0 +1,40 @@
+//! A key policy shuts its writer out only when that is asked for, and an operator brings the key back.
+
+use crate::support::{any_kms, create_key, describe, encrypt};
+use kms_tests::test_cluster::TestCluster;
+
+const REGION: &str = "us-east-1";
+const FOR_NOBODY: &str =
+    r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "kms:*", "Resource": "*"}}"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_brings_back_a_key_whose_policy_has_shut_everybody_out() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("lockout", &[REGION], 1).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let key = create_key(&mut kms, false).await?;
+    let arn = describe(&mut kms, &key).await?.arn;
+    let file = cluster.folder().join("policy.json").display().to_string();
+    std::fs::write(&file, FOR_NOBODY)?;
+
+    let refused = cluster.kmsctl(&["policy", "put", &key, &file]).unwrap_err();
+    assert!(
+        format!("{refused:#}").contains("will not allow you"),
+        "{refused:#}"
+    );
+    encrypt(&mut kms, &key, b"x").await?;
+
+    cluster.kmsctl(&[
+        "policy",
+        "put",
+        &key,
+        &file,
+        "--bypass-policy-lockout-safety-check",
+    ])?;
+    let refused = encrypt(&mut kms, &key, b"x").await.unwrap_err();
+    assert!(format!("{refused:#}").contains("explicit deny"), "{refused:#}");
+
+    cluster.kmsctl(&["policy", "reset", &arn, "--reason", "INC-4211"])?;
+    encrypt(&mut kms, &key, b"x").await?;
+    cluster.passed();
+    Ok(())
+}
