@@ -10,6 +10,7 @@
 
 use crate::key::{Import, Imported, Key, KeyName, Material, WrappedMaterial};
 use crate::multi_region::{Role, mark_dirty, material_after, shared_change};
+use crate::new_life::FORGOTTEN_LEVEL;
 use crate::rows::{Row, RowKey};
 use crate::vocabulary::{KeyOrigin, MaterialId};
 use crate::{Changes, Effect, KmsError, State};
@@ -137,6 +138,14 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
         .region()
         .is_some_and(|region| region.name == copy.epoch.region)
     {
+        return;
+    }
+    // No primary counts a copy from a backup that was let go. Should one ship its record after all, it is told then.
+    let has_asked = copy
+        .succession
+        .as_ref()
+        .is_some_and(|succession| succession.claims);
+    if has_asked && !state.is_orphan(copy) && state.has_level(FORGOTTEN_LEVEL) {
         return;
     }
     mark_dirty(state, changes, &copy.epoch.region, key.name.into());

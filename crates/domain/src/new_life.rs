@@ -10,13 +10,16 @@ use crate::council::{FOUNDING_LEVEL, Resolution};
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::multi_region::{Homed, RecordId, waits_for_account};
 use crate::rows::{HpkeKeyRow, OutboxRow, Region, Row};
-use crate::vocabulary::{Incarnation, RegionName, Timestamp};
+use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{KmsError, State};
 use std::fmt;
 use std::sync::Arc;
 
 /// From this feature level on a region can be readmitted in a new life.
 pub const NEW_LIFE_LEVEL: u32 = 6;
+
+/// From this feature level on regions reckon with what a copy has done and does not know any more: it was restored since, or destroyed.
+pub(crate) const FORGOTTEN_LEVEL: u32 = 8;
 
 /// How often a fenced region may refuse a record before nobody waits for that any more.
 const REFUSALS_WAITED_FOR: u32 = 3;
@@ -188,6 +191,13 @@ impl State {
     pub(crate) fn may_ask(&self) -> bool {
         let region = self.region();
         region.is_some_and(|region| !region.fenced || (region.doubted_by.is_empty() && self.is_readmitted()))
+    }
+
+    /// Whether a region may have been restored since this epoch began.
+    pub(crate) fn may_have_forgotten(&self, region: &RegionName, epoch: &Epoch) -> bool {
+        let newest = self.loss(region).and_then(|loss| loss.resolutions.last());
+        let is_later = newest.is_some_and(|number| *number > epoch.generation());
+        is_later && self.was_renewed(region) && self.has_level(FORGOTTEN_LEVEL)
     }
 
     /// Whether a key ended here as a primary, hence everywhere. A copy from an older backup does not bring it back.

@@ -68,6 +68,8 @@ fn note_end_told(state: &State, region: &Region, receipt: &Receipt, changes: &mu
     let mut tombstone = (**tombstone).clone();
     match &receipt.outcome {
         AcceptOutcome::GoneNoted => tombstone.tell = None,
+        // It may never know who has the role. Whoever has got it since ships its record here, and hears of the end in the answer.
+        _ if state.may_have_forgotten(&receipt.from, &tombstone.stamp.epoch) => tombstone.tell = None,
         AcceptOutcome::NotPrimary { primary } if *primary != region.name && state.peer(primary).is_some() => {
             changes.effect(Effect::Ship {
                 peer: primary.clone(),

@@ -14,6 +14,7 @@ use crate::commands::rules::check_text_bytes;
 use crate::council::FOUNDING_LEVEL;
 use crate::import::{remove_material, report_imports};
 use crate::key::{Import, Imported, Key, KeyName, Material, Revisions, Rotation, WrappedMaterial};
+use crate::new_life::FORGOTTEN_LEVEL;
 use crate::planted::{Fault, is_planted};
 use crate::rows::{Region, Row, RowKey};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName, Timestamp};
@@ -341,11 +342,12 @@ fn follow(state: &State, changes: &mut Changes, key: &mut Key, view: &RecordView
     multi_region.lost_copies.clone_from(&record.lost_copies);
     multi_region.abandoned.clone_from(&record.abandoned);
     multi_region.taken_alone = None;
-    // What another copy of an orphan knows is no word of whoever decides for the key.
-    multi_region.unconfirmed &= view.is_of_lost_region(state) && state.has_level(FOUNDING_LEVEL);
+    let is_confirmed = multi_region.unconfirmed && confirms(state, view);
+    multi_region.unconfirmed &= !is_confirmed;
     if state.has_level(SUCCESSION_LEVEL) {
         multi_region.proofs = view.proofs.to_vec();
     }
+    let has_found_primary = multi_region.succession.is_some() && !state.is_orphan(multi_region);
     if state.is_orphan(multi_region) {
         ask_on(state, changes, key);
     } else if multi_region.succession.take().is_some() {
@@ -353,9 +355,19 @@ fn follow(state: &State, changes: &mut Changes, key: &mut Key, view: &RecordView
             changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
         }
     }
-    if bytes_went || stops_creating || tells_another {
+    // The primary counts nothing of what the region's former life has told it, and what was due has gone with the claims.
+    let tells_anew = (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_LEVEL);
+    if bytes_went || stops_creating || tells_another || tells_anew {
         report_imports(state, changes, key);
     }
+}
+
+/// Whether a record is the word of whoever decides for the key. What another copy of an orphan knows is not, nor what a primary says
+/// that has offered its role to a third region: that one may have taken it, and have seen this replica end.
+fn confirms(state: &State, view: &RecordView<'_>) -> bool {
+    let is_of_orphan = view.is_of_lost_region(state) && state.has_level(FOUNDING_LEVEL);
+    let may_have_left = view.record.handover.is_some() && view.offered_here(state).is_none();
+    !(is_of_orphan || (may_have_left && state.has_level(FORGOTTEN_LEVEL)))
 }
 
 /// Drops the imported material that waited here if the record does not name it any more, and sees anew which lack their

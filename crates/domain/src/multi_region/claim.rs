@@ -15,7 +15,7 @@ use crate::commands::{holds_all, note_materials_held, push_back};
 use crate::council::FOUNDING_LEVEL;
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
-use crate::new_life::NEW_LIFE_LEVEL;
+use crate::new_life::{FORGOTTEN_LEVEL, NEW_LIFE_LEVEL};
 use crate::planted::{Fault, is_planted};
 use crate::rows::{Region, Row, RowKey};
 use crate::succession::{
@@ -52,6 +52,20 @@ pub struct Claim {
     pub proofs: Vec<HandoverProof>,
     /// The copy came from a backup: whoever decides for the key is to say whether it is still wanted.
     pub unconfirmed: bool,
+}
+
+impl Claim {
+    /// Refuses a claim under another resolution than the newest one here that names lost regions.
+    pub(super) fn check_resolution(&self, state: &State) -> Result<(), AcceptOutcome> {
+        let resolution = state.generation();
+        if self.resolution != resolution {
+            return Err(refused(format!(
+                "resolution {resolution} is the newest here that names lost regions, not {}",
+                self.resolution
+            )));
+        }
+        Ok(())
+    }
 }
 
 /// Claims the primary role of an orphan here, and takes it at once where nobody is to be asked. The caller has seen that this
@@ -240,11 +254,8 @@ pub(crate) fn answer_claim(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let resolution = state.generation();
-    if claim.resolution != resolution {
-        return refused(format!(
-            "resolution {resolution} is the newest here that names lost regions, not {}",
-            claim.resolution
-        ));
+    if let Err(refusal) = claim.check_resolution(state) {
+        return refusal;
     }
     if !state.is_member(from) {
         return refused(format!("{from} is no member of the council"));
@@ -272,15 +283,19 @@ pub(crate) fn answer_claim(
     let orphan = state.is_orphan(copy);
     let given_up = state.has_given_up(copy);
     let here = copy.stamp();
-    if !orphan && claim.unconfirmed {
+    let is_ended = state.ended_by(&claim.stamp.epoch).is_some();
+    let is_behind = here < claim.stamp && state.has_level(FORGOTTEN_LEVEL);
+    // The role went to a lost region, and this copy has not heard of that: it will never claim it, and knows nobody who has it.
+    let missed_move = !orphan && is_behind && is_ended && !copy.decides_shared_state();
+    if !orphan && claim.unconfirmed && !missed_move {
         return answer_unconfirmed(state, held, copy, from, claim, changes);
     }
     if !orphan && here > claim.stamp {
         return answer_returned(state, held, copy, from, claim, changes);
     }
     // One that should not take the role does so if no other copy should, either.
-    let is_ended = state.ended_by(&claim.stamp.epoch).is_some();
-    let may_be_taken = claim.takes_role || (orphan && is_ended && state.has_level(FOUNDING_LEVEL));
+    let may_be_taken =
+        claim.takes_role || missed_move || (orphan && is_ended && state.has_level(FOUNDING_LEVEL));
     if !may_be_taken {
         return refused("nobody has taken the primary role yet");
     }
@@ -294,6 +309,10 @@ pub(crate) fn answer_claim(
     let knows_more = takes_materials(state, held) && known.any(|id| is_new(&id));
     let is_newer = here > claim.stamp && !given_up;
     if orphan && (is_newer || knows_more) && !is_planted(Fault::NewerChangesAreIgnored) {
+        // It would refuse the record, which would go in the place of this copy's own claim.
+        if !claim.takes_role && state.has_level(FORGOTTEN_LEVEL) {
+            return refused(format!("{} has newer changes of the key", region.name));
+        }
         mark_dirty(state, changes, from, (*name).into());
         write_succession(state, held, changes, |succession| {
             succession.behind.insert(from.clone(), claim.incarnation);
@@ -305,7 +324,7 @@ pub(crate) fn answer_claim(
     }
     let would_take = match present_succession(state, held) {
         Some(succession) if succession.claims => succession.would_take(),
-        _ => can_take(state, held),
+        _ => can_take(state, held) && !missed_move,
     };
     let linked = links(
         state,
@@ -331,7 +350,9 @@ pub(crate) fn answer_claim(
     if !claim.takes_role && would_take {
         return refused("nobody has taken the primary role yet");
     }
-    if orphan && goes_first && (would_take || !claim.takes_role) && !(given_up && linked) {
+    // Of two that should not take the role, the one that knows more does.
+    let competes = would_take || (!claim.takes_role && !is_behind);
+    if orphan && goes_first && competes && !(given_up && linked) {
         return refused(format!("{} goes before {from}", region.name));
     }
     if !is_planted(Fault::YieldsAreForgotten) {
@@ -377,6 +398,8 @@ fn answer_returned(
         let epoch = &claim.stamp.epoch;
         let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
         let told = claim.replicas.iter().filter(|_| was_primary);
+        // A restored region could not say that such a life has ended since. What it has, it asks about itself.
+        let told = told.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
         let mut lives: BTreeMap<RegionName, Incarnation> =
             told.map(|(name, life)| (name.clone(), *life)).collect();
         lives.insert(from.clone(), claim.incarnation);
@@ -419,7 +442,9 @@ fn answer_unconfirmed(
     claim: &Claim,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    if copy.role == Role::Replica {
+    // Whoever was offered the role may have taken it, and have made that replica.
+    let may_have_left = copy.handover.is_some() && state.has_level(FORGOTTEN_LEVEL);
+    if copy.role == Role::Replica || may_have_left {
         return AcceptOutcome::Stale { stamp: copy.stamp() };
     }
     let Some(replica) = copy.replicas.get(from) else {

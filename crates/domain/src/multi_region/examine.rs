@@ -19,7 +19,7 @@ use crate::key::{Key, KeyName, Material};
 use crate::limits::{
     HANDOVER_PROOFS_MAX, IMPORTED_MATERIALS_PER_KEY_MAX, MATERIALS_PER_SHIPMENT_MAX, REPLICAS_PER_KEY_MAX,
 };
-use crate::new_life::NEW_LIFE_LEVEL;
+use crate::new_life::{FORGOTTEN_LEVEL, NEW_LIFE_LEVEL};
 use crate::planted::{Fault, is_planted, keys_per_account};
 use crate::rows::{AccountStatus, Region};
 use crate::succession::{is_known_to_hold, present_succession};
@@ -57,6 +57,12 @@ impl RecordView<'_> {
     /// Whether a resolution has ended its epoch.
     pub(crate) fn is_of_lost_region(&self, state: &State) -> bool {
         state.ended_by(&self.record.stamp.epoch).is_some()
+    }
+
+    /// The epoch at which it hands the primary role to this region, if it does.
+    pub(crate) fn offered_here(&self, state: &State) -> Option<&Epoch> {
+        let own = &state.region()?.name;
+        self.record.handover.as_ref().filter(|next| next.region == *own)
     }
 }
 
@@ -149,9 +155,27 @@ pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView
 
 /// Holds an addressed, well-formed record against the state.
 pub(crate) fn examine(state: &State, view: &RecordView<'_>) -> Result<Acceptable, AcceptOutcome> {
+    if state.has_level(FORGOTTEN_LEVEL) {
+        check_forgotten(state, view)?;
+    }
     match state.key(&view.key) {
         Some(key) => examine_known(state, view, key),
         None => examine_unknown(state, view),
+    }
+}
+
+/// A primary takes its role back when the target of a move declines it, or is gone. So neither is said by a region that may have taken
+/// the role, and have handed it on. Nor does a copy from a backup follow anybody before its region knows who was named lost since.
+fn check_forgotten(state: &State, view: &RecordView<'_>) -> Result<(), AcceptOutcome> {
+    let offered = view.offered_here(state);
+    if !state.may_ask() && (offered.is_some() || state.key(&view.key).is_some()) {
+        return Err(refused("the region is fenced, and has not been readmitted"));
+    }
+    match offered.zip(state.tombstone(&view.key)) {
+        Some((offered, ended)) if ended.stamp.epoch.counter > offered.counter => Err(AcceptOutcome::Stale {
+            stamp: ended.stamp.clone(),
+        }),
+        _ => Ok(()),
     }
 }
 

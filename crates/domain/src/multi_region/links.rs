@@ -7,7 +7,7 @@
 
 use super::record::HandoverProof;
 use crate::State;
-use crate::council::Resolution;
+use crate::council::{CouncilMember, Resolution};
 use crate::new_life::NEW_LIFE_LEVEL;
 use crate::rows::Region;
 use crate::succession::{electors_of, taken_epoch, yielded_epoch};
@@ -125,6 +125,22 @@ pub(crate) fn signer_of<'a>(
         true => Some(&region.signing_public),
         false => state.peer(from).map(|peer| &peer.signing_public),
     }
+}
+
+/// The key with which a member has signed a move, in a life that may not be pinned any more. It may be in wrong hands since: once that
+/// life has lost its place, it counts only for epochs that a resolution has ended, and leads into no later generation.
+pub(crate) fn former_signer_of<'a>(state: &'a State, proof: &HandoverProof) -> Option<&'a [u8; 32]> {
+    let from = &proof.from;
+    let is_signer = |life: &CouncilMember| life.region == from.region && life.incarnation == from.incarnation;
+    // The new life is pinned before it is readmitted. A proof that is dropped meanwhile cannot be shown to others later.
+    let has_its_place = state.peer(&from.region).is_some() && state.council().iter().any(is_signer);
+    if is_yield(proof) || !(has_its_place || state.ended_by(from).is_some()) {
+        return None;
+    }
+    let since = (proof.to.generation().max(1)..).map_while(|number| state.resolution(number));
+    let mut lives = since.flat_map(|resolution| &resolution.motion.members);
+    let signer = lives.find(|life| is_signer(life))?;
+    Some(&signer.signing_public)
 }
 
 /// A hand-over names another region at the very next counter, or at the first one of a newer generation; the counter after that

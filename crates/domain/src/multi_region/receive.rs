@@ -5,7 +5,7 @@ use super::abandon::{ABANDONMENT_LEVEL, Abandonment};
 use super::adopt::SUCCESSION_LEVEL;
 use super::claim::Claim;
 use super::examine::{check_addresses, examine, record_view, refused};
-use super::links::signer_of;
+use super::links::{former_signer_of, signer_of};
 use super::record::{
     AcceptOutcome, HandoverProof, LOST_COPIES_LEVEL, MaterialInRecord, Possession, Receipt, SharedRecord,
     Shipment, ShipmentBody,
@@ -61,6 +61,8 @@ pub fn receive<R: Reseal>(
             }))
         }
         ShipmentBody::Claim(claim) => {
+            // A copy is shown under one resolution. Were that adopted between here and apply, the claimant would seem to have none.
+            claim.check_resolution(state)?;
             let proofs = verified_suffix(state, region, &shipment.key, &claim.proofs, reseal);
             ShipmentBody::Claim(Box::new(Claim {
                 proofs: proofs.to_vec(),
@@ -150,8 +152,8 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
     }
 }
 
-/// The longest run of proofs, up to the newest, whose signatures verify under pinned signing keys. An older one that
-/// does not (its region's key may have been replaced since) only matters to a region that is still behind it.
+/// The longest run of proofs, up to the newest, whose signatures verify under signing keys that are pinned, or were
+/// members'. An older one that does not only matters to a region that is still behind it.
 fn verified_suffix<'a, R: Reseal>(
     state: &State,
     region: &Region,
@@ -160,8 +162,9 @@ fn verified_suffix<'a, R: Reseal>(
     reseal: &R,
 ) -> &'a [HandoverProof] {
     let verifies = |proof: &HandoverProof| {
-        let signer = signer_of(state, region, proof);
-        signer.is_some_and(|signer| reseal.verify_handover(region, signer, key, proof))
+        let has_signed = |signer| reseal.verify_handover(region, signer, key, proof);
+        signer_of(state, region, proof).is_some_and(has_signed)
+            || former_signer_of(state, proof).is_some_and(has_signed)
     };
     let unverified = proofs.iter().rposition(|proof| !verifies(proof));
     &proofs[unverified.map_or(0, |position| position + 1)..]

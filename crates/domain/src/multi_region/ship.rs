@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The shipment due to `peer` about `key`; `None` when there is nothing to say. A fenced region only asks who decides for its copies,
-/// unless it has founded the council anew.
+/// unless it has founded the council anew, or others look for a role that it has taken.
 ///
 /// From a primary it is the current shared record with the materials that the peer is not known to hold, at most
 /// [`MATERIALS_PER_SHIPMENT_MAX`] of them. From a replica of an imported key it is which bytes are there, to the recorded
@@ -44,6 +44,9 @@ pub fn ship<R: Reseal>(
         {
             orphan_body(state, region, peer, held, reseal)?
         }
+        Some(held) if region.fenced && !state.has_founded_council() && is_looked_for(state, held) => {
+            record_body(state, region, peer, held, reseal)?
+        }
         _ if region.fenced && !state.has_founded_council() => None,
         Some(held) => match imports_body(state, &peer.name, held) {
             // A new replica there is told after the old one has ended.
@@ -62,6 +65,13 @@ pub fn ship<R: Reseal>(
         key: *key,
         body,
     }))
+}
+
+/// Whether a fenced region took the key's role before the newest loss. Other copies claim it anew then, until they hear of that; the heir
+/// of lost homes waits for them, and the fence for the heir.
+fn is_looked_for(state: &State, key: &Key) -> bool {
+    let copy = key.multi_region.as_ref();
+    state.has_role(key) && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())
 }
 
 /// Records that are to be shipped to `peer` at `now`, keys first, each kind in the order of ids: dirty rows whose back-off is over, and replicas whose
