@@ -1,6 +1,7 @@
 //! A replica that was given up: its key goes on as if it were not there, also when the key is deleted. Should that copy be there after
 //! all, it is told, and ends after a waiting period in which an operator may object.
 
+use super::adopt::{leave_primary_role, standing_of};
 use super::examine::refused;
 use super::links::links;
 use super::record::{AcceptOutcome, HandoverProof, Receipt, RecordStamp, ShipmentBody};
@@ -10,8 +11,9 @@ use super::shared_change::{mark_dirty, shared_change};
 use crate::commands::push_back;
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
+use crate::new_life::FORGOTTEN_LEVEL;
 use crate::rows::{Region, Row, RowKey};
-use crate::vocabulary::{Incarnation, RegionName, Timestamp};
+use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::sync::Arc;
 
@@ -107,20 +109,46 @@ pub(crate) fn accept_abandonment(
     if next.region != *from || !is_known || !links(state, state.believed_epoch(copy), next, &told.proofs) {
         return refused(format!("{from} is not known here to decide for the key"));
     }
+    let mut key = held.as_ref().clone();
     if copy.role == Role::Primary && state.ended_by(&copy.epoch).is_none() {
-        return refused("this copy is the primary");
+        match copy.handover.as_ref().map(|handover| &handover.epoch) {
+            Some(offered) if offered <= next && state.has_level(FORGOTTEN_LEVEL) => {
+                finish_move(changes, &mut key, offered, time);
+            }
+            _ => return refused("this copy is the primary"),
+        }
     }
     if held.deletion.is_none() {
-        let mut key = held.as_ref().clone();
         key.deletion = Some(Deletion {
             pending_window_days: PENDING_WINDOW_DAYS_DEFAULT,
             shown_date: Some(time.plus_days(PENDING_WINDOW_DAYS_DEFAULT)),
             deadline: DeletionDeadline::StartsAtNextPulse,
         });
+    }
+    if key != **held {
         count_authz_change(held, &mut key);
         changes.put(Row::Key(Arc::new(key)));
     }
     gone
+}
+
+/// The role that this copy offered was taken. No record will say so, since it was given up before one arrived.
+fn finish_move(changes: &mut Changes, key: &mut Key, offered: &Epoch, time: Timestamp) {
+    let before = key.multi_region.clone();
+    leave_primary_role(changes, key, time);
+    let Some((copy, before)) = key.multi_region.as_mut().zip(before) else {
+        return;
+    };
+    let others = before
+        .replicas
+        .iter()
+        .filter(|(region, _)| **region != offered.region);
+    let others = others.map(|(region, replica)| (region, replica.incarnation));
+    let lives = others.chain([(&before.epoch.region, before.incarnation)]);
+    copy.replicas = standing_of(lives, &before.excluded());
+    copy.epoch = offered.clone();
+    copy.epoch_promised = copy.epoch_promised.max(offered.counter);
+    copy.proofs = before.proofs;
 }
 
 /// That life does not begin any more, either: the record that makes it may still be on its way.

@@ -425,7 +425,7 @@ fn date_materials(state: &State, changes: &mut Changes, key: &KeyName, view: &Re
     }
 }
 
-fn leave_primary_role(changes: &mut Changes, key: &mut Key, time: Timestamp) {
+pub(super) fn leave_primary_role(changes: &mut Changes, key: &mut Key, time: Timestamp) {
     let Some(multi_region) = &mut key.multi_region else {
         return;
     };
