@@ -232,6 +232,10 @@ impl World {
         let Some(peer) = state.peer(&self.regions[there].name) else {
             return;
         };
+        // A request names the life that it is for, and no other one admits it.
+        if peer.incarnation != self.regions[there].region().incarnation {
+            return;
+        }
         let shipment = ship_record(state, peer, &record, &ModelReseal).unwrap();
         if let Some(shipment) = shipment {
             self.note(|| format!("{} ships {record:?} to {}", shipment.sender(), peer.name));

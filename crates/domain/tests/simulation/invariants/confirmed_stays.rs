@@ -36,6 +36,18 @@ impl Invariant for ConfirmedStays {
             let is_lost_too = |(region, _): &(RegionName, Incarnation)| {
                 seen.here.restored && seen.here.state.loss(region).is_some()
             };
+            // The same where a third region takes the role: none that it may ask has the change.
+            let is_out_of_reach = |stamp: &RecordStamp, by: &[(RegionName, Incarnation)]| {
+                let maker = seen.regions.iter().find(|there| there.name == stamp.epoch.region);
+                let has_forgotten =
+                    maker.is_some_and(|maker| maker.region().incarnation != stamp.epoch.incarnation);
+                let newest = seen
+                    .here
+                    .state
+                    .newest_loss()
+                    .filter(|_| has_forgotten && !by.is_empty());
+                newest.is_some_and(|newest| by.iter().all(|(region, _)| newest.motion.leaves_out(region)))
+            };
             let lives = |(region, life): &(RegionName, Incarnation)| {
                 let there = seen.regions.iter().find(|there| there.name == *region);
                 there
@@ -45,6 +57,7 @@ impl Invariant for ConfirmedStays {
                 && was.stamp() < *confirmed
                 && (by.is_empty() || by.iter().any(lives))
                 && !by.iter().any(is_lost_too)
+                && !is_out_of_reach(confirmed, by)
             {
                 return Err(format!(
                     "{} takes {} with {:?}, and {confirmed:?} was told to be done",
