@@ -3,12 +3,12 @@
 
 use super::census::Census;
 use super::network::Weather;
+use super::restoring::LEVEL;
 use super::seeds;
 use super::world::World;
 use kms_domain::Command;
 use kms_domain::command::{AbandonReplicas, RaiseFeatureLevel};
 use kms_domain::key::KeyName;
-use kms_domain::multi_region::ABANDONMENT_LEVEL;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::vocabulary::time::DAY_MS;
 
@@ -43,9 +43,7 @@ fn a_replica_that_was_given_up_holds_nothing_up_and_ends_when_it_returns() {
 fn run(seed: u64) -> Census {
     let mut world = World::new(seed, 2 + (seed % 3) as usize, Weather::FOUL);
     for here in 0..world.regions.len() {
-        let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel {
-            level: ABANDONMENT_LEVEL,
-        });
+        let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: LEVEL });
         world.propose_now(here, raise).unwrap();
     }
     for _ in 0..TIMES {

@@ -65,6 +65,12 @@ impl World {
         })
     }
 
+    /// All that is due from one region reaches another one, and is answered.
+    pub(crate) fn tell(&mut self, here: usize, there: usize) {
+        self.drive_all(here, there);
+        self.settle_network();
+    }
+
     /// Everything in flight arrives or is lost, and all that follows from it.
     pub(crate) fn settle_network(&mut self) {
         while !self.network.is_empty() {

@@ -1,7 +1,9 @@
 //! Planned moves of the primary role, step by step, where order matters.
 
 use super::network::{Network, Weather};
+use super::restored_together::{destroy, world};
 use super::world::World;
+use kms_domain::command::AbandonReplicas;
 use kms_domain::key::{Key, KeyName};
 use kms_domain::multi_region::{MultiRegion, Role};
 use kms_domain::{Command, KeyState};
@@ -100,6 +102,40 @@ fn a_region_that_missed_several_moves_follows_their_proofs() {
         copy(&world, 2, &name).proofs.is_empty(),
         "everybody knows the epoch now"
     );
+}
+
+#[test]
+fn a_move_is_not_taken_back_when_its_target_has_handed_the_role_on_and_is_gone() {
+    let mut world = world(1, 3);
+    let name = replicated_key(&mut world);
+    for (from, to) in [(0, 1), (1, 2)] {
+        world.tell(from, to);
+        begin_move(&mut world, &name, from, to);
+        world.tell(from, to);
+    }
+    world.tell(2, 1);
+    destroy(&mut world, 1, &name);
+    world.tell(0, 1);
+    assert_eq!(key(&world, 0, &name).state(), KeyState::Updating);
+    world.converge();
+    world.assert_converged();
+    assert_eq!(copy(&world, 2, &name).role, Role::Primary);
+}
+
+#[test]
+fn an_old_primary_that_is_given_up_before_it_has_seen_its_move_succeed_ends_as_a_replica() {
+    let mut world = world(1, 2);
+    let name = replicated_key(&mut world);
+    begin_move(&mut world, &name, 0, 1);
+    world.tell(0, 1);
+    let life = copy(&world, 0, &name).incarnation;
+    world.regions[0].given_up.insert((name, life));
+    let (region, keys) = (world.regions[0].name.clone(), vec![name]);
+    let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
+    world.propose_now(1, abandon).unwrap();
+    world.converge();
+    assert_eq!(copy(&world, 0, &name).role, Role::Replica);
+    assert_eq!(key(&world, 0, &name).state(), KeyState::PendingDeletion);
 }
 
 fn replicated_key(world: &mut World) -> KeyName {

@@ -124,7 +124,7 @@ fn the_primary_role_passes_only_to_a_region_that_has_the_bytes() {
 }
 
 /// A key of region 0 with replicas everywhere, and its first bytes in each region.
-fn imported_everywhere(world: &mut World) -> KeyName {
+pub(super) fn imported_everywhere(world: &mut World) -> KeyName {
     let command = world.create_imported_key(0);
     let Command::CreateKey(create) = &command else {
         unreachable!("create_imported_key makes CreateKey");
@@ -147,7 +147,7 @@ fn imported_everywhere(world: &mut World) -> KeyName {
     name
 }
 
-fn import_new(world: &mut World, here: usize, name: &KeyName) -> MaterialId {
+pub(super) fn import_new(world: &mut World, here: usize, name: &KeyName) -> MaterialId {
     let held = key(world, here, name);
     let secret: [u8; 32] = world.prng.bytes();
     match run_import(world, here, &held, &secret, None) {
@@ -156,7 +156,7 @@ fn import_new(world: &mut World, here: usize, name: &KeyName) -> MaterialId {
     }
 }
 
-fn import_missing(world: &mut World, here: usize, name: &KeyName) {
+pub(super) fn import_missing(world: &mut World, here: usize, name: &KeyName) {
     let missing: Vec<_> = world.regions[here]
         .state
         .materials_of(*name, 0)

@@ -237,7 +237,7 @@ pub(super) fn member(region: &kms_domain::rows::Region) -> CouncilMember {
     }
 }
 
-fn vote(region: RegionName) -> Vote {
+pub(super) fn vote(region: RegionName) -> Vote {
     Vote {
         region,
         signature: [0; 64],

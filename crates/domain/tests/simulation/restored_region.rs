@@ -1,12 +1,13 @@
 //! A region is restored to an older state. Until it is readmitted it says nothing, so that what it forgot (a role it gave away, an
 //! epoch it promised, a replica it deleted) cannot speak against those who remember. Then it learns what it has missed, and follows.
 
+use super::handovers::{begin_move, key_of};
+use super::imported_keys::imported_everywhere;
 use super::network::Weather;
-use super::restoring::LEVEL;
+use super::promotions::go_on;
+use super::restored_together::world;
 use super::seeds;
 use super::world::World;
-use kms_domain::Command;
-use kms_domain::command::RaiseFeatureLevel;
 
 /// Steps before the state that is restored, from there to the loss, while the region is silent, and after it was readmitted.
 const STEPS: [usize; 4] = [400, 400, 300, 600];
@@ -16,17 +17,36 @@ const RESTORED: usize = 0;
 #[test]
 fn a_restored_region_is_silent_until_it_is_readmitted_and_follows_then() {
     for seed in seeds() {
-        run(seed);
+        let mut world = council(seed);
+        restore_by_chance(&mut world);
+        world.serve_again(&[RESTORED]);
     }
 }
 
-fn run(seed: u64) {
-    let mut world = World::new(seed, 3 + (seed % 2) as usize, Weather::FOUL);
-    world.form_council();
-    for here in 0..world.regions.len() {
-        let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: LEVEL });
-        world.propose_now(here, raise).unwrap();
+/// Few keys that are made by chance get far before the backup.
+#[test]
+fn a_restored_region_follows_where_keys_had_replicas_everywhere_from_the_start() {
+    for seed in seeds() {
+        let mut world = council(seed);
+        for home in 0..world.regions.len() {
+            key_of(&mut world, home);
+        }
+        let imported = imported_everywhere(&mut world);
+        if world.prng.chance(50) {
+            begin_move(&mut world, &imported, RESTORED, 1);
+        }
+        restore_by_chance(&mut world);
+        name_former_primaries_lost(&mut world);
+        world.serve_again(&[RESTORED]);
     }
+}
+
+fn council(seed: u64) -> World {
+    world(seed, 3 + (seed % 2) as usize)
+}
+
+fn restore_by_chance(world: &mut World) {
+    world.network.weather = Weather::FOUL;
     (0..STEPS[0]).for_each(|_| world.step(5));
     let backup = world.regions[RESTORED].state.clone();
     (0..STEPS[1]).for_each(|_| world.step(5));
@@ -43,5 +63,36 @@ fn run(seed: u64) {
         world.step(5);
         world.lift_fence(RESTORED);
     }
-    world.serve_again(&[RESTORED]);
+}
+
+/// What regions do not settle by themselves: a role was moved to one that is lost, the copy that moved it was destroyed, and the other
+/// copies have heard of neither. Operators name the region lost that those take for the primary's.
+fn name_former_primaries_lost(world: &mut World) {
+    world.heal(Weather::FAIR);
+    go_on(world);
+    for former in 0..world.regions.len() {
+        let (name, state) = (&world.regions[former].name, &world.regions[former].state);
+        let copies = || world.regions.iter().flat_map(|region| region.state.keys());
+        let is_waited_for = copies().any(|key| {
+            let ended = state
+                .tombstone(&key.name)
+                .filter(|_| state.key(&key.name).is_none());
+            key.multi_region.as_ref().zip(ended).is_some_and(|(copy, ended)| {
+                let follows = copy.epoch.region == *name
+                    && !state.is_orphan(copy)
+                    && copy.succession.as_ref().is_none_or(|own| !own.claims);
+                let mut others = copies()
+                    .filter(|other| other.name == key.name)
+                    .flat_map(|other| &other.multi_region);
+                let is_known = others.any(|other| other.epoch >= ended.stamp.epoch);
+                follows && !is_known && state.ended_by(&ended.stamp.epoch).is_some()
+            })
+        });
+        if is_waited_for {
+            eprintln!("seed {}: operators name {name} lost", world.seed);
+            let others: Vec<usize> = (0..world.regions.len()).filter(|here| *here != former).collect();
+            world.resolve(&others, vec![name.clone()]);
+            go_on(world);
+        }
+    }
 }

@@ -271,7 +271,7 @@ fn a_late_region_knows_that_an_account_was_deleted() {
 }
 
 /// A council of regions that can found it anew.
-fn world(seed: u64, regions: usize) -> World {
+pub(super) fn world(seed: u64, regions: usize) -> World {
     let mut world = World::new(seed, regions, Weather::FAIR);
     world.form_council();
     for here in 0..regions {
@@ -308,7 +308,7 @@ fn found_from(world: &mut World, states: &[&State], founders: &[usize]) {
 }
 
 /// Until no region is fenced any more.
-fn serve(world: &mut World) {
+pub(super) fn serve(world: &mut World) {
     let all: Vec<usize> = (0..world.regions.len()).collect();
     lift(world, &all);
     world.converge();
@@ -330,7 +330,7 @@ fn lift(world: &mut World, regions: &[usize]) {
     }
 }
 
-fn delete(world: &mut World, here: usize, key: &KeyName) {
+pub(super) fn delete(world: &mut World, here: usize, key: &KeyName) {
     let command = ScheduleKeyDeletion {
         key: *key,
         pending_window_days: 30,
@@ -340,7 +340,16 @@ fn delete(world: &mut World, here: usize, key: &KeyName) {
         .unwrap();
 }
 
-fn create_account(world: &mut World, here: usize) -> AccountId {
+/// The copy is deleted, and its waiting period passes; no other region has heard of it yet.
+pub(super) fn destroy(world: &mut World, here: usize, key: &KeyName) {
+    delete(world, here, key);
+    world.pulse(here);
+    world.now_ms += 31 * DAY_MS;
+    (0..world.regions.len()).for_each(|region| world.pulse(region));
+    assert_eq!(role(world, here, key), None);
+}
+
+pub(super) fn create_account(world: &mut World, here: usize) -> AccountId {
     let id: AccountId = "900000000001".parse().unwrap();
     let name = "made".into();
     let create = CreateAccount { id, name };
@@ -348,7 +357,7 @@ fn create_account(world: &mut World, here: usize) -> AccountId {
     id
 }
 
-fn role(world: &World, here: usize, key: &KeyName) -> Option<Role> {
+pub(super) fn role(world: &World, here: usize, key: &KeyName) -> Option<Role> {
     let held = world.regions[here].state.key(key)?;
     held.multi_region.as_ref().map(|copy| copy.role)
 }
