@@ -271,7 +271,9 @@ async fn a_promotion_during_an_import_lets_the_heir_take_the_same_bytes_and_rota
     for region in [HEIR, THIRD] {
         import_material(&mut scene.kms(region), &mut peer, &key, &second).await?;
     }
-    until("both to have the bytes", SETTLED, || async {
+    // Imported material encrypts when every region has it, a lost one, too.
+    scene.bring_back().await?;
+    until("all to have the bytes", SETTLED, || async {
         Ok(rotate_now(&mut scene.kms(HEIR), &key).await?)
     })
     .await?;

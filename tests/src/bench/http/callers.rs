@@ -210,7 +210,10 @@ impl Connection {
 
     async fn send(&mut self, signed: &Signed) -> anyhow::Result<Response<Incoming>> {
         Ok(match self {
-            Self::Http1(sender) => sender.send_request(signed.request()?).await?,
+            Self::Http1(sender) => {
+                sender.ready().await?;
+                sender.send_request(signed.request()?).await?
+            }
             Self::Http2(sender) => sender.send_request(signed.request_http2()?).await?,
         })
     }

@@ -9,6 +9,7 @@ use crate::programs;
 use crate::wait::until;
 use anyhow::Context;
 use nix::sys::signal::Signal;
+use nix::sys::statvfs::statvfs;
 use rand::RngExt;
 use std::fs::{self, File};
 use std::path::Path;
@@ -70,7 +71,7 @@ impl Conductor<'_> {
         Ok(format!("{victim} ended"))
     }
 
-    /// Moves a node to a file system of its own, fills that until the node says so, and moves it back.
+    /// Moves a node to a file system of its own, fills that for a while, and moves it back.
     pub(super) async fn fill_disk(&self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
         let files = self.cluster.node(victim);
         let (data, aside, image) = (
@@ -89,17 +90,23 @@ impl Conductor<'_> {
             self.cluster.region_ready(&victim.region).await?;
             let before = self.log_length(victim)?;
             let filler = Filler::start(&data)?;
-            until("the node to find its disk full", WORKING_WITHIN, || async {
-                anyhow::ensure!(
-                    self.said_since(victim, before)?.contains("disk is full"),
-                    "not yet"
-                );
+            until("the disk to be full", WORKING_WITHIN, || async {
+                anyhow::ensure!(statvfs(&data)?.blocks_available() == 0, "it has room");
                 Ok(())
             })
             .await?;
-            tokio::time::sleep(step.held).await;
+            tokio::time::sleep(step.held + STANDS_AT_LEAST).await;
             drop(filler);
-            self.cluster.region_ready(&victim.region).await
+            // A node whose log cannot be written ends rather than go on without it.
+            if self
+                .said_since(victim, before)?
+                .contains("the log cannot be written")
+            {
+                block_in_place(|| files.wait_gone(STOP_WITHIN))?;
+                return Ok(format!("{victim} ended, and said why"));
+            }
+            self.cluster.region_ready(&victim.region).await?;
+            Ok(format!("{victim} went on"))
         };
         let filled = filled.await;
         block_in_place(|| self.cluster.stop(victim))?;
@@ -108,7 +115,7 @@ impl Conductor<'_> {
         fs::rename(aside, data)?;
         fs::remove_file(image)?;
         self.cluster.start(victim)?;
-        filled.map(|()| victim.to_string())
+        filled
     }
 
     /// The node serves as before, or names the file and ends: then it gets the file as it was.
