@@ -123,7 +123,6 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
     let names_lost_regions = |motion: &Motion| !(motion.lost.is_empty() && motion.order.is_empty());
     let found_anew = |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.founds_anew());
     let content = match command {
-        _ if speaks_of_iam(proposal) => IAM_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.founds_anew() => 7,
         Command::AdoptResolution(resolution) if resolution.motion.founds_anew() => 7,
         Command::JoinCouncil(joined) if found_anew(&joined.resolutions) => 7,
@@ -143,7 +142,8 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         }
         _ => 0,
     };
-    level_of_name(command).max(content)
+    let of_iam = if speaks_of_iam(proposal) { IAM_LEVEL } else { 0 };
+    level_of_name(command).max(content).max(of_iam)
 }
 
 /// What a node's clock said.

@@ -208,7 +208,7 @@ fn shipment() -> Shipment<WrappedMaterial> {
         taken: Vec::new(),
         lost_home: None,
         lost_copies: BTreeSet::new(),
-        link: None,
+        linked: None,
         abandoned: BTreeMap::new(),
     };
     let material = MaterialInRecord {
@@ -479,7 +479,7 @@ fn key_row() -> Key {
         lost_home: None,
         taken_alone: None,
         lost_copies: BTreeSet::new(),
-        linked: None,
+        link: None,
         abandoned: BTreeMap::new(),
         unconfirmed: false,
     };

@@ -168,6 +168,12 @@ impl Sample for BTreeSet<RegionName> {
     }
 }
 
+impl Sample for BTreeSet<AliasName> {
+    fn sample(source: &mut Source) -> Self {
+        source.draw::<Vec<AliasName>>().into_iter().collect()
+    }
+}
+
 impl Sample for BTreeSet<MaterialId> {
     fn sample(source: &mut Source) -> Self {
         source.draw::<Vec<MaterialId>>().into_iter().collect()
