@@ -196,7 +196,7 @@ impl Plan {
             steps,
             other_program: None,
             quiet_at_the_end: Duration::from_secs(3),
-            callers_per_region: 3,
+            callers_per_region: 2,
             keys_per_region_max: 40 * usize::try_from(scale).unwrap_or(1),
             least: Kind::ALL
                 .iter()
