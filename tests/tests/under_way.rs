@@ -216,7 +216,11 @@ async fn a_promotion_of_an_excluded_replica_brings_it_what_it_has_missed() -> an
 async fn a_promotion_during_the_making_of_a_replica_lets_it_be_asked_for_again() -> anyhow::Result<()> {
     let scene = Scene::new("creating", LOST, &[HEIR]).await?;
     scene.cut(LOST, THIRD);
-    scene.ask_for_replica(LOST, THIRD).await?;
+    let answer = scene.ask_for_replica(LOST, THIRD).await.unwrap_err();
+    assert!(
+        answer.message().contains(&format!("not confirmed by {THIRD}")),
+        "{answer:?}"
+    );
     scene.lose().await?;
     until("the replica to be asked for", SETTLED, || {
         replicate(&scene.cluster, HEIR, THIRD, &scene.key)

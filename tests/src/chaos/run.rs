@@ -1,8 +1,8 @@
 //! One run from the first process to the verdict.
 
 use crate::chaos::faults::Conductor;
-use crate::chaos::history::{Event, Finding, History, LATE_EFFECT_MAX, Moment, Operation, Outcome};
-use crate::chaos::plan::{FaultKind, Plan};
+use crate::chaos::history::{Finding, History};
+use crate::chaos::plan::Plan;
 use crate::chaos::report::{Checks, FAIL_OVER_MAX, Report};
 use crate::chaos::roster::{Roster, roster};
 use crate::chaos::settle::{decrypt_all, enable_all, heal, observe};
@@ -12,14 +12,10 @@ use crate::chaos::validate::{convergence, disabled_keys, lost_changes, primaries
 use crate::chaos::watch::Watch;
 use crate::cluster::Cluster;
 use std::io::Write;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const CONVERGED_WITHIN: Duration = Duration::from_secs(90);
-
-/// A region that was named lost, and when what it had begun may not have reached the others.
-type Loss = (String, Range<Moment>);
 
 /// Runs a plan on a cluster that is up.
 ///
@@ -38,16 +34,8 @@ pub async fn run(
     let load = Load::start(&plan, &history, &keys, &roster);
     let watch = Watch::start(plan.seed, &history, &keys, &roster);
     let (mut done, mut not_done) = (Vec::new(), Vec::new());
-    let mut losses: Vec<Loss> = Vec::new();
     for (number, step) in (1..).zip(&plan.steps) {
-        let since = history
-            .now()
-            .saturating_sub(u64::try_from(LATE_EFFECT_MAX.as_micros())?);
-        let carried_out = conductor.carry_out(step).await;
-        if step.fault.kind == FaultKind::PromoteNeedlessly {
-            losses.push((step.fault.region.clone(), since..history.now()));
-        }
-        match carried_out {
+        match conductor.carry_out(step).await {
             Ok(result) => {
                 writeln!(
                     out,
@@ -91,7 +79,7 @@ pub async fn run(
         began.elapsed().as_secs_f64()
     )?;
     let mut checks = Checks::default();
-    let found = judge(conductor.cluster(), &roster, &history, &losses, &mut checks).await;
+    let found = judge(conductor.cluster(), &roster, &history, &mut checks).await;
     checks.watched = watch.stop().await;
     checks.claims = u64::try_from(history.all_claims().len()).unwrap_or(u64::MAX);
     let mut findings = history.findings();
@@ -109,19 +97,12 @@ pub async fn run(
 }
 
 /// Heals, and holds what is there against what was promised.
-async fn judge(
-    cluster: &Cluster,
-    roster: &Roster,
-    history: &History,
-    losses: &[Loss],
-    checks: &mut Checks,
-) -> Vec<Finding> {
+async fn judge(cluster: &Cluster, roster: &Roster, history: &History, checks: &mut Checks) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Err(error) = heal(cluster, roster, CONVERGED_WITHIN).await {
         findings.push(Finding::new("healed regions agree", format!("{error:#}")));
     }
-    let mut events = history.events();
-    doubt_replicas(&mut events, losses);
+    let events = history.events();
     let (late, tested) = disabled_keys::late_encrypts(&events);
     checks.disabled_encrypts = tested;
     findings.extend(late);
@@ -143,15 +124,4 @@ async fn judge(
     checks.ciphertexts = opened;
     findings.extend(unopened);
     findings
-}
-
-/// ReplicateKey answers that a replica is being made. One that its region has not begun when the primary's is named lost has to be
-/// asked for again: of those it is not known whether they are there.
-fn doubt_replicas(events: &mut [Event], losses: &[Loss]) {
-    for event in events {
-        let is_hit = |(region, time): &Loss| **region == *event.region && time.contains(&event.began);
-        if matches!(event.operation, Operation::ReplicateKey { .. }) && losses.iter().any(is_hit) {
-            event.outcome = Outcome::Unknown;
-        }
-    }
 }

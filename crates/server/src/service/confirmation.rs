@@ -152,13 +152,22 @@ impl Service {
         let Some((key, stamp)) = copy.map(|(key, copy)| (key, copy.stamp())) else {
             return Ok(());
         };
+        self.await_confirmation(call, |state| state.confirmation(&key, &stamp))
+            .await
+    }
+
+    /// Waits until a change is safe, or says why it is not.
+    pub(crate) async fn await_confirmation(
+        &self,
+        call: &Call,
+        confirmation: impl Fn(&State) -> Confirmation,
+    ) -> Result<(), OperationError> {
         let mut views = self.node.watch_views();
-        let settled =
-            views.wait_for(|view| !matches!(view.state.confirmation(&key, &stamp), Confirmation::Waits(..)));
+        let settled = views.wait_for(|view| !matches!(confirmation(&view.state), Confirmation::Waits(..)));
         let (patience, is_whole) = patience(call);
         drop(tokio::time::timeout(patience, settled).await);
         let region = &self.region;
-        let text = match self.node.view().state.confirmation(&key, &stamp) {
+        let text = match confirmation(&self.node.view().state) {
             Confirmation::Safe => return Ok(()),
             Confirmation::Undone => {
                 format!("{region} was named lost: the change is undone where the key is decided for")

@@ -11,15 +11,16 @@ use kms_authz::key_policy::policy_shown;
 use kms_domain::command::ReplicateKey;
 use kms_domain::commands::IAM_LEVEL;
 use kms_domain::commands::rules::tags_from_list;
+use kms_domain::confirmation::Confirmation;
 use kms_domain::key::KeyName;
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
-use kms_domain::multi_region::NO_REPLICA;
+use kms_domain::multi_region::{MultiRegion, NO_REPLICA};
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, KmsError, Operation, State};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Adds a replica. The answer says Creating, although the replica's region knows it by then, unless that is slow.
+    /// Adds a replica. The answer says Creating, although the replica's region knows it by then: outside a council, unless that is slow.
     pub async fn replicate_key(
         &self,
         call: &Call,
@@ -69,11 +70,17 @@ impl Service {
             )
             .await?;
         let (arn, name) = (changed.allowed.arn(), changed.allowed.name());
+        if let Some(stamp) = changed.key().multi_region.as_ref().map(MultiRegion::stamp) {
+            let confirmation = |state: &State| match declined(state, &name, &region) {
+                Some(_) => Confirmation::Safe,
+                None => state.confirmation_of_replica(&name, &stamp, &region),
+            };
+            self.await_confirmation(call, confirmation).await?;
+        }
         let state = self
             .await_region(call, &region, |state| is_known(state, &name, &region))
             .await;
-        let refusal = refusal(&state, &name, &region);
-        if let Some(reason) = refusal.filter(|reason| reason.starts_with(NO_REPLICA)) {
+        if let Some(reason) = declined(&state, &name, &region) {
             return Err(KmsError::UnsupportedOperation(format!("{arn}: {region} says that {reason}")).into());
         }
         Ok(v1::ReplicateKeyResponse {
@@ -117,6 +124,11 @@ impl Service {
 fn refusal<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a str> {
     let outbox = state.outbox_row(region, &(*key).into())?;
     outbox.refusal.as_ref().map(|refusal| refusal.reason.as_str())
+}
+
+/// Why the replica's region will not make it.
+fn declined<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a str> {
+    refusal(state, key, region).filter(|reason| reason.starts_with(NO_REPLICA))
 }
 
 /// Whether the replica's region knows it, or has refused it.
