@@ -137,8 +137,8 @@ def grants() -> None:
         grant(Constraints={"EncryptionContextEquals": context})
 
     longest(8, lambda count: bound_to({str(number): "v" for number in range(count)}), "ValidationException")
-    longest(384, lambda size: bound_to({"n" * size: "v"}), "ValidationException")
-    longest(384, lambda size: bound_to({"n": "v" * size}), "ValidationException")
+    longest(65_535, lambda size: bound_to({"n" * size: "v"}), "ValidationException")
+    longest(65_535, lambda size: bound_to({"n": "v" * size}), "ValidationException")
     if LONG:
         most(50_000 - 3, lambda _: grant(), "LimitExceededException", callers=8)
 

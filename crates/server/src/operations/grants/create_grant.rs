@@ -13,8 +13,8 @@ use kms_domain::{Command, KmsError, Reply, State};
 use kms_proto::kms::v1;
 use std::collections::BTreeSet;
 
-/// A value in a constraint, as AWS KMS bounds it, and a name.
-const CONSTRAINT_TEXT_CHARS_MAX: usize = 384;
+/// All names and values of a constraint. No encryption context is nearly as large, and the image takes rows of 90 KiB.
+const CONSTRAINT_BYTES_MAX: usize = 65_536;
 
 impl Service {
     /// Makes a grant, or finds the one that the same words under the same name have made.
@@ -120,10 +120,10 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
             "A grant constraint has at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs, each with a name"
         )));
     }
-    let mut texts = context.keys().chain(context.values());
-    if texts.any(|text| text.chars().count() > CONSTRAINT_TEXT_CHARS_MAX) {
+    let texts = context.keys().chain(context.values());
+    if texts.map(String::len).sum::<usize>() > CONSTRAINT_BYTES_MAX {
         return Err(KmsError::Validation(format!(
-            "Names and values of a grant constraint have at most {CONSTRAINT_TEXT_CHARS_MAX} characters"
+            "Names and values of a grant constraint have at most {CONSTRAINT_BYTES_MAX} bytes together"
         )));
     }
     Ok(Some(GrantConstraint {
