@@ -5,7 +5,7 @@
 
 use super::{Keyring, region_of};
 use crate::errors::OperationError;
-use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::digest::{Digest, SHA256, digest};
 use kms_crypto::region::{HpkePublicKey, RegionVerifyingKey, SessionKey, SessionKeyPlace, ShipmentHeader};
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{CryptoError, Fields, SecretBytes};
@@ -14,6 +14,7 @@ use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use kms_domain::{KmsError, State};
 use kms_replication::{life_of_peer, life_of_region};
 use std::sync::Arc;
+use zeroize::Zeroizing;
 
 const PURPOSE: &str = "session-key";
 const PLACE_LABEL: &str = "concord.kms/session-key-place/v1";
@@ -30,11 +31,13 @@ pub struct OpenedSession {
     pub session: SecretBytes,
     /// Whether a service acts for somebody in it.
     pub is_of_service: bool,
+    /// Of the token without the session.
+    pub rest: Digest,
 }
 
 impl Keyring {
     /// Seals a session for its temporary access key: for this region, and if it is good `everywhere` for as many others as there is room for
-    /// in `bytes_max`.
+    /// in `bytes_max`. The session is to hold the digest of the rest of its token, of which each region reads only a part.
     ///
     /// # Errors
     /// Before bootstrap; when a row of the state does not open.
@@ -42,7 +45,7 @@ impl Keyring {
         &self,
         state: &State,
         id: AccessKeyId,
-        session: &[u8],
+        mut session: impl FnMut(&[u8]) -> Result<Zeroizing<Vec<u8>>, OperationError>,
         (everywhere, is_of_service, bytes_max): (bool, bool, usize),
     ) -> Result<Vec<u8>, OperationError> {
         let region = region_of(state)?;
@@ -50,16 +53,22 @@ impl Keyring {
         let wrapping_key = self.wrapping_key(state, region.wrapping_key)?;
         let own =
             self.with_rng(|rng| wrapping_key.wrap(PURPOSE, place(region, id).as_bytes(), key.bytes(), rng))?;
-        let sealed = self.with_rng(|rng| key.seal(id, session, rng))?;
+        let mut sealed_with = |rest: &[u8]| -> Result<Vec<u8>, OperationError> {
+            let (session, mut part) = (session(digest(&SHA256, rest).as_ref())?, Vec::new());
+            push(&mut part, &self.with_rng(|rng| key.seal(id, &session, rng))?);
+            Ok(part)
+        };
+        let bytes_max = bytes_max.saturating_sub(sealed_with(&[])?.len());
         let mut token = Vec::new();
         let version = if is_of_service {
             VERSION_OF_SERVICE
         } else {
             VERSION
         };
-        for part in [version, region.name.as_str().as_bytes(), &own, &sealed] {
+        for part in [version, region.name.as_str().as_bytes(), &own] {
             push(&mut token, part);
         }
+        let session_at = token.len();
         let is_valid = |peer: &&Arc<PeerRegion>| state.log_time() <= peer.hpke_valid_until;
         for peer in state.peers().filter(|_| everywhere).filter(is_valid) {
             let (source, destination) = (life_of_region(region), life_of_peer(peer));
@@ -80,6 +89,8 @@ impl Keyring {
                 break;
             }
         }
+        let sealed = sealed_with(&token)?;
+        token.splice(session_at..session_at, sealed);
         Ok(token)
     }
 
@@ -106,6 +117,10 @@ impl Keyring {
             return Err(ended());
         };
         let is_of_service = *version == VERSION_OF_SERVICE;
+        let mut rest = Vec::with_capacity(token.len());
+        for part in [version, source, own].into_iter().chain(others) {
+            push(&mut rest, part);
+        }
         let source: RegionName = std::str::from_utf8(source)
             .ok()
             .and_then(|name| name.parse().ok())
@@ -128,6 +143,7 @@ impl Keyring {
             source,
             session,
             is_of_service,
+            rest: digest(&SHA256, &rest),
         })
     }
 

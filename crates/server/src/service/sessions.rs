@@ -32,6 +32,8 @@ struct Sealed {
     via: Option<(String, Option<String>)>,
     begun: u64,
     ends: u64,
+    /// The digest of the rest of its token; earlier programs have given none.
+    rest: Option<String>,
 }
 
 impl Drop for Sealed {
@@ -58,7 +60,7 @@ pub(crate) fn credentials(
     let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
     let secret = String::from_utf8(secret.expose().to_vec());
     let secret = Zeroizing::new(secret.map_err(|_| KmsError::Internal("the secret is no text".into()))?);
-    let sealed = Sealed {
+    let mut sealed = Sealed {
         principal: session.principal.to_string(),
         of: session.of.to_string(),
         name: session.name.clone(),
@@ -71,18 +73,23 @@ pub(crate) fn credentials(
             .map(|via| (via.service.clone(), via.source_arn.clone())),
         begun: session.begun.0,
         ends: session.ends.0,
+        rest: None,
     };
-    let json = serde_json::to_vec(&sealed).map_err(|_| KmsError::Internal("a session has no JSON".into()))?;
+    let json = |rest: &[u8]| {
+        sealed.rest = Some(STANDARD.encode(rest));
+        let json =
+            serde_json::to_vec(&sealed).map_err(|_| KmsError::Internal("a session has no JSON".into()))?;
+        Ok(Zeroizing::new(json))
+    };
     // A region vouches elsewhere only for those whose home it is.
     let home = state.iam_resource(&session.of).map(|row| &row.home);
     let is_of_service = session.via.is_some();
     let everywhere =
         !is_of_service && home.is_some_and(|home| state.region().is_some_and(|region| region.name == *home));
-    let json = Zeroizing::new(json);
     let token = keyring.seal_session(
         state,
         session.id,
-        &json,
+        json,
         (everywhere, is_of_service, TOKEN_BYTES_MAX),
     )?;
     let token = STANDARD.encode(token);
@@ -124,7 +131,11 @@ pub(crate) fn open(
         begun: Timestamp(sealed.begun),
         ends: Timestamp(sealed.ends),
     };
-    if session.via.is_some() != opened.is_of_service {
+    let is_altered = sealed
+        .rest
+        .as_ref()
+        .is_some_and(|rest| *rest != STANDARD.encode(opened.rest));
+    if is_altered || session.via.is_some() != opened.is_of_service {
         return Err(ended());
     }
     let is_own = state.region().is_some_and(|region| region.name == opened.source);
@@ -163,15 +174,13 @@ mod tests {
         );
         assert!(opens(session.id, &made.token, 10).is_none());
         assert!(opens(AccessKeyId::temporary([2; 10]), &made.token, 9).is_none());
+        let longer = [STANDARD.decode(&made.token).unwrap(), vec![0, 1, 7]].concat();
+        assert!(opens(session.id, &STANDARD.encode(longer), 9).is_none());
         for place in 0..made.token.len() {
             let mut altered = made.token.clone().into_bytes();
             altered[place] = if altered[place] == b'A' { b'B' } else { b'A' };
             let altered = String::from_utf8(altered).unwrap();
-            // The last digits of base64 may have bits that stand for nothing.
-            assert!(
-                opens(session.id, &altered, 9).is_none() || place + 4 >= made.token.len(),
-                "{place}"
-            );
+            assert!(opens(session.id, &altered, 9).is_none(), "{place}");
         }
     }
 }
