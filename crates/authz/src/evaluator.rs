@@ -1,6 +1,6 @@
 //! The order in which a request is judged: who is let in at all, then who administers, then what policies and grants say.
 
-use crate::facts::RequestFacts;
+use crate::facts::{Found, RequestFacts};
 use crate::grants::is_granted;
 use crate::identity::Identity;
 use crate::key_policy::{principal_named, resource_named};
@@ -259,7 +259,8 @@ impl Asked<'_> {
             let root = format!("arn:aws:iam::{account}:root");
             is_granted(state, request, key.name, &[id, principal.arn(), &root])
         });
-        let role_arn = identity.user.map(IamResource::arn).unwrap_or_default();
+        let role = identity.user.filter(|row| row.kind() == IamKind::Role);
+        let role_arn = role.map(IamResource::arn).unwrap_or_default();
         let (kind, grantee) = match &request.context.caller {
             Caller::Session(session) if session.of.kind() == IamKind::Role => {
                 let role_arn = role_arn.as_str();
@@ -283,6 +284,7 @@ impl Asked<'_> {
             identity,
             resource,
             caller: (principal.arn(), id),
+            found: Found::default(),
         };
         let caller = kms_policy::Caller {
             account: account.as_str(),

@@ -2,18 +2,20 @@
 //! (<https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>,
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html>).
 
+use crate::any_case::AnyCase;
 use crate::identity::Identity;
 use crate::key_policy::resource_named;
 use crate::parameters::reads_boundary;
 use crate::{Caller, Request, Resource, Via};
 use kms_domain::State;
+use kms_domain::grant::Grant;
 use kms_domain::iam::{BuiltInPolicy, IamResource};
 use kms_domain::key::Key;
 use kms_domain::multi_region::role::Role;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{IamKind, KeyOrigin, Timestamp};
 use kms_policy::{Fact, Facts};
-use std::borrow::Cow;
+use std::cell::OnceCell;
 
 /// What is known of one request to one resource.
 pub(crate) struct RequestFacts<'a> {
@@ -23,6 +25,18 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) resource: &'a Resource,
     /// The caller's ARN and unique id.
     pub(crate) caller: (&'a str, &'a str),
+    pub(crate) found: Found<'a>,
+}
+
+/// What is looked up once for all questions of a decision, each of which pays for little work only.
+#[derive(Default)]
+pub(crate) struct Found<'a> {
+    context: AnyCase<'a>,
+    resource_tags: AnyCase<'a>,
+    session_tags: AnyCase<'a>,
+    principal_tags: AnyCase<'a>,
+    request_tags: AnyCase<'a>,
+    iam_resource: OnceCell<Option<&'a IamResource>>,
 }
 
 #[cfg(test)]
@@ -52,10 +66,10 @@ impl Facts for RequestFacts<'_> {
     }
 }
 
-impl RequestFacts<'_> {
+impl<'a> RequestFacts<'a> {
     fn of_kms(&self, name: &str) -> Fact<'_> {
         if let Some(pair) = name.strip_prefix("encryptioncontext:") {
-            return self.pair_of_context(pair);
+            return self.found.context.get(self.context(), pair);
         }
         match name {
             "viaservice" => match self.via() {
@@ -84,7 +98,7 @@ impl RequestFacts<'_> {
             "resourcealiases" => match self.key() {
                 Some(key) => {
                     let aliases = self.state.aliases_of_key(&key.name);
-                    Fact::Many(aliases.map(|alias| alias.to_string().into()).collect())
+                    Fact::Many(aliases.map(|alias| alias.as_str().into()).collect())
                 }
                 None => Fact::Absent,
             },
@@ -92,28 +106,11 @@ impl RequestFacts<'_> {
         }
     }
 
-    /// Two names that differ in case only are one for conditions: then there is no one value.
-    fn pair_of_context(&self, wanted: &str) -> Fact<'_> {
-        let mut values = self
-            .context()
-            .filter(|(name, _)| name.to_lowercase() == wanted)
-            .map(|(_, value)| value);
-        match (values.next(), values.next()) {
-            (Some(value), None) => Fact::One(value.into()),
-            (Some(one), Some(other)) => {
-                Fact::Many([one, other].into_iter().chain(values).map(Cow::from).collect())
-            }
-            _ => Fact::Absent,
-        }
-    }
-
     /// The pairs of the encryption context: the request's, or that of the grant which it would make or end.
-    fn context(&self) -> impl Iterator<Item = (&str, &str)> {
+    fn context(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let own = self.request.encryption_context.into_iter();
-        let constraint = self.request.grant.and_then(|grant| grant.constraint.as_ref());
-        let of_grant = constraint.into_iter().flat_map(|constraint| &constraint.context);
-        own.flat_map(|context| context.pairs())
-            .chain(of_grant.map(|(name, value)| (name.as_str(), value.as_str())))
+        let of_grant = self.request.grant.into_iter().flat_map(Grant::pairs);
+        own.flat_map(|context| context.pairs()).chain(of_grant)
     }
 
     fn global(&self, name: &str) -> Fact<'_> {
@@ -121,7 +118,7 @@ impl RequestFacts<'_> {
         if let Some(tag) = name.strip_prefix("resourcetag/") {
             let tags = self.key().map(|key| &key.tags);
             let tags = tags.or_else(|| Some(&self.iam_resource()?.tags));
-            return tags.map_or(Fact::Absent, |tags| tag_of(tags, tag));
+            return self.found.resource_tags.get(pairs_of(tags), tag);
         }
         let session = match &context.caller {
             Caller::Session(session) => Some(session),
@@ -130,17 +127,15 @@ impl RequestFacts<'_> {
         let role_session = session.filter(|session| session.of.kind() == IamKind::Role);
         if let Some(tag) = name.strip_prefix("principaltag/") {
             // What a session was given counts before what its role has.
-            let of_session = session.map_or(Fact::Absent, |session| tag_of(&session.tags, tag));
-            return match of_session {
-                Fact::Absent => self
-                    .identity
-                    .user
-                    .map_or(Fact::Absent, |user| tag_of(&user.tags, tag)),
+            let of_session = pairs_of(session.map(|session| &session.tags));
+            let of_principal = pairs_of(self.identity.user.map(|user| &user.tags));
+            return match self.found.session_tags.get(of_session, tag) {
+                Fact::Absent => self.found.principal_tags.get(of_principal, tag),
                 given => given,
             };
         }
         if let Some(tag) = name.strip_prefix("requesttag/") {
-            return self.request.tags.map_or(Fact::Absent, |tags| tag_of(tags, tag));
+            return self.found.request_tags.get(pairs_of(self.request.tags), tag);
         }
         let (arn, id) = self.caller;
         if let Caller::WebIdentity(identity) = &context.caller {
@@ -232,7 +227,7 @@ impl RequestFacts<'_> {
             return Fact::Absent;
         };
         if let Some(tag) = name.strip_prefix("resourcetag/") {
-            return tag_of(&row.tags, tag);
+            return self.found.resource_tags.get(pairs_of(Some(&row.tags)), tag);
         }
         let boundary = row.boundary.filter(|_| name == "permissionsboundary");
         match boundary.filter(|_| reads_boundary(self.request.action.name())) {
@@ -245,18 +240,19 @@ impl RequestFacts<'_> {
     }
 
     /// The user, role or policy that it would be done to.
-    fn iam_resource(&self) -> Option<&IamResource> {
+    fn iam_resource(&self) -> Option<&'a IamResource> {
         let own = self.request.context.caller.principal().account();
         match self.resource {
             Resource::Iam(owner, _) if *owner != own => None,
-            Resource::Iam(_, arn) | Resource::Role(_, arn) => {
-                resource_named(self.state, arn).map(|row| &**row)
-            }
+            Resource::Iam(_, arn) | Resource::Role(_, arn) => *self
+                .found
+                .iam_resource
+                .get_or_init(|| resource_named(self.state, arn).map(|row| &**row)),
             _ => None,
         }
     }
 
-    fn key(&self) -> Option<&Key> {
+    fn key(&self) -> Option<&'a Key> {
         match self.resource {
             Resource::Key(resolved) => Some(&resolved.key),
             _ => None,
@@ -284,20 +280,9 @@ fn of_key(key: &Key, name: &str) -> Fact<'static> {
     }
 }
 
-/// The value of a tag, whose name conditions spell in any case.
-fn tag_of<'t>(tags: &'t Tags, wanted: &str) -> Fact<'t> {
-    let mut values = tags
-        .iter()
-        .filter(|(name, _)| name.to_lowercase() == wanted)
-        .map(|(_, value)| value);
-    match (values.next(), values.next()) {
-        (Some(value), None) => Fact::One(value.as_str().into()),
-        (Some(one), Some(other)) => {
-            let all = [one, other].into_iter().chain(values);
-            Fact::Many(all.map(|value| value.as_str().into()).collect())
-        }
-        _ => Fact::Absent,
-    }
+fn pairs_of(tags: Option<&Tags>) -> impl Iterator<Item = (&str, &str)> {
+    let tags = tags.into_iter().flatten();
+    tags.map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
 /// `2026-12-24T13:49:32Z`

@@ -3,8 +3,10 @@
 use crate::{Action, Request};
 use kms_domain::State;
 use kms_domain::grant::{Grant, GrantPrincipal};
+use kms_domain::grant_index::Sought;
 use kms_domain::key::KeyName;
 use kms_domain::vocabulary::GrantOperation;
+use std::iter::once;
 
 impl Action {
     /// What a grant calls it, if one can allow it.
@@ -26,12 +28,24 @@ pub(crate) fn is_granted(state: &State, request: &Request<'_>, key: KeyName, gra
             retires_its_own || grant.retiring.as_ref().is_some_and(names)
         });
     }
-    let context = request
-        .encryption_context
-        .filter(|_| operation != GrantOperation::CreateGrant);
+    if state.grant_count_on(&key) == 0 {
+        return false;
+    }
+    let sought = match (operation, request.grant, request.encryption_context) {
+        (GrantOperation::CreateGrant, None, _) => return false,
+        (GrantOperation::CreateGrant, Some(new), _) => {
+            let is_exact = new
+                .constraint
+                .as_ref()
+                .is_some_and(|constraint| !constraint.is_subset);
+            Sought::new(new.operations.iter().copied().chain([operation])).with_pairs(new.pairs(), is_exact)
+        }
+        (_, _, Some(context)) => Sought::new(once(operation)).with_pairs(context.pairs(), true),
+        (_, _, None) => Sought::new(once(operation)),
+    };
     let allows = |grant: &Grant| grant.operations.contains(&operation) && fits(grant, operation, request);
     let mut known = grantees.iter().filter(|grantee| !grantee.is_empty());
-    state.grant_count_on(&key) > 0 && known.any(|grantee| state.has_grant(grantee, key, context, allows))
+    known.any(|grantee| state.has_grant(grantee, key, &sought, allows))
 }
 
 /// A constraint is about the encryption context, and looked at where an operation has one. Of what a grant allows, its grantee passes on no

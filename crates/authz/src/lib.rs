@@ -20,6 +20,7 @@
 
 #![forbid(unsafe_code)]
 
+mod any_case;
 mod authorized;
 mod decision;
 mod evaluator;

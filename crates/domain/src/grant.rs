@@ -75,19 +75,11 @@ impl GrantConstraint {
     }
 }
 
-/// A number that the same pairs have in the same order, and others hardly ever: FNV-1a.
-pub(crate) fn mark_of<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> u64 {
-    let texts = pairs.flat_map(|(name, value)| [name, "=", value, ","]);
-    let step = |mark: u64, byte: u8| (mark ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    texts.flat_map(str::bytes).fold(0xcbf2_9ce4_8422_2325, step)
-}
-
 impl Grant {
-    /// Its place among the grants by grantee.
-    pub(crate) fn by_grantee(&self) -> (String, KeyName, u64, GrantId) {
+    /// Those of its constraint.
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         let pairs = self.constraint.iter().flat_map(|constraint| &constraint.context);
-        let mark = mark_of(pairs.map(|(name, value)| (name.as_str(), value.as_str())));
-        (self.grantee.key().to_owned(), self.key, mark, self.id)
+        pairs.map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Whether it says the same as `other`, but for what tells one grant from the next.

@@ -15,6 +15,7 @@ pub mod council;
 pub mod effect;
 pub mod error;
 pub mod grant;
+pub mod grant_index;
 pub mod guard;
 pub mod iam;
 pub mod identity;

@@ -1,5 +1,6 @@
 //! The state of one region, in ordered persistent maps: a copy is O(1), and applying never disturbs a reader's copy.
 
+use crate::grant_index::GrantIndex;
 use crate::identity::IdentityId;
 use crate::key::{Alias, Key, KeyName, Material};
 use crate::multi_region::{RecordId, Tombstone};
@@ -95,7 +96,7 @@ pub(crate) struct Derived {
     /// IAM resources that are named by others, each with those.
     pub(crate) iam_references: OrdSet<(IamId, IamId)>,
     /// Grants by whom they are for and the mark of their constraint, by who may retire them, and by their names.
-    pub(crate) grants_by_grantee: OrdSet<(String, KeyName, u64, GrantId)>,
+    pub(crate) grants_by_grantee: GrantIndex,
     pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
     pub(crate) grants_by_name: OrdSet<(KeyName, String, GrantId)>,
     pub(crate) grants_per_key: OrdMap<KeyName, u64>,

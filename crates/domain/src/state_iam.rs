@@ -1,12 +1,12 @@
 //! Looking up users, groups, roles, managed policies and grants.
 
 use crate::State;
-use crate::grant::{Grant, mark_of};
+use crate::grant::Grant;
 use crate::iam::{IamResource, ProviderKeys};
 use crate::identity::{Block, IdentityId};
 use crate::key::KeyName;
 use crate::rows::AccessKey;
-use crate::vocabulary::{AccessKeyId, AccountId, EncryptionContext, GrantId, IamId, IamKind, Principal};
+use crate::vocabulary::{AccessKeyId, AccountId, GrantId, IamId, IamKind, Principal};
 use std::sync::Arc;
 
 impl State {
@@ -114,40 +114,6 @@ impl State {
         self.derived.grants_per_key.get(key).copied().unwrap_or(0)
     }
 
-    /// Whether a grant on a key for one grantee, who is named as [`crate::grant::GrantPrincipal::key`] has it, is as `wanted`. Those whose
-    /// constraint does not fit `context` may be passed over: a service has one grant for each of thousands of volumes.
-    pub fn has_grant(
-        &self,
-        grantee: &str,
-        key: KeyName,
-        context: Option<&EncryptionContext>,
-        wanted: impl Fn(&Grant) -> bool,
-    ) -> bool {
-        let marked = |first: u64, last: u64| {
-            let at = |mark, id: u8| (grantee.to_owned(), key, mark, GrantId([id; 32]));
-            self.derived
-                .grants_by_grantee
-                .range(at(first, 0)..=at(last, 0xff))
-                .map(|(.., id)| id)
-        };
-        let is_wanted = |id: &GrantId| self.grant(&key, id).is_some_and(|grant| wanted(grant));
-        let mut all = marked(0, u64::MAX);
-        let Some(context) = context.filter(|context| context.len() <= PAIRS_LOOKED_UP_MAX) else {
-            return all.any(is_wanted);
-        };
-        // A constraint that fits consists of some of the pairs. As many grants are looked at sooner than each choice is looked up.
-        let choices = 1_usize << context.len();
-        let is_among = |choice: usize| {
-            let pairs = context
-                .pairs()
-                .enumerate()
-                .filter(|(at, _)| choice >> at & 1 == 1);
-            let mark = mark_of(pairs.map(|(_, pair)| pair));
-            marked(mark, mark).any(is_wanted)
-        };
-        all.by_ref().take(choices).any(is_wanted) || (all.next().is_some() && (0..choices).any(is_among))
-    }
-
     /// The grants that somebody may retire because they say so, on keys of any account.
     pub fn grants_retired_by(&self, retiring: &str) -> impl Iterator<Item = &Arc<Grant>> {
         let wanted = retiring.to_owned();
@@ -167,6 +133,3 @@ impl State {
 
 /// The id that sorts first.
 const FIRST: IamId = IamId::FIRST;
-
-/// Pairs of an encryption context by which grants are looked up.
-const PAIRS_LOOKED_UP_MAX: usize = 10;

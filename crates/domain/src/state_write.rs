@@ -176,7 +176,7 @@ impl Derived {
 
     fn learn_grant(&mut self, row: &Grant) {
         let by = |principal: &GrantPrincipal| (principal.key().to_owned(), row.key, row.id);
-        self.grants_by_grantee.insert(row.by_grantee());
+        self.grants_by_grantee.insert(row);
         self.grants_by_retiring.extend(row.retiring.as_ref().map(by));
         self.grants_by_name.insert((row.key, row.name.clone(), row.id));
         *self.grants_per_key.entry(row.key).or_insert(0) += 1;
@@ -184,7 +184,7 @@ impl Derived {
 
     fn forget_grant(&mut self, row: &Grant) {
         let by = |principal: &GrantPrincipal| (principal.key().to_owned(), row.key, row.id);
-        self.grants_by_grantee.remove(&row.by_grantee());
+        self.grants_by_grantee.remove(row);
         if let Some(retiring) = &row.retiring {
             self.grants_by_retiring.remove(&by(retiring));
         }

@@ -67,7 +67,7 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
         part.compare(name, &part.encrypt(&application, &guarded), &plain, 1.1)
             .await?,
     ];
-    figures.push(part.refusals(&stranger, &guarded, 5 * thousand).await?);
+    figures.push(part.refusals(&stranger, &guarded, 20 * thousand).await?);
 
     let (users, grants) = (5 * thousand, 50 * thousand);
     each_of(users - 3, |number| {
@@ -94,7 +94,61 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
         )
         .await?,
     );
+    let none_fits = part.encrypt_with(&volumes, &full, &largest_context());
+    figures.push(
+        part.slow(
+            format!("refused: {grants} grants, the largest context"),
+            &none_fits,
+        )
+        .await?,
+    );
+    for (what, condition) in costly_conditions() {
+        let key = part.key(Some(costly_policy(&condition))).await?;
+        let call = part.encrypt_with(&volumes, &key, &largest_context());
+        figures.push(
+            part.slow(format!("refused: 32 KB of {what}, that context"), &call)
+                .await?,
+        );
+    }
     Ok(figures)
+}
+
+/// As many pairs as there is room for beside a long one.
+fn largest_context() -> Value {
+    let short = (0..400).map(|at| (format!("Ä{at}"), "v".to_owned()));
+    short.chain([("long".to_owned(), "a".repeat(2_000))]).collect()
+}
+
+/// What keeps a decision about that context busy, and does not hold.
+fn costly_conditions() -> [(&'static str, Value); 4] {
+    let (long, names) = ("kms:EncryptionContext:long", "kms:EncryptionContextKeys");
+    [
+        (
+            "wildcards",
+            json!({"StringLike": {long: format!("*{}b*", "a?".repeat(40))}}),
+        ),
+        (
+            "variables",
+            json!({"StringEquals": {long: vec!["${kms:EncryptionContext:x}"; 50]}}),
+        ),
+        (
+            "lists",
+            json!({"ForAnyValue:StringEqualsIgnoreCase": {names: vec!["Öö"; 50]}}),
+        ),
+        (
+            "times",
+            json!({"StringEquals": {long: "${aws:CurrentTime}".repeat(50)}}),
+        ),
+    ]
+}
+
+fn costly_policy(condition: &Value) -> String {
+    let account =
+        json!({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"});
+    let costly = json!({"Effect": "Deny", "Principal": "*", "Action": "kms:Encrypt", "Resource": "*", "Condition": condition});
+    let mut statements = vec![&costly; 32_000 / (costly.to_string().len() + 1)];
+    statements.push(&account);
+    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 
 fn cost_figure(name: String, costs: &[f64], ratios: &[f64], ratio_max: f64) -> Figure {
@@ -116,7 +170,7 @@ fn key_policy() -> String {
         let (effect, who) = if number % 4 == 0 {
             ("Deny", "*")
         } else {
-            ("Allow", EMPTY_ACCOUNT)
+            ("Allow", "777788889999")
         };
         statements.push(json!({
             "Sid": format!("Team{number}"), "Effect": effect, "Principal": {"AWS": who}, "Resource": "*",
@@ -222,8 +276,12 @@ impl Part<'_> {
     }
 
     fn encrypt(&self, caller: &AwsCredentials, key: &str) -> Call {
+        self.encrypt_with(caller, key, &json!({"volume": "7"}))
+    }
+
+    fn encrypt_with(&self, caller: &AwsCredentials, key: &str, context: &Value) -> Call {
         let plaintext = STANDARD.encode([0x5a; PLAINTEXT_BYTES]);
-        let body = json!({"KeyId": key, "Plaintext": plaintext, "EncryptionContext": {"volume": "7"}});
+        let body = json!({"KeyId": key, "Plaintext": plaintext, "EncryptionContext": context});
         Call::new(
             self.callers.target(),
             &self.node.region,
@@ -258,22 +316,35 @@ impl Part<'_> {
         Ok(cost_figure(name, &costs, &ratios, ratio_max))
     }
 
+    /// In seconds.
+    async fn refused_after(&self, call: &Call) -> anyhow::Result<f64> {
+        let (signed, began) = (call.sign()?, Instant::now());
+        let (_, answer) = self.callers.call(0, &signed).await?;
+        let took = began.elapsed().as_secs_f64();
+        anyhow::ensure!(
+            String::from_utf8_lossy(&answer).contains("AccessDenied"),
+            "{answer:?}"
+        );
+        Ok(took)
+    }
+
+    /// The whole call, of which the decision is a part.
+    async fn slow(&self, name: String, call: &Call) -> anyhow::Result<Figure> {
+        let mut times = Vec::new();
+        for _ in 0..10 * self.form.repetitions {
+            times.push(self.refused_after(call).await?);
+        }
+        Ok(Figure::plain(name, median(&times) * 1e3, "ms").must_be(Threshold::Below(5.0)))
+    }
+
     /// A stranger asks for the key, and for one that is not there, in random order.
     async fn refusals(&self, stranger: &AwsCredentials, key: &str, rounds: u64) -> anyhow::Result<Figure> {
         let missing = format!("{}000000000000", &key[..key.len() - 12]);
-        let asked = [
-            self.encrypt(stranger, key).sign()?,
-            self.encrypt(stranger, &missing).sign()?,
-        ];
+        let asked = [self.encrypt(stranger, key), self.encrypt(stranger, &missing)];
         let mut times_us = [Vec::new(), Vec::new()];
         for _ in 0..rounds {
-            let (which, began) = (rand::random_range(0..2), Instant::now());
-            let (_, answer) = self.callers.call(0, &asked[which]).await?;
-            times_us[which].push(began.elapsed().as_secs_f64() * 1e6);
-            anyhow::ensure!(
-                String::from_utf8_lossy(&answer).contains("AccessDenied"),
-                "{answer:?}"
-            );
+            let which = rand::random_range(0..2);
+            times_us[which].push(self.refused_after(&asked[which]).await? * 1e6);
         }
         let [forbidden, missing] = times_us.map(|times| median(&times));
         Ok(

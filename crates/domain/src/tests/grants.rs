@@ -1,9 +1,10 @@
 //! Grants are looked up, not gone through.
 
 use crate::grant::{Grant, GrantConstraint, GrantPrincipal};
+use crate::grant_index::Sought;
 use crate::key::KeyName;
 use crate::rows::Row;
-use crate::vocabulary::{AccountId, EncryptionContext, GrantId, Timestamp};
+use crate::vocabulary::{AccountId, EncryptionContext, GrantId, GrantOperation, Timestamp};
 use crate::{Changes, State};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -28,7 +29,7 @@ fn of_many_grants_to_one_grantee_the_one_that_fits_is_found_without_the_others()
             },
             retiring: None,
             issuing_account: AccountId::FIRST,
-            operations: [].into(),
+            operations: [GrantOperation::Decrypt].into(),
             constraint: Some(GrantConstraint {
                 is_subset: true,
                 context: pairs(volume),
@@ -45,10 +46,12 @@ fn of_many_grants_to_one_grantee_the_one_that_fits_is_found_without_the_others()
             looked_at.set(looked_at.get() + 1);
             grant.constraint.iter().all(|wants| wants.fits(&context))
         };
-        assert_eq!(
-            state.has_grant("volumes", KeyName::FIRST, Some(&context), fits),
-            volume < 200
-        );
-        assert!(more == 20 || looked_at.get() < 10, "{looked_at:?}");
+        let has = |operation| {
+            let sought = Sought::new([operation].into_iter()).with_pairs(context.pairs(), true);
+            state.has_grant("volumes", KeyName::FIRST, &sought, fits)
+        };
+        assert_eq!(has(GrantOperation::Decrypt), volume < 200);
+        assert!(!has(GrantOperation::Encrypt));
+        assert_eq!(looked_at.get(), u8::from(volume < 200));
     }
 }
