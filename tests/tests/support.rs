@@ -6,11 +6,13 @@ use kms_proto::kms::v1::{
     CreateKeyRequest, DescribeKeyRequest, EncryptRequest, GetKeyRotationStatusRequest, KeyMetadata,
     ReplicateKeyRequest,
 };
+use kms_tests::aws_profiles::AwsCredentials;
 use kms_tests::client::Kms;
 use kms_tests::cluster::Cluster;
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
 use kms_tests::wait::until;
+use serde_json::Value;
 use std::time::Duration;
 
 pub(crate) const CALL: Duration = Duration::from_secs(5);
@@ -144,4 +146,22 @@ pub(crate) fn log_lines(cluster: &Cluster, node: &NodeName, text: &str) -> anyho
         .filter(|line| line.contains(text))
         .map(str::to_owned)
         .collect())
+}
+
+/// What `kmsctl iam` answers.
+pub(crate) fn iam(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+    let command = [&["--context", region, "iam"], arguments].concat();
+    Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
+}
+
+/// Makes a user without rights, and an access key of it.
+pub(crate) fn new_user(cluster: &Cluster, region: &str, name: &str) -> anyhow::Result<AwsCredentials> {
+    let name = format!("UserName={name}");
+    iam(cluster, region, &["CreateUser", &name])?;
+    let made = iam(cluster, region, &["CreateAccessKey", &name])?;
+    let text = |member: &str| made["AccessKey"][member].as_str().unwrap().to_owned();
+    Ok(AwsCredentials {
+        access_key_id: text("AccessKeyId"),
+        secret_access_key: text("SecretAccessKey"),
+    })
 }

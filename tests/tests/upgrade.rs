@@ -1,8 +1,11 @@
 //! A region that serves is brought to this version node by node, from each released version whose program is there, and a
 //! node back again. Meanwhile a node is replaced, and the other region still runs the old version.
 
+mod access;
+
 use crate::audit::{Callers, complete, events};
 use crate::support::{any_kms, create_key, replicate, rotation_reaches, same_state_hash};
+use access::Access;
 use anyhow::Context;
 use kms_tests::cluster::{Cluster, Plan};
 use kms_tests::ledger::{Writers, count, verify};
@@ -92,6 +95,7 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
     cluster.bring_up().await?;
     let shared = create_key(&mut any_kms(&cluster, EAST)?, true).await?;
     replicate(&cluster, EAST, WEST, &shared).await?;
+    let access = Access::before_users(&cluster).await?;
 
     let writers = Writers::start(&cluster, EAST, 3).await?;
     let nodes = cluster.nodes_of(EAST);
@@ -115,7 +119,9 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
         verify(&cluster, &node, &promises).await?;
     }
     same_state_hash(&cluster, EAST).await?;
+    access.before_the_level(&cluster).await?;
     what_is_new_waits_for_its_feature_level(&cluster, &shared).await?;
+    let newer = access.beside_an_old_region(&cluster).await?;
 
     // From then on a restart node by node loses no record.
     let nodes = cluster.nodes_of(EAST);
@@ -133,6 +139,7 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
     rotation_reaches(&cluster, EAST, &west, &shared, 100).await?;
     change_program(&cluster, &west, &new).await?;
     rotation_reaches(&cluster, EAST, &west, &shared, 200).await?;
+    access.in_both(&cluster, &newer).await?;
     figure(PROMISE, &format!("{} promises kept", count(&promises)));
     cluster.passed();
     Ok(())

@@ -87,6 +87,16 @@ pub struct PolicyVersion {
 }
 
 impl IamResource {
+    /// Whether it has the policy that makes administrators, and nothing that could take from that.
+    pub fn administers(&self) -> bool {
+        let says_no_more =
+            self.inline_policies.is_empty() && self.groups.is_empty() && self.boundary.is_none();
+        says_no_more
+            && !self.deleted
+            && self.attached_policies.len() == 1
+            && self.attached_policies.first() == ADMINISTRATOR_ACCESS.id().as_ref()
+    }
+
     /// A resource of which nothing is said yet, as a request for a new one carries it: no region is its home, and revision 0 was read.
     pub fn new(
         id: IamId,

@@ -10,6 +10,7 @@ use super::record::{AcceptOutcome, HandoverProof, Receipt, Shipment, ShipmentBod
 use super::reseal::{Reseal, ResealError};
 use super::ship::ship;
 use crate::commands::IAM_LEVEL;
+use crate::identity::AccessKeyStatus;
 use crate::key::KeyName;
 use crate::rows::PeerRegion;
 use crate::vocabulary::{Epoch, RegionName};
@@ -52,12 +53,20 @@ impl<M> AnyShipment<M> {
         }
     }
 
-    /// Whether a region of this feature level knows what it is about.
-    pub fn can_be_told(&self, level: u32) -> bool {
+    /// Whether a region of this feature level knows what it is about. One without users takes every active access key for an administrator's.
+    pub fn can_be_told(&self, state: &State, level: u32) -> bool {
         let Self::Identity(shipment) = self else {
             return true;
         };
-        level >= IAM_LEVEL || !matches!(shipment.record, IdentityRecord::IamResource(_))
+        let administers = |user| state.iam_resource(&user).is_some_and(|user| user.administers());
+        match &shipment.record {
+            _ if level >= IAM_LEVEL => true,
+            IdentityRecord::Account(_) => true,
+            IdentityRecord::AccessKey(key) => {
+                key.status != AccessKeyStatus::Active || key.user.is_none_or(administers)
+            }
+            IdentityRecord::IamResource(_) => false,
+        }
     }
 
     /// Leaves out what a region of this feature level does not know: its programs would refuse the whole. Says whether the addressee

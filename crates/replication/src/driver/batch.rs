@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use kms_domain::State;
+use kms_domain::commands::IAM_LEVEL;
+use kms_domain::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::multi_region::{AnyReceipt, AnyShipment, RecordId, ShipmentBody, ship_record};
 use kms_domain::rows::PeerRegion;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
@@ -136,8 +138,12 @@ pub(crate) fn make_batch(
     while shipments.len() < bytes
         && let Some(record) = records.next()
     {
+        if peer_level.is_some_and(|level| level >= IAM_LEVEL) && waits_for_user(state, peer, &record) {
+            results.push((record, RecordResult::Stuck(None)));
+            continue;
+        }
         match ship_record(state, peer, &record, &reseal) {
-            Ok(Some(shipment)) if peer_level.is_some_and(|level| !shipment.can_be_told(level)) => {
+            Ok(Some(shipment)) if peer_level.is_some_and(|level| !shipment.can_be_told(state, level)) => {
                 results.push((record, RecordResult::Stuck(None)));
             }
             // One that does not know it would refuse all that comes with it.
@@ -166,4 +172,17 @@ pub(crate) fn make_batch(
         results,
         left_over: records.collect(),
     })
+}
+
+/// An active access key follows its user, without whom it proves nobody: one from before there were users would cease to work meanwhile.
+fn waits_for_user(state: &State, peer: &PeerRegion, record: &RecordId) -> bool {
+    let RecordId::Identity(IdentityId::AccessKey(id)) = record else {
+        return false;
+    };
+    let is_here = |home: &_| state.region().is_some_and(|region| region.name == *home);
+    let key = state.access_key(id);
+    let key = key.filter(|key| key.status == AccessKeyStatus::Active && is_here(&key.home));
+    let user = key.and_then(|key| key.user).map(IdentityId::IamResource);
+    let untold = user.and_then(|user| state.outbox_row(&peer.name, &user.into()));
+    untold.is_some_and(|untold| untold.refusal.is_none())
 }

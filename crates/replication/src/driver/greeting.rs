@@ -37,6 +37,16 @@ pub struct Greeting {
     pub answer: Option<GreetingAnswer>,
 }
 
+impl Greeting {
+    /// The region's, if it is known. A version that knows no greetings has the first.
+    pub(super) fn feature_level(&self) -> Option<u32> {
+        let knows_none = self.heard_at.is_some() && self.problem.is_none();
+        self.answer
+            .map(|answer| answer.feature_level)
+            .or(knows_none.then_some(1))
+    }
+}
+
 /// What a region tells of itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GreetingAnswer {

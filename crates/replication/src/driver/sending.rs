@@ -54,7 +54,7 @@ pub(crate) async fn send_batch(
         connection,
     };
     let greeting = shared.greetings.of(&peer.name);
-    let peer_level = greeting.and_then(|greeting| Some(greeting.answer?.feature_level));
+    let peer_level = greeting.and_then(|greeting| greeting.feature_level());
     let making = {
         let (shared, peer, state) = (Arc::clone(&shared), Arc::clone(&peer), state.clone());
         move || {
