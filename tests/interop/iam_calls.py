@@ -285,6 +285,17 @@ def grants_count_from_their_answer_on_until_they_end():
     refused("NotFoundException", KMS.revoke_grant, KeyId=key["KeyId"], GrantId=again)
 
 
+def terraform_29340_a_grantee_is_shown_as_an_id() -> None:
+    trust = policy({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}})
+    role = IAM.create_role(RoleName="grantee", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    key = new_key()["KeyId"]
+    KMS.create_grant(KeyId=key, GranteePrincipal=role, RetiringPrincipal=role, Operations=["Encrypt"])
+    listed = KMS.list_grants(KeyId=key)["Grants"]
+    assert [(grant["GranteePrincipal"], grant["RetiringPrincipal"]) for grant in listed] == [(role, role)], listed
+    IAM.delete_role(RoleName="grantee")
+    assert KMS.list_grants(KeyId=key)["Grants"] == listed
+
+
 def policies_are_simulated_by_the_code_that_decides():
     IAM.create_user(UserName="simulated")
     IAM.put_user_policy(
@@ -304,6 +315,7 @@ def policies_are_simulated_by_the_code_that_decides():
     )["EvaluationResults"]
     decisions = [result["EvalDecision"] for result in results]
     assert decisions == ["allowed", "explicitDeny", "implicitDeny"], decisions
+    assert results[0]["MatchedStatements"][0]["SourcePolicyId"] == "p", results
 
 
 def other_regions_decide_by_the_same_policies():
@@ -338,6 +350,7 @@ PROMISES = [
     ciphertexts_name_keys_of_any_account,
     a_key_policy_decides_for_its_key,
     grants_count_from_their_answer_on_until_they_end,
+    terraform_29340_a_grantee_is_shown_as_an_id,
     policies_are_simulated_by_the_code_that_decides,
     other_regions_decide_by_the_same_policies,
 ]

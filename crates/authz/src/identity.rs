@@ -1,6 +1,6 @@
 //! What a caller's own account lets it do: its policies, those of its groups, those attached to them, and what bounds them.
 
-use crate::Caller;
+use crate::{Caller, Decision};
 use kms_domain::iam::{ADMINISTRATOR_ACCESS, BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::{IamId, IamKind};
 use kms_domain::{Guard, State};
@@ -38,14 +38,7 @@ pub(crate) struct Identity<'s> {
 impl<'s> Identity<'s> {
     /// `None` for a caller whose user or role is gone, or not here yet.
     pub(crate) fn of(state: &'s State, caller: &'s Caller, guard: &mut Guard) -> Option<Self> {
-        let row = match caller {
-            // Whoever holds a certificate administers the account.
-            Caller::Administrator(_) | Caller::Operator(_) => None,
-            Caller::AccessKey { id, .. } => state.access_key(id).and_then(|row| row.user),
-            Caller::Session(session) => Some(session.of),
-            Caller::WebIdentity(identity) => Some(identity.provider_id),
-        };
-        let Some(id) = row else {
+        let Some(id) = row_of(state, caller) else {
             return Some(Self::administrator());
         };
         let row = state.iam_resource(&id);
@@ -76,14 +69,7 @@ impl<'s> Identity<'s> {
 
     /// Of a user or role.
     pub(crate) fn of_user(state: &'s State, user: &'s IamResource, guard: &mut Guard) -> Self {
-        let is_administrator =
-            |id: &IamId| user.attached_policies.len() == 1 && ADMINISTRATOR.as_ref() == Some(id);
-        let says_no_more =
-            user.inline_policies.is_empty() && user.groups.is_empty() && user.boundary.is_none();
-        if says_no_more
-            && user.attached_policies.iter().all(is_administrator)
-            && !user.attached_policies.is_empty()
-        {
+        if user.administers() {
             return Self {
                 user: Some(user),
                 ..Self::administrator()
@@ -147,6 +133,53 @@ impl<'s> Identity<'s> {
             self.documents.extend(document);
         }
         self
+    }
+}
+
+/// The user, role or provider whom a caller proves.
+fn row_of(state: &State, caller: &Caller) -> Option<IamId> {
+    match caller {
+        // Whoever holds a certificate administers the account.
+        Caller::Administrator(_) | Caller::Operator(_) => None,
+        Caller::AccessKey { id, .. } => state.access_key(id).and_then(|row| row.user),
+        Caller::Session(session) => Some(session.of),
+        Caller::WebIdentity(identity) => Some(identity.provider_id),
+    }
+}
+
+/// The name of the policy that stands at this place among the documents of a user or role.
+pub(crate) fn policy_name<'s>(state: &'s State, of: &'s IamResource, mut place: usize) -> Option<&'s str> {
+    let groups = of
+        .groups
+        .iter()
+        .filter_map(|group| Some(&**state.iam_resource(group)?));
+    for row in std::iter::once(of).chain(groups) {
+        if let Some(name) = row.inline_policies.keys().nth(place) {
+            return Some(name);
+        }
+        place -= row.inline_policies.len();
+        if let Some(id) = row.attached_policies.iter().nth(place) {
+            let own = state.iam_resource(id).map(|policy| policy.name.as_str());
+            return own.or_else(|| Some(BuiltInPolicy::of(id)?.name));
+        }
+        place -= row.attached_policies.len();
+    }
+    None
+}
+
+impl Decision {
+    /// The name of the caller's policy that a reason has by its place; `None` if places may have changed since.
+    pub fn policy_name<'s>(&self, state: &'s State, caller: &Caller, place: usize) -> Option<&'s str> {
+        let mut holders = self
+            .depended_on
+            .iam
+            .iter()
+            .filter(|(id, _)| id.kind() != IamKind::Policy);
+        let is_as_read = holders.all(|(id, read)| state.iam_resource(id).map(|row| row.revision) == *read);
+        let row = state
+            .iam_resource(&row_of(state, caller)?)
+            .filter(|_| is_as_read)?;
+        policy_name(state, row, place)
     }
 }
 

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 /// Parameters by the names of their condition keys, in lower case.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Parameters(Vec<(&'static str, Parameter)>);
+pub struct Parameters(Vec<(Cow<'static, str>, Parameter)>);
 
 /// The value of a parameter, as conditions see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,8 +27,8 @@ impl Parameters {
     pub const NONE: &'static Self = &Self(Vec::new());
 
     /// Adds one that is not just a member of the request.
-    pub fn add(&mut self, key: &'static str, value: Parameter) {
-        self.0.push((key, value));
+    pub fn add(&mut self, key: impl Into<Cow<'static, str>>, value: Parameter) {
+        self.0.push((key.into(), value));
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<Fact<'_>> {

@@ -1,6 +1,6 @@
 //! What policies would decide about a request that nobody has made: the same documents, and the same engine.
 
-use crate::identity::Identity;
+use crate::identity::{Identity, policy_name};
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::AccountId;
 use kms_domain::{Guard, State};
@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What somebody is allowed by policies of its account.
 #[derive(Debug)]
 pub struct Rights<'s> {
+    state: Option<&'s State>,
     identity: Identity<'s>,
     account: String,
     arn: String,
@@ -38,6 +39,7 @@ impl<'s> Rights<'s> {
     /// Of a user or role.
     pub fn of(state: &'s State, principal: &'s IamResource) -> Self {
         Self {
+            state: Some(state),
             identity: Identity::of_user(state, principal, &mut Guard::default()).with_documents(),
             account: principal.account.to_string(),
             arn: principal.arn(),
@@ -47,6 +49,7 @@ impl<'s> Rights<'s> {
     /// Of somebody in an account who has no policies.
     pub fn none(account: AccountId) -> Self {
         Self {
+            state: None,
             identity: Identity::default(),
             account: account.to_string(),
             arn: format!("arn:aws:iam::{account}:user/simulated"),
@@ -57,6 +60,11 @@ impl<'s> Rights<'s> {
     pub fn condition_keys(&self) -> BTreeSet<&str> {
         let documents = self.identity.documents.iter().chain(&self.identity.boundary);
         documents.flat_map(|document| document.condition_keys()).collect()
+    }
+
+    /// The name of its policy at this place.
+    pub fn policy_name(&self, place: usize) -> Option<&str> {
+        policy_name(self.state?, self.identity.user?, place)
     }
 
     /// What would be decided.

@@ -41,17 +41,28 @@ fn parameter(text: &str) -> Result<(String, String), String> {
 impl Iam {
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
-        let request = IamRequest {
-            action: self.operation.clone(),
-            parameters,
-        };
-        let send = async |channel, request| IamClient::new(channel).call(request).await;
-        let answer = session.kms()?.call(Repeat::Safe, request, send).await?;
-        let answer: Value = serde_json::from_str(&answer.json).map_err(|_| Failure::Incomplete("json"))?;
+        let answer = call(
+            session,
+            &self.operation,
+            self.parameters.iter().cloned().collect(),
+        )
+        .await?;
         // What an operation answers has as many shapes as there are operations: people read the same as programs.
         output::print(session.format(), &answer, || output::json_text(&answer))
     }
+}
+
+/// What an operation answers.
+pub(super) async fn call(
+    session: &Session,
+    action: &str,
+    parameters: BTreeMap<String, String>,
+) -> Result<Value, Failure> {
+    let action = action.to_owned();
+    let request = IamRequest { action, parameters };
+    let send = async |channel, request| IamClient::new(channel).call(request).await;
+    let answer = session.kms()?.call(Repeat::Safe, request, send).await?;
+    serde_json::from_str(&answer.json).map_err(|_| Failure::Incomplete("json"))
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ pub(crate) mod replication;
 pub(crate) mod rotation;
 pub(crate) mod setup;
 pub(crate) mod sign;
+mod simulate;
 pub(crate) mod tags;
 pub(crate) mod undone;
 pub(crate) mod verify;

@@ -9,6 +9,7 @@ use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{GetKeyPolicyRequest, ListKeyPoliciesRequest, PutKeyPolicyRequest};
 
 use crate::commands::keys::read_policy;
+use crate::commands::simulate::Simulate;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Format;
@@ -34,6 +35,8 @@ pub(crate) enum PolicyCommand {
         #[arg(long)]
         bypass_policy_lockout_safety_check: bool,
     },
+    /// Show whether a user or role could do something with a key, and what decides that
+    Simulate(Simulate),
     /// Operators: give a key the default policy again, when its own has shut everybody out
     Reset {
         /// Key ARN
@@ -71,6 +74,7 @@ impl PolicyCommand {
                 session.kms()?.call(Repeat::Safe, request, send).await?;
                 output::done(session.format(), &format!("{key} has the new policy"))
             }
+            Self::Simulate(simulate) => simulate.run(session).await,
             Self::Reset { key, reason } => {
                 let request = ResetKeyPolicyRequest {
                     key_arn: key.clone(),

@@ -20,6 +20,7 @@ pub(crate) use checkpoints::{sign, sign_for_ever};
 pub(crate) use looking_up::Position;
 pub(crate) use peers::TrailService;
 pub(crate) use told::{Tell, Untold};
+pub(crate) use words::reasons;
 
 use crate::clock::Clock;
 use crate::config::{Config, Mode};

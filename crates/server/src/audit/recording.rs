@@ -11,7 +11,7 @@ use kms_domain::State;
 use kms_trail::{Additional, CALL, Entry, Event, INTENT, Record, Unwritten};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use uuid::{Builder, Uuid};
+use uuid::Builder;
 
 /// How operators see how the node stands, also when nothing can be written. It shows nothing of keys, and tools ask for it every few
 /// seconds.
@@ -114,14 +114,14 @@ impl<'a> Recording<'a> {
     fn event<'e, A: Copy + Into<Action>>(&'e self, call: &'e Call<A>, state: &State) -> Event<'e> {
         let context = &call.context;
         let decided = call.decided();
-        let rulings = || {
-            decided
-                .iter()
-                .flat_map(|ruling| ruling.resources.iter().zip(&ruling.decision.reasons))
-        };
+        let reasons = decided
+            .iter()
+            .flat_map(|ruling| words::reasons(&ruling.decision, &context.caller, state));
+        let decided_by: Vec<String> = reasons.collect();
         let region = &context.region;
-        let mut resources: Vec<_> = rulings()
-            .filter_map(|(resource, _)| resource_of(resource, region))
+        let resources = decided.iter().flat_map(|ruling| &ruling.resources);
+        let mut resources: Vec<_> = resources
+            .filter_map(|resource| resource_of(resource, region))
             .collect();
         resources.dedup();
         Event {
@@ -132,9 +132,7 @@ impl<'a> Recording<'a> {
             source_ip_address: Some(context.source.to_canonical().to_string().into()),
             user_agent: context.user_agent.as_deref().map(Cow::Borrowed),
             request_parameters: self.parameters.clone(),
-            additional_event_data: rulings().next().map(|_| Additional {
-                decided_by: rulings().map(|(_, reason)| words::of(reason)).collect(),
-            }),
+            additional_event_data: (!decided_by.is_empty()).then_some(Additional { decided_by }),
             request_id: call
                 .answer_id
                 .as_deref()
@@ -227,8 +225,7 @@ fn resource_of(
 
 /// A UUID of version 7, which begins with its time: so an event is found by its id.
 fn event_id(ms: u64) -> String {
-    let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
-    Builder::from_unix_timestamp_millis(ms, &random)
+    Builder::from_unix_timestamp_millis(ms, &rand::random())
         .into_uuid()
         .to_string()
 }

@@ -1,10 +1,29 @@
 //! Why a call was allowed or refused, for an auditor.
 
-use kms_authz::Reason;
+use kms_authz::{Caller, Decision, Reason};
+use kms_domain::State;
 use kms_policy::{Layer, Statement};
 
-/// A reason in words.
-pub(super) fn of(reason: &Reason) -> String {
+/// The reasons of a decision about a caller.
+pub(crate) fn reasons<'a>(
+    decision: &'a Decision,
+    caller: &'a Caller,
+    state: &'a State,
+) -> impl Iterator<Item = String> {
+    use kms_policy::Reason::{Allowed, Denied};
+    decision.reasons.iter().map(move |reason| {
+        let mut words = of(reason);
+        if let Reason::Policies(Allowed(statement) | Denied(statement)) = reason
+            && statement.layer == Layer::Identity
+            && let Some(name) = decision.policy_name(state, caller, statement.document)
+        {
+            words.extend([" (", name, ")"]);
+        }
+        words
+    })
+}
+
+fn of(reason: &Reason) -> String {
     match reason {
         Reason::Policies(reason) => of_policies(reason),
         Reason::AdministersAccount => "the caller administers the account".into(),

@@ -27,6 +27,7 @@ const PARAMETERS: &[&str] = &[
     "ExternalId",
     "Filter",
     "GroupName",
+    "KeyId",
     "KeySet",
     "Marker",
     "MaxItems",

@@ -23,6 +23,7 @@ mod roles;
 mod row_size;
 mod sessions;
 mod simulation;
+mod simulation_on_key;
 mod tags;
 mod unused;
 mod users;

@@ -6,7 +6,8 @@ use crate::errors::OperationError;
 use crate::service::authorization::Asked;
 use kms_authz::key_policy::{principal_named, read_policy};
 use kms_authz::{Rights, Simulated};
-use kms_domain::KmsError;
+use kms_domain::iam::IamResource;
+use kms_domain::{KmsError, State};
 use kms_policy::{Document, Kind, Layer, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -75,10 +76,10 @@ impl Iam {
 const QUESTIONS_MAX: usize = 1_000;
 
 impl Iam {
-    /// Answers from the rights of the principal that the request names.
-    async fn look_at_rights(
+    /// Answers about the principal that the request names.
+    pub(super) async fn look_at_principal(
         &self,
-        answer: impl Fn(&Rights<'_>) -> Result<Answer, OperationError>,
+        answer: impl Fn(&Asked<'_, IamOperation>, &State, &IamResource) -> Result<Answer, OperationError>,
     ) -> Result<Answer, OperationError> {
         let (account, arn) = (self.account(), self.form.required("PolicySourceArn")?);
         let look = |asked: &Asked<'_, IamOperation>| {
@@ -93,7 +94,7 @@ impl Iam {
                     path: "/",
                 })
             })?;
-            answer(&Rights::of(state, principal))
+            answer(asked, state, principal)
         };
         self.service.look(&self.call, look).await
     }
@@ -101,14 +102,20 @@ impl Iam {
 
 pub(super) async fn of_principal(iam: &Iam) -> Result<Answer, OperationError> {
     let questions = iam.questions()?;
-    iam.look_at_rights(|rights| answered(&questions, rights)).await
+    if let Some(key) = iam.form.get("KeyId") {
+        return super::simulation_on_key::simulate(iam, key).await;
+    }
+    iam.look_at_principal(|_, state, principal| answered(&questions, &Rights::of(state, principal)))
+        .await
 }
 
 /// Which condition keys the policies of somebody read, and those that the request gives.
 pub(super) async fn keys_of_principal(iam: &Iam) -> Result<Answer, OperationError> {
     let given = iam.documents("PolicyInputList")?;
-    iam.look_at_rights(|rights| Ok(keys_shown(&given, rights.condition_keys())))
-        .await
+    iam.look_at_principal(|_, state, principal| {
+        Ok(keys_shown(&given, Rights::of(state, principal).condition_keys()))
+    })
+    .await
 }
 
 pub(super) async fn keys_of_documents(iam: &Iam) -> Result<Answer, OperationError> {
@@ -158,7 +165,13 @@ fn answered(questions: &Questions<'_>, rights: &Rights<'_>) -> Result<Answer, Op
                         Layer::Resource => "resource",
                         _ => "user",
                     };
-                    let id = format!("PolicyInputList.{}", statement.document + 1);
+                    let own = statement.document.checked_sub(questions.documents.len());
+                    let id = match (statement.layer, own.and_then(|place| rights.policy_name(place))) {
+                        (Layer::Resource, _) => "ResourcePolicy".to_owned(),
+                        (Layer::Boundary, _) => "PermissionsBoundary".to_owned(),
+                        (_, Some(name)) => name.to_owned(),
+                        (_, None) => format!("PolicyInputList.{}", statement.document + 1),
+                    };
                     vec![Answer::one("SourcePolicyId", id).with("SourcePolicyType", kind)]
                 }
                 _ => Vec::new(),

@@ -122,6 +122,28 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         self.ask(Resource::Role(account, arn.to_owned()))
     }
 
+    /// The right to read the policy of a key, for a call that tells what it comes to.
+    pub fn key_to_explain(&self, reference: &KeyReference) -> Result<Resource, OperationError> {
+        let found = self
+            .state
+            .resolve(self.call.account(), reference)
+            .map(Resource::Key);
+        let asked_for = found.clone().unwrap_or_else(|_| self.absent(reference));
+        self.to(Operation::GetKeyPolicy).ask(asked_for)?;
+        Ok(found?)
+    }
+
+    fn absent(&self, reference: &KeyReference) -> Resource {
+        let account = self.call.account();
+        let (account, key_id) = match reference {
+            KeyReference::KeyId(key_id) => (account, *key_id),
+            KeyReference::KeyArn(arn) => (arn.account, arn.key_id),
+            KeyReference::Alias(alias) => return Resource::Alias(account, alias.clone()),
+            KeyReference::AliasArn(arn) => return Resource::Alias(arn.account, arn.alias.clone()),
+        };
+        Resource::AbsentKey(KeyName { account, key_id })
+    }
+
     fn ask(&self, resource: Resource) -> Result<Authorized, OperationError> {
         self.ask_about(resource, None)
     }
@@ -263,17 +285,6 @@ impl<'a> Asked<'a> {
             operation: self.call.action,
             resolved,
         })
-    }
-
-    fn absent(&self, reference: &KeyReference) -> Resource {
-        let account = self.call.account();
-        let (account, key_id) = match reference {
-            KeyReference::KeyId(key_id) => (account, *key_id),
-            KeyReference::KeyArn(arn) => (arn.account, arn.key_id),
-            KeyReference::Alias(alias) => return Resource::Alias(account, alias.clone()),
-            KeyReference::AliasArn(arn) => return Resource::Alias(arn.account, arn.alias.clone()),
-        };
-        Resource::AbsentKey(KeyName { account, key_id })
     }
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn parameters_of(operation: Operation, request: &impl Members) -> Par
     for (key, member, default) in read_of(operation) {
         let given = request.member(member);
         if let Some(value) = given.or_else(|| default.map(|default| Parameter::One(default.into()))) {
-            parameters.add(key, value);
+            parameters.add(*key, value);
         }
     }
     parameters

@@ -1,0 +1,78 @@
+//! `kmsctl policy simulate`: whether somebody could do something with a key, and why.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+
+use crate::commands::iam;
+use crate::failure::Failure;
+use crate::output::Column;
+use crate::session::Session;
+use crate::{output, parse};
+
+const RESULTS: &[Column] = &[
+    ("ACTION", "/EvalActionName"),
+    ("DECISION", "/EvalDecision"),
+    ("WHY", "/DecidedBy"),
+];
+
+/// Arguments of `kmsctl policy simulate`.
+#[derive(Args, Debug)]
+pub(crate) struct Simulate {
+    /// Key id, key ARN or alias
+    key: String,
+    /// Such as Decrypt or kms:ScheduleKeyDeletion
+    #[arg(required = true)]
+    actions: Vec<String>,
+    /// The ARN of a user or role of the account
+    #[arg(long = "as", value_name = "ARN")]
+    principal: String,
+    /// Encryption context; may be repeated
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::pair)]
+    encryption_context: Vec<(String, String)>,
+    /// What conditions read, such as aws:SourceIp=10.0.0.7; may be repeated. Otherwise address and time are those of this call
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse::pair)]
+    given: Vec<(String, String)>,
+}
+
+impl Simulate {
+    /// Runs the command.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let answer = iam::call(session, "SimulatePrincipalPolicy", self.parameters()).await?;
+        let results = answer["EvaluationResults"]
+            .as_array()
+            .ok_or(Failure::Incomplete("json"))?;
+        output::print(session.format(), &answer, || output::list(results, RESULTS))
+    }
+
+    fn parameters(&self) -> BTreeMap<String, String> {
+        let mut parameters = BTreeMap::from([
+            ("KeyId".to_owned(), self.key.clone()),
+            ("PolicySourceArn".to_owned(), self.principal.clone()),
+        ]);
+        for (place, action) in (1..).zip(&self.actions) {
+            let service = if action.contains(':') { "" } else { "kms:" };
+            parameters.insert(
+                format!("ActionNames.member.{place}"),
+                format!("{service}{action}"),
+            );
+        }
+        let mut entries: BTreeMap<String, Vec<&String>> = BTreeMap::new();
+        for (start, pairs) in [
+            ("kms:EncryptionContext:", &self.encryption_context),
+            ("", &self.given),
+        ] {
+            for (name, value) in pairs {
+                entries.entry(format!("{start}{name}")).or_default().push(value);
+            }
+        }
+        for (place, (name, values)) in (1..).zip(entries) {
+            let entry = format!("ContextEntries.member.{place}");
+            parameters.insert(format!("{entry}.ContextKeyName"), name);
+            for (place, value) in (1..).zip(values) {
+                parameters.insert(format!("{entry}.ContextKeyValues.member.{place}"), value.clone());
+            }
+        }
+        parameters
+    }
+}

@@ -1,0 +1,193 @@
+//! SimulatePrincipalPolicy with a `KeyId`, which AWS does not have: what would be decided about a call on that key as it is, with its policy,
+//! grants, tags and aliases, and with this region's blocks.
+
+use super::{Answer, Iam};
+use crate::audit::reasons;
+use crate::errors::OperationError;
+use crate::service::validation::{KeyForms, key_reference};
+use kms_authz::{
+    Action, Caller, Context, Parameter, Parameters, Reason, Request, Session, Verdict, evaluate, read_of,
+};
+use kms_domain::iam::IamResource;
+use kms_domain::rows::AccessKeyStatus;
+use kms_domain::vocabulary::tags::Tags;
+use kms_domain::vocabulary::{AccessKeyId, EncryptionContext, IamKind, Malformed, Timestamp};
+use kms_domain::{KmsError, Operation, State};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Actions of one request, and entries of its context.
+const LISTED_MAX: usize = 64;
+
+/// What stands before the name of a pair of the encryption context.
+const PAIR: &str = "kms:EncryptionContext:";
+
+/// Of a role's session.
+const SESSION_NAME: &str = "simulated";
+
+/// Parameters that put something else in the place of what is there.
+const SUPPOSED: [&str; 4] = [
+    "PolicyInputList",
+    "PermissionsBoundaryPolicyInputList",
+    "ResourceArns",
+    "ResourcePolicy",
+];
+
+pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationError> {
+    let form = &iam.form;
+    if let Some(name) = SUPPOSED
+        .iter()
+        .find(|name| form.get(name).is_some() || !form.list(name).is_empty())
+    {
+        return Err(invalid(format!("{name} cannot be given with KeyId")));
+    }
+    let actions = form.list("ActionNames");
+    if actions.len().max(form.structures("ContextEntries").count()) > LISTED_MAX {
+        return Err(invalid(format!(
+            "at most {LISTED_MAX} actions and context entries are simulated on a key"
+        )));
+    }
+    let actions: Vec<Action> = actions.into_iter().map(action_named).collect::<Result<_, _>>()?;
+    let reference = key_reference("keyId", key, KeyForms::Any)?;
+    let (given, pairs) = circumstances(iam)?;
+    iam.look_at_principal(|asked, state, principal| {
+        let key = asked.key_to_explain(&reference)?;
+        let context = Context {
+            caller: caller_as(state, principal, iam.call.context.time).map_err(invalid)?,
+            ..iam.call.context.clone()
+        };
+        let results = actions.iter().map(|action| {
+            let request = Request {
+                context: &context,
+                action: *action,
+                resources: vec![key.clone()],
+                encryption_context: has_context(*action).then_some(&pairs),
+                tags: None,
+                parameters: &with_defaults(&given, *action),
+                grant: None,
+            };
+            let decision = evaluate(state, &request);
+            let verdict = match (decision.verdict, decision.reasons.as_slice()) {
+                (Verdict::Allow, _) => "allowed",
+                (_, [Reason::Policies(kms_policy::Reason::Denied(_)) | Reason::Blocked]) => "explicitDeny",
+                _ => "implicitDeny",
+            };
+            Answer::one("EvalActionName", action.to_string())
+                .with("EvalResourceName", key.arn(&context.region))
+                .with("EvalDecision", verdict)
+                .with(
+                    "DecidedBy",
+                    reasons(&decision, &context.caller, state).collect::<String>(),
+                )
+        });
+        Ok(Answer::one("EvaluationResults", results.collect::<Vec<_>>()).with("IsTruncated", false))
+    })
+    .await
+}
+
+fn invalid(why: impl ToString) -> OperationError {
+    KmsError::Validation(why.to_string()).into()
+}
+
+fn action_named(name: &str) -> Result<Action, OperationError> {
+    use Operation as O;
+    let is_on_key = |operation: &Operation| {
+        !matches!(
+            operation,
+            O::ReEncrypt
+                | O::CreateKey
+                | O::ListKeys
+                | O::ListAliases
+                | O::ListRetirableGrants
+                | O::GenerateRandom
+        )
+    };
+    let operations = Operation::ALL.iter().copied().filter(is_on_key).map(Action::Kms);
+    let mut all = operations.chain([Action::ReEncryptFrom, Action::ReEncryptTo]);
+    all.find(|action| action.to_string().eq_ignore_ascii_case(name))
+        .ok_or_else(|| {
+            invalid(format!(
+                "{name:.64} is no action on a key, such as kms:Decrypt or kms:ReEncryptFrom"
+            ))
+        })
+}
+
+/// What the request says that conditions read, and the encryption context among it.
+fn circumstances(iam: &Iam) -> Result<(Parameters, EncryptionContext), OperationError> {
+    let (mut parameters, mut pairs) = (Parameters::default(), BTreeMap::new());
+    for entry in iam.form.structures("ContextEntries") {
+        let name = entry.get("ContextKeyName").unwrap_or_default();
+        let values: Vec<String> = entry
+            .list("ContextKeyValues")
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
+        let pair = name
+            .split_at_checked(PAIR.len())
+            .filter(|(start, _)| start.eq_ignore_ascii_case(PAIR));
+        match (pair, <[String; 1]>::try_from(values)) {
+            (Some((_, pair)), Ok([value])) => drop(pairs.insert(pair.to_owned(), value)),
+            (Some(_), Err(_)) => return Err(invalid("a pair of an encryption context has one value")),
+            (None, Ok([value])) => parameters.add(name.to_lowercase(), Parameter::One(value.into())),
+            (None, Err(values)) => parameters.add(name.to_lowercase(), Parameter::Many(values)),
+        }
+    }
+    Ok((parameters, EncryptionContext::new(pairs).map_err(invalid)?))
+}
+
+/// The operation whose parameters an action has.
+const fn operation_of(action: Action) -> Operation {
+    match action {
+        Action::Kms(operation) => operation,
+        _ => Operation::Encrypt,
+    }
+}
+
+fn has_context(action: Action) -> bool {
+    read_of(operation_of(action))
+        .iter()
+        .any(|(key, ..)| *key == "kms:encryptionalgorithm")
+}
+
+/// What was given counts first.
+fn with_defaults(given: &Parameters, action: Action) -> Parameters {
+    let mut parameters = given.clone();
+    for (key, _, default) in read_of(operation_of(action)) {
+        if let Some(default) = *default {
+            parameters.add(*key, Parameter::One(default.into()));
+        }
+    }
+    parameters
+}
+
+/// A user calls with an access key of its own, where it has one; everybody else in a session that begins now.
+fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<Caller, Malformed> {
+    if let Some(key) = state
+        .access_keys_of_user(principal.id)
+        .find(|key| key.status == AccessKeyStatus::Active)
+    {
+        return Ok(Caller::AccessKey {
+            principal: state.principal_of(key),
+            id: key.id,
+            revision: key.revision,
+        });
+    }
+    let arn = match principal.kind() {
+        IamKind::Role => format!(
+            "arn:aws:sts::{}:assumed-role/{}/{SESSION_NAME}",
+            principal.account, principal.name
+        ),
+        _ => principal.arn(),
+    };
+    Ok(Caller::Session(Arc::new(Session {
+        id: AccessKeyId::temporary([0; 10]),
+        principal: arn.parse()?,
+        of: principal.id,
+        name: SESSION_NAME.to_owned(),
+        policies: Vec::new(),
+        tags: Tags::new(),
+        via: None,
+        begun: now,
+        ends: now.plus_days(1),
+    })))
+}
