@@ -51,3 +51,11 @@
     - amazon.aws.iam_user_info: {name: ansible-app}
     - amazon.aws.iam_role_info: {name: ansible-job}
     - amazon.aws.kms_key_info: {alias: ansible-key}
+    # Without an id the module makes a new access key each time.
+    - amazon.aws.iam_access_key_info: {user_name: ansible-app}
+      register: made
+    - amazon.aws.iam_access_key:
+        user_name: ansible-app
+        id: "{{ made.access_keys[0].access_key_id | default(omit) }}"
+        active: false
+      no_log: true

@@ -49,7 +49,7 @@ async fn a_second_run_of_a_playbook_changes_nothing() -> anyhow::Result<()> {
         let is_changed = !done.output.contains("changed=0");
         anyhow::ensure!(is_changed == changes, "{run}: {}", done.output);
     }
-    figure(PROMISE, "7 resources made, found as written, and removed");
+    figure(PROMISE, "8 resources made, found as written, and removed");
     cluster.passed();
     Ok(())
 }

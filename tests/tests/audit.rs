@@ -489,3 +489,39 @@ async fn the_examples_for_auditors_run_as_they_are_printed() -> anyhow::Result<(
     cluster.passed();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tail_shows_each_call_once_and_in_its_order() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("audit_tail", &[REGION], 1).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let file = cluster.folder().join("tail.jsonl");
+    let _tail = programs::command(&cluster.binaries().kmsctl)
+        .args([
+            "audit",
+            "tail",
+            "--lines",
+            "--event",
+            "CreateKey",
+            "--since",
+            "1h",
+        ])
+        .env("KMSCTL_CONFIG", cluster.kmsctl_config())
+        .stdout(fs::File::create(&file)?)
+        .spawn()?;
+    let mut made = Vec::new();
+    for _ in 0..3 {
+        made.extend([
+            create_key(&mut kms, false).await?,
+            create_key(&mut kms, false).await?,
+        ]);
+        until("the new calls to be shown", SOON, || async {
+            let shown = fs::read_to_string(&file)?;
+            let is_in_order = shown.lines().zip(&made).all(|(line, key)| line.contains(key));
+            anyhow::ensure!(shown.lines().count() == made.len() && is_in_order, "{shown}");
+            Ok(())
+        })
+        .await?;
+    }
+    cluster.passed();
+    Ok(())
+}

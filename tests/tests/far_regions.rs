@@ -58,10 +58,11 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
             key_id: key.clone(),
             rotation_period_in_days: Some(days),
         };
+        // As callers have it: with a connection that is open.
+        let mut kms = any_kms(&cluster, home)?;
+        describe(&mut kms, &key).await?;
         let began = Instant::now();
-        any_kms(&cluster, home)?
-            .enable_key_rotation(within(request, CALL * 2))
-            .await?;
+        kms.enable_key_rotation(within(request, CALL * 2)).await?;
         confirmed.0.push(began.elapsed());
         for region in THREE_REGIONS {
             until("the change to arrive", SETTLED, || async {
