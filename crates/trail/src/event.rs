@@ -19,6 +19,10 @@ const TRAIL: &str = "audit.concord-kms";
 /// The version of CloudTrail's form.
 const VERSION: &str = "1.11";
 
+/// Room for the JSON of most events, and for their terms.
+const USUAL_BYTES: usize = 1_024;
+const USUAL_TERMS: usize = 12;
+
 /// A line without its place. Names are CloudTrail's, but for those that its documentation does not know.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -242,12 +246,13 @@ impl Event<'_> {
         if self.event_type == INTENT || is_own {
             return Vec::new();
         }
-        let mut terms = vec![
+        let mut terms = Vec::with_capacity(USUAL_TERMS);
+        terms.extend([
             Term::Outcomes,
             Term::Name(&self.event_name),
             Term::Source(&self.event_source),
             Term::ReadOnly(self.read_only),
-        ];
+        ]);
         let account = Some(&*self.recipient_account_id).filter(|account| !account.is_empty());
         terms.extend(account.map(Term::Account));
         if let Some(identity) = &self.user_identity {
@@ -290,8 +295,10 @@ impl Event<'_> {
 
     /// Its JSON.
     pub(crate) fn to_json(&self) -> Vec<u8> {
+        let mut json = Vec::with_capacity(USUAL_BYTES);
         // It consists of nothing that has no JSON.
-        serde_json::to_vec(self).unwrap_or_default()
+        let _ = serde_json::to_writer(&mut json, self);
+        json
     }
 }
 

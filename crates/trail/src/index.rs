@@ -4,9 +4,10 @@ use crate::Digest;
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
+use std::ops::Range;
 
-/// Lines that are read, and compressed, together, in bytes.
-const BLOCK_BYTES: u32 = 128 << 10;
+/// Lines that are read, and compressed, together, in bytes. A search unpacks so much for each line that it finds.
+const BLOCK_BYTES: u32 = 32 << 10;
 
 /// What tells a damaged index from a whole one.
 const CHECK_BYTES: usize = 8;
@@ -51,6 +52,11 @@ impl Index {
         }
     }
 
+    /// Whether it tells of this segment as it is now.
+    pub(crate) const fn is_of(&self, first: u64, is_packed: bool) -> bool {
+        self.first == first && (self.packed_bytes > 0) == is_packed
+    }
+
     /// The sequence number that the next line gets.
     pub(crate) fn next(&self) -> u64 {
         self.first + self.starts.len() as u64
@@ -92,6 +98,25 @@ impl Index {
         for term in terms {
             self.terms.entry(*term).or_default().push(line);
         }
+    }
+
+    /// Makes the frames of the compressed segment its blocks, whatever their size: each is where it begins there, and what it holds of
+    /// the segment.
+    pub(crate) fn follow_frames(&mut self, frames: &[(u32, Range<u32>)], packed_bytes: u32) {
+        let blocks = frames.iter().filter_map(|(packed_start, held)| {
+            let first = self.blocks.partition_point(|block| block.start <= held.start);
+            let end = self.blocks.partition_point(|block| block.start < held.end);
+            let around = self.blocks.get(first.checked_sub(1)?..end)?;
+            Some(Block {
+                first_line: u32::try_from(self.starts.partition_point(|start| *start < held.start)).ok()?,
+                start: held.start,
+                packed_start: *packed_start,
+                earliest_ms: around.iter().map(|block| block.earliest_ms).min()?,
+                latest_ms: around.iter().map(|block| block.latest_ms).max()?,
+            })
+        });
+        self.blocks = blocks.collect();
+        self.packed_bytes = packed_bytes;
     }
 
     /// The same, for those who know already which lines they want.

@@ -1,7 +1,7 @@
 //! What is done to segments that get no more lines: their index is kept, they are compressed, and removed when they are old.
 
 use crate::index::Index;
-use crate::store::{index_path, packed_path, raw_path, read_index, write_whole};
+use crate::store::{index_path, keep_index, packed_path, raw_path, read_at, read_index, write_whole};
 use crate::trail::Shared;
 use crate::writer::{Job, Message};
 use crate::{Entry, Note, Options};
@@ -42,30 +42,29 @@ impl Keeper {
         (self.options.give_way)();
         loop {
             match closed.recv_timeout(LOOK_INTERVAL) {
-                Ok(index) => {
-                    let path = index_path(&self.options.folder, index.first);
-                    // It can be made anew from the lines.
-                    if let Err(error) = write_whole(&path, &index.encode()) {
-                        tracing::debug!(%error, "an index of the audit trail is not kept");
-                    }
-                }
+                Ok(index) => keep_index(&self.options.folder, &index),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if let Err(error) = self.keep() {
+            if let Err(error) = self.keep(closed) {
                 tracing::warn!(%error, "old files of the audit trail stay as they are");
             }
         }
     }
 
-    fn keep(&self) -> io::Result<()> {
-        let mut packed = Ok(true);
-        while matches!(packed, Ok(true)) {
-            packed = self.pack_oldest();
+    /// On a busy node segments end faster than they are compressed, and nothing else may wait for that.
+    fn keep(&self, closed: &Receiver<Index>) -> io::Result<()> {
+        loop {
+            closed
+                .try_iter()
+                .for_each(|index| keep_index(&self.options.folder, &index));
+            let packed = self.pack_oldest();
+            // Also when there is no room to compress one: this is what makes room.
+            while self.remove_oldest()? {}
+            if !packed? {
+                return Ok(());
+            }
         }
-        // Also when there is no room to compress one: this is what makes room.
-        while self.remove_oldest()? {}
-        packed.map(drop)
     }
 
     /// Compresses the oldest segment that nobody follows any more, if there is one.
@@ -83,18 +82,19 @@ impl Keeper {
         let Some(first) = due else { return Ok(false) };
         let folder = &self.options.folder;
         let raw = raw_path(folder, first);
-        let lines = fs::read(&raw)?;
+        let length = u32::try_from(raw.metadata()?.len()).unwrap_or(u32::MAX);
         let mut index = read_index(folder, first, false)?;
         let mut packed = Vec::new();
         for block in 0..index.blocks.len() {
-            let end = index.end_of(block) as usize;
+            let end = index.end_of(block);
             let Some(found) = index.blocks.get_mut(block) else {
                 continue;
             };
             found.packed_start = u32::try_from(packed.len()).map_err(io::Error::other)?;
-            let text = lines.get(found.start as usize..end).unwrap_or_default();
+            // What is cut off is for `verify` to name.
+            let text = read_at(&raw, found.start, end.min(length))?;
             let mut encoder = lz4_flex::frame::FrameEncoder::new(&mut packed);
-            encoder.write_all(text)?;
+            encoder.write_all(&text)?;
             encoder.finish().map_err(io::Error::other)?;
         }
         index.packed_bytes = u32::try_from(packed.len()).map_err(io::Error::other)?;
@@ -160,6 +160,9 @@ impl Keeper {
         self.shared
             .waiting
             .fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        self.messages.send(Message::Write(job)).is_ok() && matches!(written.blocking_recv(), Ok(Ok(())))
+        self.messages.send(Message::Write(job)).is_ok()
+            && written
+                .blocking_recv()
+                .is_ok_and(|written| written.outcome.is_ok())
     }
 }

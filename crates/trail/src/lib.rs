@@ -36,6 +36,7 @@ mod store;
 mod tests;
 mod trail;
 mod verify;
+mod waking;
 mod writer;
 
 pub use checkpoint::{Checkpoint, Head, Hex, signed_fields};

@@ -5,14 +5,20 @@ use crate::line::digest_of;
 use crate::{Digest, Event, INTENT, NOTE, Note, link_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Instant;
 
 /// How often a segment is looked for again that was compressed meanwhile.
 const ATTEMPTS_MAX: usize = 3;
+
+/// What goes to the disk at once of a whole file: the records of calls wait behind it.
+const SYNCED_BYTES_MAX: usize = 512 << 10;
+
+/// Blocks that are given at once to whoever reads a trail through.
+const BLOCKS_READ_MAX: usize = 16;
 
 /// A segment that gets no more lines.
 #[derive(Debug, Clone)]
@@ -53,6 +59,8 @@ pub(crate) struct Store {
     closed: RwLock<BTreeMap<u64, Closed>>,
     /// The one that is being written. Its lines are in the file before they are here.
     active: RwLock<Index>,
+    /// Listings and exports go on where they were.
+    last_read: Mutex<Option<Arc<Index>>>,
 }
 
 /// Lines that were read together.
@@ -69,6 +77,7 @@ impl Store {
             folder,
             closed: RwLock::new(closed),
             active: RwLock::new(active),
+            last_read: Mutex::default(),
         }
     }
 
@@ -93,8 +102,15 @@ impl Store {
     }
 
     /// The index of a closed segment, which is made anew if it is not there or not whole.
-    pub(crate) fn index_of(&self, closed: &Closed) -> io::Result<Index> {
-        read_index(&self.folder, closed.first, closed.is_packed)
+    pub(crate) fn index_of(&self, closed: &Closed) -> io::Result<Arc<Index>> {
+        let last_read = || self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_it = |index: &Arc<Index>| index.is_of(closed.first, closed.is_packed);
+        if let Some(index) = last_read().clone().filter(is_it) {
+            return Ok(index);
+        }
+        let index = Arc::new(read_index(&self.folder, closed.first, closed.is_packed)?);
+        *last_read() = Some(Arc::clone(&index));
+        Ok(index)
     }
 
     /// Whole lines from a number on, with the number behind them.
@@ -108,7 +124,7 @@ impl Store {
         drop(closed);
         let index = match &older {
             Some(closed) => self.index_of(closed)?,
-            None => active,
+            None => Arc::new(active),
         };
         if from >= index.next() {
             return Ok(None);
@@ -117,12 +133,17 @@ impl Store {
         let Some(block) = index.block_of(line) else {
             return Ok(None);
         };
+        let end = index.blocks.len().min(block + BLOCKS_READ_MAX);
         let mut lines = self.read_block(&index, block)?;
+        for later in block + 1..end {
+            lines.bytes.append(&mut self.read_block(&index, later)?.bytes);
+        }
         let start = index.starts.get(line as usize).copied().unwrap_or(index.bytes);
-        lines.bytes.drain(..start.saturating_sub(lines.start) as usize);
+        let before = start.saturating_sub(lines.start) as usize;
+        lines.bytes.drain(..before.min(lines.bytes.len()));
         let next = index
             .blocks
-            .get(block + 1)
+            .get(end)
             .map(|next| index.first + u64::from(next.first_line));
         Ok(Some((lines.bytes, next.unwrap_or(index.next()))))
     }
@@ -163,28 +184,33 @@ impl Store {
 pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Result<Index> {
     let kept = fs::read(index_path(folder, first)).ok();
     let kept = kept.and_then(|bytes| Index::decode(&bytes));
-    if let Some(index) = kept.filter(|index| index.first == first && (index.packed_bytes > 0) == is_packed) {
+    if let Some(index) = kept.filter(|index| index.is_of(first, is_packed)) {
         return Ok(index);
     }
     if !is_packed {
         return Ok(scan(first, &fs::read(raw_path(folder, first))?).index);
     }
     let packed = fs::read(packed_path(folder, first))?;
-    let (mut lines, mut starts, mut rest) = (Vec::new(), Vec::new(), packed.as_slice());
+    let (mut lines, mut frames, mut rest) = (Vec::new(), Vec::new(), packed.as_slice());
     while !rest.is_empty() {
-        starts.push(length(&packed) - length(rest));
+        let (packed_start, start) = (length(&packed) - length(rest), length(&lines));
         lz4_flex::frame::FrameDecoder::new(&mut rest).read_to_end(&mut lines)?;
+        frames.push((packed_start, start..length(&lines)));
     }
     let mut index = scan(first, &lines).index;
-    index.packed_bytes = length(&packed);
-    // Blocks end where they ended when they were compressed.
-    for (block, start) in index.blocks.iter_mut().zip(starts) {
-        block.packed_start = start;
-    }
+    index.follow_frames(&frames, length(&packed));
+    keep_index(folder, &index);
     Ok(index)
 }
 
-fn read_at(path: &Path, start: u32, end: u32) -> io::Result<Vec<u8>> {
+/// Writes an index, if that is possible: it can be made anew from the lines.
+pub(crate) fn keep_index(folder: &Path, index: &Index) {
+    if let Err(error) = write_whole(&index_path(folder, index.first), &index.encode()) {
+        tracing::debug!(%error, "an index of the audit trail is not kept");
+    }
+}
+
+pub(crate) fn read_at(path: &Path, start: u32, end: u32) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; end.saturating_sub(start) as usize];
     File::open(path)?.read_exact_at(&mut bytes, u64::from(start))?;
     Ok(bytes)
@@ -286,7 +312,8 @@ pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
         .truncate(true)
         .mode(0o600)
         .open(&new)?;
-    let written = file.write_all_at(bytes, 0).and_then(|()| file.sync_all());
+    let mut pieces = bytes.chunks(SYNCED_BYTES_MAX);
+    let written = pieces.try_for_each(|piece| (&file).write_all(piece).and_then(|()| file.sync_data()));
     match written.and_then(|()| fs::rename(&new, path)) {
         Ok(()) => sync_folder_of(path),
         Err(error) => {

@@ -523,3 +523,56 @@ async fn old_lines_are_removed_although_they_cannot_be_compressed() {
         assert!(number < 20_000, "the oldest segment stays");
     }
 }
+
+/// The keeper waits for this before it does anything.
+static KEEPER_HELD: std::sync::RwLock<()> = std::sync::RwLock::new(());
+
+#[test]
+fn a_keeper_that_has_fallen_behind_leaves_each_segment_with_its_index() {
+    let folder = tempfile::tempdir().unwrap();
+    let held = KEEPER_HELD.write().unwrap();
+    let trail = Trail::open(Options {
+        give_way: || drop(KEEPER_HELD.read()),
+        ..options(folder.path())
+    })
+    .unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(write(&trail, 1, 400));
+    drop((held, trail));
+    let files = folder.path().read_dir().unwrap().map(|file| file.unwrap().path());
+    let packed: Vec<_> = files.filter(|file| file.extension().unwrap() == "lz4").collect();
+    assert!(packed.len() > 3, "{packed:?}");
+    for file in packed {
+        let index = std::fs::read(file.with_extension("").with_extension("index")).unwrap();
+        let index = crate::index::Index::decode(&index).unwrap();
+        assert_eq!(u64::from(index.packed_bytes), file.metadata().unwrap().len());
+    }
+}
+
+#[tokio::test]
+async fn frames_of_any_size_are_searched_and_read_when_their_index_is_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options {
+        segment_bytes: u32::MAX,
+        ..options(folder.path())
+    };
+    let trail = Trail::open(options.clone()).unwrap();
+    write(&trail, 1, 600).await;
+    let of_key = wanted(&[Term::Resource("key-3")]);
+    let (all, found) = (lines(&trail), trail.search(&of_key).unwrap());
+    assert_eq!(found.len(), 60);
+    drop(trail);
+    for lines_a_frame in [7, 200] {
+        let mut packed = Vec::new();
+        for frame in all.chunks(lines_a_frame) {
+            let mut encoder = lz4_flex::frame::FrameEncoder::new(&mut packed);
+            io::Write::write_all(&mut encoder, &[frame.join(&b'\n'), b"\n".to_vec()].concat()).unwrap();
+            encoder.finish().unwrap();
+        }
+        std::fs::write(crate::store::packed_path(folder.path(), 1), packed).unwrap();
+        let trail = Trail::open(options.clone()).unwrap();
+        assert_eq!(trail.search(&of_key).unwrap(), found);
+        assert_eq!(lines(&trail)[..all.len()], all);
+        std::fs::remove_file(crate::store::index_path(folder.path(), 1)).unwrap();
+    }
+}

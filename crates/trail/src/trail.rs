@@ -4,6 +4,7 @@ use crate::event::Note;
 use crate::keeper::Keeper;
 use crate::opening::{Opened, open};
 use crate::store::Store;
+use crate::waking::Written;
 use crate::writer::{Job, Message, Writer};
 use crate::{Digest, Disk, Event, Line, TrailError, Wanted};
 use std::fmt;
@@ -183,7 +184,9 @@ impl Trail {
     pub async fn write(&self, entry: Entry) -> Result<(), Unwritten> {
         let (done, written) = oneshot::channel();
         self.send(entry, Some(done))?;
-        written.await.unwrap_or(Err(Unwritten::Closed))
+        written
+            .await
+            .map_or(Err(Unwritten::Closed), |written| written.outcome.clone())
     }
 
     /// Writes an event of which nobody waits to hear.
@@ -201,11 +204,7 @@ impl Trail {
         self.write(Entry::note(note, &self.region)).await
     }
 
-    fn send(
-        &self,
-        entry: Entry,
-        done: Option<oneshot::Sender<Result<(), Unwritten>>>,
-    ) -> Result<(), Unwritten> {
+    fn send(&self, entry: Entry, done: Option<oneshot::Sender<Written>>) -> Result<(), Unwritten> {
         if self.shared.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
             return Err(Unwritten::Overloaded);

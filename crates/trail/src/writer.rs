@@ -6,6 +6,7 @@ use crate::line::write_line;
 use crate::opening::Tail;
 use crate::store::{Closed, raw_path, sync_folder_of};
 use crate::trail::Shared;
+use crate::waking::{Waking, Written};
 use crate::{Digest, Entry, Link, Note, Options, Record, Unwritten};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -38,7 +39,7 @@ pub(crate) enum Message {
 /// An entry, and who waits for it.
 pub(crate) struct Job {
     pub(crate) entry: Entry,
-    pub(crate) done: Option<oneshot::Sender<Result<(), Unwritten>>>,
+    pub(crate) done: Option<oneshot::Sender<Written>>,
 }
 
 /// A line that has its place.
@@ -62,6 +63,7 @@ pub(crate) struct Writer {
     first: Vec<Entry>,
     closed: Sender<Index>,
     buffer: Vec<u8>,
+    waking: Waking,
 }
 
 impl Writer {
@@ -78,6 +80,7 @@ impl Writer {
             first: tail.first,
             closed,
             buffer: Vec::new(),
+            waking: Waking::default(),
         }
     }
 
@@ -113,6 +116,7 @@ impl Writer {
 
     /// Writes a job, and all that wait. Says whether the end was among them.
     fn write_with(&mut self, first: Job, messages: &Receiver<Message>) -> bool {
+        self.waking.let_gather();
         let mut bytes = first.entry.json.len();
         let mut jobs = vec![first];
         let mut ends = false;
@@ -138,15 +142,20 @@ impl Writer {
             self.note_problem(&reason);
             Unwritten::Disk(reason)
         });
+        let mut calls = Vec::with_capacity(jobs.len());
         for Job { entry, done } in jobs {
+            match done {
+                // Who waits for a note may give way to everybody.
+                Some(done) if entry.record == Record::Note => Written::tell(done, &outcome),
+                done => calls.extend(done),
+            }
             // The change may have been made: its outcome follows when there is room.
             let is_owed = outcome.is_err() && matches!(entry.record, Record::Outcome(_));
             if is_owed && self.first.len() < OWED_MAX {
                 self.first.push(entry);
             }
-            // Whoever asked may be gone.
-            let _ = done.map(|done| done.send(outcome.clone()));
         }
+        self.waking.tell_all(calls, outcome);
     }
 
     /// Says once that nothing can be written, here and, when that is possible again, in the trail.
