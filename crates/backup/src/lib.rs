@@ -16,11 +16,13 @@
 mod format;
 mod reader;
 mod rows;
+mod steady;
 mod writer;
 
 pub use format::{FORMAT_VERSION, FRAME_BYTES_MAX, Head};
 pub use reader::{Checked, Damage, Reader, check};
 pub use rows::{append_row, rows};
+pub use steady::Steady;
 pub use writer::Writer;
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ mod pages;
 mod parse;
 mod payload;
 mod session;
+mod whole_file;
 
 use std::process;
 

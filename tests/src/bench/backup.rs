@@ -1,16 +1,21 @@
 //! What a backup takes, and what callers notice of it.
 
+use crate::bench::load::Measured;
 use crate::bench::operations::{CALLERS, Connections, Material, Operation};
 use crate::bench::report::{Figure, Latency, Threshold, median};
-use crate::bench::scale::{memory, mib};
+use crate::bench::scale::{at_rest, memory, mib};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// How often it is looked whether a backup is there, and at the node's memory.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Callers go on by so much until the backup is there.
+const SLICE: Duration = Duration::from_millis(500);
 
 /// Turns of callers alone and beside a backup.
 const TURNS: usize = 7;
@@ -22,9 +27,11 @@ struct Backup {
     resident_bytes: u64,
 }
 
-/// Has the node make a backup, into a file that is removed.
+/// Has the node make a backup, into a file on the same disk.
 async fn back_up(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Backup> {
-    let file = cluster.folder().join("bench.backup");
+    let file = cluster
+        .folder()
+        .join(format!("{:x}.backup", rand::random::<u64>()));
     let began = Instant::now();
     let mut child = Command::new(&cluster.binaries().kmsctl)
         .arg("--config")
@@ -44,7 +51,6 @@ async fn back_up(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Backup> {
     let took = began.elapsed();
     anyhow::ensure!(status.success(), "no backup was made");
     let bytes = file.metadata()?.len();
-    std::fs::remove_file(&file)?;
     Ok(Backup {
         took,
         bytes,
@@ -67,6 +73,7 @@ pub async fn backed_up(
     material: &Arc<Material>,
     keys: u64,
 ) -> anyhow::Result<Vec<Figure>> {
+    at_rest(cluster, &leader.region).await?;
     let load = Duration::from_secs(2);
     let full = connections
         .closed(Operation::Encrypt, material, CALLERS, load)
@@ -76,12 +83,23 @@ pub async fn backed_up(
     let alone = back_up(cluster, leader).await?;
     let (mut ratios, mut slowest) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
-        let encrypt = || connections.open_at(Operation::Encrypt, material, rate, load);
-        let p99_ms = |latency: Latency| latency.p99_us as f64 / 1_000.0;
-        let quiet = p99_ms(Latency::of(&encrypt().await?.latency_us));
-        let (beside, made) = tokio::join!(encrypt(), back_up(cluster, leader));
-        made?;
-        let beside = p99_ms(Latency::of(&beside?.latency_us));
+        let encrypt = |load| connections.open_at(Operation::Encrypt, material, rate, load);
+        let p99_ms = |measured: &Measured| Latency::of(&measured.latency_us).p99_us as f64 / 1_000.0;
+        let is_made = AtomicBool::new(false);
+        let meanwhile = async {
+            let mut all = encrypt(SLICE).await?;
+            while !is_made.load(Ordering::Relaxed) {
+                all.add(&encrypt(SLICE).await?)?;
+            }
+            all.without_failures()
+        };
+        let making = async {
+            let made = back_up(cluster, leader).await;
+            is_made.store(true, Ordering::Relaxed);
+            made
+        };
+        let (beside, made) = tokio::join!(meanwhile, making);
+        let (beside, quiet) = (p99_ms(&beside?), p99_ms(&encrypt(made?.took).await?));
         ratios.push(beside / quiet.max(0.001));
         slowest.push(beside);
     }

@@ -7,7 +7,7 @@ use crate::bench::load::each_of;
 use crate::bench::operations::{CALLERS, PLAINTEXT_BYTES};
 use crate::bench::report::{Figure, Threshold, median};
 use crate::bench::run::Form;
-use crate::bench::scale::processor_seconds;
+use crate::bench::scale::{at_rest, processor_seconds};
 use crate::cluster::{ACCOUNT, Cluster, Endpoint};
 use crate::names::NodeName;
 use anyhow::Context;
@@ -94,11 +94,13 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
         )
         .await?,
     );
+    let quick = part.encrypt_with(&volumes, &part.key(None).await?, &largest_context());
     let none_fits = part.encrypt_with(&volumes, &full, &largest_context());
     figures.push(
         part.slow(
-            format!("refused: {grants} grants, the largest context"),
+            format!("a decision: {grants} grants, the largest context"),
             &none_fits,
+            &quick,
         )
         .await?,
     );
@@ -106,8 +108,12 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
         let key = part.key(Some(costly_policy(&condition))).await?;
         let call = part.encrypt_with(&volumes, &key, &largest_context());
         figures.push(
-            part.slow(format!("refused: 32 KB of {what}, that context"), &call)
-                .await?,
+            part.slow(
+                format!("a decision: 32 KB of {what}, that context"),
+                &call,
+                &quick,
+            )
+            .await?,
         );
     }
     Ok(figures)
@@ -255,6 +261,9 @@ impl Part<'_> {
 
     /// Makes a grant for each of so many volumes; gives what one has cost.
     async fn grant(&self, key: &str, first: u64, count: u64) -> anyhow::Result<f64> {
+        if !self.form.smoke {
+            at_rest(self.cluster, &self.node.region).await?;
+        }
         let (kms, before) = (self.cluster.kms(self.node)?, self.worked()?);
         each_of(count, |number| {
             let request = CreateGrantRequest {
@@ -328,11 +337,11 @@ impl Part<'_> {
         Ok(took)
     }
 
-    /// The whole call, of which the decision is a part.
-    async fn slow(&self, name: String, call: &Call) -> anyhow::Result<Figure> {
+    /// How much longer a call takes than the same about a key without policy and grants.
+    async fn slow(&self, name: String, call: &Call, quick: &Call) -> anyhow::Result<Figure> {
         let mut times = Vec::new();
         for _ in 0..10 * self.form.repetitions {
-            times.push(self.refused_after(call).await?);
+            times.push(self.refused_after(call).await? - self.refused_after(quick).await?);
         }
         Ok(Figure::plain(name, median(&times) * 1e3, "ms").must_be(Threshold::Below(5.0)))
     }

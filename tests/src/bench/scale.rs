@@ -216,3 +216,16 @@ pub async fn visible_in_peer(
     }
     Ok(latency_us)
 }
+
+/// Nodes go on writing images and snapshots of new keys for a while.
+pub(super) async fn at_rest(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
+    let nodes = cluster.nodes_of(region);
+    until("the nodes to rest", Duration::from_secs(600), || async {
+        let before = processor_seconds(cluster, &nodes)?;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let worked = processor_seconds(cluster, &nodes)? - before;
+        anyhow::ensure!(worked < 0.3, "they have worked for {worked} s");
+        Ok(())
+    })
+    .await
+}

@@ -17,6 +17,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::Session;
+use crate::whole_file::{WholeFile, cannot_write};
 use crate::{json as message, output};
 
 /// The time until the first piece comes.
@@ -67,22 +68,8 @@ impl BackupCommand {
 
 /// Makes a backup, and answers what has been found in it.
 async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
-    if out.exists() {
-        return Err(Failure::Usage(format!(
-            "{} exists; it is not overwritten",
-            out.display()
-        )));
-    }
-    let cannot = || Failure::local(format!("cannot write {}", out.display()));
-    let folder = match out.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
-        _ => Path::new("."),
-    };
-    // Whatever ends this early leaves no file of that name.
-    let mut file = tempfile::Builder::new()
-        .prefix(".backup-")
-        .tempfile_in(folder)
-        .map_err(cannot())?;
+    let file = WholeFile::begin(out, ".backup-")?;
+    let mut writer = file.writer();
     let connection = session.admin(TIMEOUT)?;
     let send = async |channel, request| {
         let client = AdminClient::new(channel).max_decoding_message_size(2 * FRAME_BYTES_MAX);
@@ -93,15 +80,10 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
         .await?;
     let broken = |status| Failure::from_status(&status, "the node", "", Repeat::Reads);
     while let Some(piece) = pieces.message().await.map_err(broken)? {
-        file.write_all(&piece.data).map_err(cannot())?;
+        writer.write_all(&piece.data).map_err(cannot_write(out))?;
     }
-    file.as_file().sync_all().map_err(cannot())?;
     let checked = checked(file.path())?;
-    file.persist_noclobber(out)
-        .map_err(|error| cannot()(error.error))?;
-    File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .map_err(cannot())?;
+    file.finish()?;
     Ok(checked)
 }
 

@@ -89,14 +89,15 @@ impl Kept {
 
 fn write_all(path: &Path, pieces: &mut Pieces) -> io::Result<()> {
     use std::os::unix::fs::OpenOptionsExt;
-    let mut file = File::options()
+    let file = File::options()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
         .open(path)?;
+    let mut steady = kms_backup::Steady::new(&file);
     while let Some(piece) = pieces.blocking_recv() {
-        file.write_all(&piece.map_err(io::Error::other)?)?;
+        steady.write_all(&piece.map_err(io::Error::other)?)?;
     }
     file.sync_all()
 }

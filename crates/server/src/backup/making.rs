@@ -11,11 +11,15 @@ use kms_domain::KmsError;
 use kms_domain::vocabulary::Timestamp;
 use kms_raft::{View, encode_row};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::Instant;
 
-/// Rows of one frame, in bytes, but for a longer row.
-const FRAME_BYTES: usize = 1 << 20;
+/// Rows of one frame, in bytes, but for a longer row. Calls may wait while one is made, sent or written.
+const FRAME_BYTES: usize = 64 << 10;
+
+/// After each frame processor and disk are left to the callers for so long.
+const PAUSE: Duration = Duration::from_millis(4);
 
 /// Pieces that wait to be taken.
 const PIECES_WAITING_MAX: usize = 2;
@@ -101,6 +105,7 @@ fn make(
         let row = encode_row(&row);
         if rows > 0 && frame.len() + row.len() > FRAME_BYTES {
             seal(&mut writer, rows, &frame)?;
+            std::thread::sleep(PAUSE);
             frame.clear();
             rows = 0;
         }

@@ -134,6 +134,7 @@ impl Part {
     ) -> anyhow::Result<Option<Figure>> {
         let encrypt = || self.load(&self.node, Signing::Once, form);
         let (mut beside, mut ratios, mut times) = (None, Vec::new(), 0);
+        let mut paces = Vec::new();
         for _ in 0..form.repetitions.min(3) {
             let without = encrypt().await?.per_second().max(1.0);
             let doing = self.enemies.begin(harm)?;
@@ -143,17 +144,19 @@ impl Part {
                 Ok(())
             })
             .await?;
+            let before = doing.times();
             let measured = encrypt().await?;
             times += doing.times();
+            paces.push((doing.times() - before) as f64 / form.load.as_secs_f64());
             drop(doing);
             ratios.push(measured.per_second() / without);
             add(&mut beside, measured)?;
             tokio::time::sleep(form.rest / 2).await;
         }
-        let ratio = median(&ratios);
+        let (ratio, pace) = (median(&ratios), median(&paces));
         writeln!(
             out,
-            "  while {harm} ({times} times): {ratio:.2} of the rate without"
+            "  while {harm} ({times} times, {pace:.0}/s): {ratio:.2} of the rate without"
         )?;
         Ok(beside.map(|beside| {
             Figure::rate(format!("Encrypt over HTTP/1.1 while {harm}"), &beside)

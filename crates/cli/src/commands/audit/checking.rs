@@ -17,6 +17,7 @@ use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::{Column, Format};
 use crate::session::Session;
+use crate::whole_file::{WholeFile, cannot_write};
 use crate::{json as message, output};
 
 const TRAILS: &[Column] = &[
@@ -112,35 +113,19 @@ async fn read(connection: &Connection, node_id: u64, from: u64) -> Result<ReadAu
 }
 
 pub(super) async fn export(session: &Session, out: &Path) -> Result<(), Failure> {
-    if out.exists() {
-        return Err(Failure::Usage(format!(
-            "{} exists; it is not overwritten",
-            out.display()
-        )));
-    }
-    let cannot = || Failure::local(format!("cannot write {}", out.display()));
-    let folder = match out.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
-        _ => Path::new("."),
-    };
-    let file = tempfile::Builder::new()
-        .prefix(".audit-")
-        .tempfile_in(folder)
-        .map_err(cannot())?;
-    let mut writer = io::BufWriter::new(file);
+    let file = WholeFile::begin(out, ".audit-")?;
+    let mut writer = io::BufWriter::new(file.writer());
     let mut take = |line: &[u8]| {
         writer
             .write_all(line)
             .and_then(|()| writer.write_all(b"\n"))
-            .map_err(cannot())
+            .map_err(cannot_write(out))
     };
     let (report, key) = read_all(session, &mut take).await?;
-    let file = writer
+    writer
         .into_inner()
-        .map_err(|error| cannot()(error.into_error()))?;
-    file.as_file().sync_all().map_err(cannot())?;
-    file.persist_noclobber(out)
-        .map_err(|error| cannot()(error.error))?;
+        .map_err(|error| cannot_write(out)(error.into_error()))?;
+    file.finish()?;
     tell(session.format(), &report, Some(&key))
 }
 

@@ -1,0 +1,64 @@
+//! A long file that is there under its name only when it is whole.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use kms_backup::Steady;
+use tempfile::NamedTempFile;
+
+use crate::failure::Failure;
+
+/// Priority from then on, as nice(2) counts: where a node runs on the same machine, its callers go first.
+const NICE: i32 = 15;
+
+/// Whatever ends the writing early leaves no file of that name.
+pub(crate) struct WholeFile<'a> {
+    name: &'a Path,
+    folder: &'a Path,
+    file: NamedTempFile,
+}
+
+impl<'a> WholeFile<'a> {
+    /// Begins one that does not exist, under a name with this beginning.
+    pub(crate) fn begin(name: &'a Path, prefix: &str) -> Result<Self, Failure> {
+        if name.exists() {
+            return Err(Failure::Usage(format!(
+                "{} exists; it is not overwritten",
+                name.display()
+            )));
+        }
+        let folder = match name.parent() {
+            Some(folder) if !folder.as_os_str().is_empty() => folder,
+            _ => Path::new("."),
+        };
+        let file = tempfile::Builder::new().prefix(prefix).tempfile_in(folder);
+        let file = file.map_err(cannot_write(name))?;
+        // It works at any priority.
+        let _ = rustix::process::nice(NICE);
+        Ok(Self { name, folder, file })
+    }
+
+    pub(crate) fn writer(&self) -> Steady<'_> {
+        Steady::new(self.file.as_file())
+    }
+
+    /// Where it is meanwhile.
+    pub(crate) fn path(&self) -> &Path {
+        self.file.path()
+    }
+
+    /// Gives it its name, durably.
+    pub(crate) fn finish(self) -> Result<(), Failure> {
+        let finish = || {
+            self.file.as_file().sync_all()?;
+            self.file.persist_noclobber(self.name)?;
+            File::open(self.folder)?.sync_all()
+        };
+        finish().map_err(cannot_write(self.name))
+    }
+}
+
+pub(crate) fn cannot_write(name: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::local(format!("cannot write {}", name.display()))(error)
+}
