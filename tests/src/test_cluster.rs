@@ -1,5 +1,4 @@
-//! A cluster that lives as long as one test. One at a time in a process, but for those that mostly wait: nine nodes share
-//! two cores.
+//! A cluster that lives as long as one test. Small ones run side by side, a large one alone: nine nodes share two cores.
 
 pub use crate::cluster::THREE_REGIONS;
 use crate::cluster::{Binaries, Cluster, Plan};
@@ -11,12 +10,25 @@ use anyhow::Context;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// How long another process may keep the ports of released clusters.
 const RELEASES_WITHIN: Duration = Duration::from_secs(300);
 
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+/// Nodes of the clusters that run side by side in one process.
+const NODES_AT_ONCE: u32 = 6;
+
+static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
+
+/// Waits for room. The long forms tell figures, and have the machine to themselves.
+async fn turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
+    let nodes = if long() {
+        NODES_AT_ONCE
+    } else {
+        u32::try_from(nodes)?.min(NODES_AT_ONCE)
+    };
+    Ok(NODES.acquire_many(nodes).await?)
+}
 
 /// A cluster of one test. Its processes are killed when it is dropped; its folder stays unless the test
 /// [passed](TestCluster::passed).
@@ -26,7 +38,7 @@ pub struct TestCluster {
     // Dropped in this order: the folder before the ports are given back.
     scratch: Scratch,
     _ports: PortBlock,
-    turn: Option<MutexGuard<'static, ()>>,
+    turn: Option<SemaphorePermit<'static>>,
 }
 
 impl TestCluster {
@@ -63,7 +75,7 @@ impl TestCluster {
         nodes: u64,
         change: impl FnOnce(&mut Plan),
     ) -> anyhow::Result<Self> {
-        let turn = ONE_AT_A_TIME.lock().await;
+        let turn = turn(regions.len() as u64 * nodes).await?;
         let ports = PortBlock::take()?;
         let scratch = Scratch::new(test)?;
         let mut plan = Plan::new("test", regions, nodes, ports.base());
@@ -76,7 +88,7 @@ impl TestCluster {
     /// # Errors
     /// When the ports of that cluster stay taken, or files cannot be read or written.
     pub async fn of_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
-        let turn = ONE_AT_A_TIME.lock().await;
+        let turn = turn(regions.len() as u64).await?;
         let ports = until("another test of releases to end", RELEASES_WITHIN, || async {
             PortBlock::take_that_of_releases()
         })
@@ -91,7 +103,7 @@ impl TestCluster {
         plan: Plan,
         scratch: Scratch,
         ports: PortBlock,
-        turn: MutexGuard<'static, ()>,
+        turn: SemaphorePermit<'static>,
     ) -> anyhow::Result<Self> {
         let cluster = Cluster::open_or_make(scratch.path(), binaries()?, plan)?;
         Ok(Self {
@@ -107,6 +119,16 @@ impl TestCluster {
     /// Lets other tests have their clusters from now on: for a test that lasts for minutes, and mostly waits.
     pub fn beside_others(&mut self) {
         self.turn = None;
+    }
+
+    /// Waits until other tests have ended, and keeps them waiting: for a test of what has to happen in time.
+    ///
+    /// # Errors
+    /// Never, as nothing closes the queue.
+    pub async fn alone(mut self) -> anyhow::Result<Self> {
+        self.turn = None;
+        self.turn = Some(NODES.acquire_many(NODES_AT_ONCE).await?);
+        Ok(self)
     }
 
     /// The last word of a test: ends the processes and removes the files.

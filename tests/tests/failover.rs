@@ -49,7 +49,10 @@ async fn time_until_working(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_is_replaced_within_two_seconds_and_nothing_acknowledged_is_lost()
 -> anyhow::Result<()> {
-    let cluster = TestCluster::start("failover", &[REGION], 3).await?;
+    let cluster = TestCluster::start("failover", &[REGION], 3)
+        .await?
+        .alone()
+        .await?;
     let key = create_key(&mut any_kms(&cluster, REGION)?, false).await?;
     let ciphertext = encrypt(&mut any_kms(&cluster, REGION)?, &key, b"before").await?;
     let mut slowest = Duration::ZERO;
@@ -206,7 +209,10 @@ async fn refuses_in_time(kms: &Kms, key: &str, ciphertext: &[u8]) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quorum_every_call_is_refused_in_time_and_afterwards_everything_is_there()
 -> anyhow::Result<()> {
-    let cluster = TestCluster::start("no-quorum", &[REGION], 3).await?;
+    let cluster = TestCluster::start("no-quorum", &[REGION], 3)
+        .await?
+        .alone()
+        .await?;
     let writers = Writers::start(&cluster, REGION, 4).await?;
     tokio::time::sleep(Duration::from_millis(500)).await;
     let promises = writers.stop().await?;

@@ -410,7 +410,7 @@ async fn requests_that_are_repeated(kms: &mut Kms, id: &str) -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_bad_input_gets_the_right_exception_on_leader_and_follower_and_no_node_panics()
 -> anyhow::Result<()> {
-    let cluster = TestCluster::start("limits", &[REGION], 3).await?;
+    let cluster = TestCluster::start("limits", &[REGION], 3).await?.alone().await?;
     let leader = cluster.leader(REGION).await?;
     let nodes = cluster.nodes_of(REGION);
     let follower = nodes.iter().find(|node| **node != leader).unwrap();
