@@ -2,7 +2,7 @@
 
 use crate::disaster::{HEIR, LOST, THIRD, disaster, primary};
 use crate::printed;
-use crate::support::{SETTLED, any_kms, create_key, encrypt, replicate};
+use crate::support::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
 use kms_tests::region_links::RegionLinks;
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
@@ -92,6 +92,30 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
     refused(HEIR, &["keys", "enable", &key], "is linked");
     ask(HEIR, &["replication", "unlink", &key])?;
     ask(HEIR, &["keys", "enable", &key])?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_with_replicas_is_made_once_although_a_region_is_down_at_first() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("resumed", &THREE_REGIONS, 1).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    cluster.kill_all(&cluster.nodes_of(THIRD))?;
+    let create = format!(
+        "--context {LOST} --timeout 3s --invocation-id orders keys create --replica {THIRD} --replica {HEIR}"
+    );
+    let create: Vec<&str> = create.split(' ').collect();
+    let said = cluster.kmsctl(&create).unwrap_err().to_string();
+    assert!(said.contains(&format!("has no replica in {THIRD} yet")), "{said}");
+    let key = said.split(' ').find(|word| word.starts_with("mrk-")).unwrap();
+    enabled(&cluster, HEIR, key).await?;
+    cluster.start_all()?;
+    let made = until("the same command to succeed", SETTLED, || async {
+        cluster.kmsctl(&create)
+    })
+    .await?;
+    assert!(made.contains(key), "{made}");
+    enabled(&cluster, THIRD, key).await?;
     cluster.passed();
     Ok(())
 }

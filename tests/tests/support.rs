@@ -7,7 +7,7 @@ use kms_proto::kms::v1::{
     ReplicateKeyRequest,
 };
 use kms_tests::aws_profiles::AwsCredentials;
-use kms_tests::client::Kms;
+use kms_tests::client::{Kms, exception};
 use kms_tests::cluster::Cluster;
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
@@ -59,6 +59,14 @@ pub(crate) async fn encrypt(kms: &mut Kms, key_id: &str, plaintext: &[u8]) -> an
         .ciphertext_blob)
 }
 
+/// A request that is known when it is repeated.
+pub(crate) fn with_id<T>(mut request: tonic::Request<T>, id: &str) -> tonic::Request<T> {
+    request
+        .metadata_mut()
+        .insert("amz-sdk-invocation-id", id.parse().unwrap());
+    request
+}
+
 /// Replicates a key and waits until the replica is Enabled.
 pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &str) -> anyhow::Result<()> {
     let request = ReplicateKeyRequest {
@@ -66,10 +74,18 @@ pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &
         replica_region: to.to_owned(),
         ..Default::default()
     };
-    let answer = any_kms(cluster, from)?
-        .replicate_key(within(request, CALL))
-        .await?
-        .into_inner();
+    // As SDKs do, while the other region has not confirmed it.
+    let id = format!("{:x}", rand::random::<u128>());
+    let answer = until("the replica to be confirmed", SETTLED, || async {
+        match any_kms(cluster, from)?
+            .replicate_key(with_id(within(request.clone(), CALL), &id))
+            .await
+        {
+            Err(status) if exception(&status) == "DependencyTimeoutException" => Err(status.into()),
+            answer => Ok(answer),
+        }
+    });
+    let answer = answer.await??.into_inner();
     let shown = answer
         .replica_key_metadata
         .context("ReplicateKey answers metadata")?;

@@ -5,7 +5,7 @@ use crate::disaster::{HEIR, LOST, THIRD, disaster, primary};
 use crate::imports::{NEW, import_as, import_material, materials, rotate_now};
 use crate::support::{SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
 use kms_proto::kms::v1::{CreateKeyRequest, ReplicateKeyRequest, UpdatePrimaryRegionRequest};
-use kms_tests::client::Kms;
+use kms_tests::client::{Kms, exception};
 use kms_tests::fault_proxy::FaultProxy;
 use kms_tests::interop::Peer;
 use kms_tests::ledger::{decrypt, within};
@@ -72,7 +72,7 @@ impl Scene {
             ..Default::default()
         };
         self.kms(from)
-            .replicate_key(within(request, BRIEFLY))
+            .replicate_key(within(request, SETTLED))
             .await
             .map(drop)
     }
@@ -203,11 +203,16 @@ async fn a_promotion_of_an_excluded_replica_brings_it_what_it_has_missed() -> an
         .kmsctl(&["--context", LOST, "replication", "exclude", HEIR])?;
     let prepared = scene.newest_material(LOST).await?;
     scene.encrypts_with(LOST, &prepared).await?;
-    assert!(
-        decrypt(&mut scene.kms(HEIR), &scene.ciphertexts[1])
+    scene.cut(HEIR, LOST);
+    until("the replica to say that it may be behind", SETTLED, || async {
+        let refused = decrypt(&mut scene.kms(HEIR), &scene.ciphertexts[1])
             .await
-            .is_err()
-    );
+            .unwrap_err();
+        let told = refused.downcast_ref().map(exception).unwrap_or_default();
+        anyhow::ensure!(told == "KeyUnavailableException", "{refused}");
+        Ok(())
+    })
+    .await?;
     scene.lose().await?;
     scene.end().await
 }

@@ -249,6 +249,7 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
         .await?;
     if !arguments.replicas.is_empty() {
         let made = answer.key_metadata.ok_or(Failure::Incomplete("KeyMetadata"))?;
+        let mut failed = None;
         for region in &arguments.replicas {
             let request = ReplicateKeyRequest {
                 key_id: made.key_id.clone(),
@@ -257,8 +258,15 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
             };
             let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
             let connection = session.kms()?.step(region);
-            connection.call(Repeat::Safe, request, send).await?;
+            if let Err(failure) = connection.call(Repeat::Safe, request, send).await {
+                output::tell(&format!(
+                    "key {} was made, and has no replica in {region} yet: {failure}",
+                    made.key_id
+                ));
+                failed = Some(failure);
+            }
         }
+        failed.map_or(Ok(()), Err)?;
         answer.key_metadata = Some(describe(&session.kms()?, &made.key_id).await?);
     }
     let value = json::of(&answer);

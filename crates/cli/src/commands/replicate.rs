@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::kms_client::KmsClient;
-use kms_proto::kms::v1::{KeyMetadata, ReplicateKeyRequest, Tag};
+use kms_proto::kms::v1::{KeyMetadata, ReplicateKeyRequest, ReplicateKeyResponse, Tag};
 
 use crate::commands::keys;
 use crate::commands::wait::{OtherRegion, Wait};
@@ -57,12 +57,18 @@ impl Replicate {
             tags: self.tags.clone(),
         };
         let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
-        let mut answer = session.kms()?.call(Repeat::Safe, request, send).await?;
-        let replica = answer
-            .replica_key_metadata
-            .as_ref()
-            .ok_or(Failure::Incomplete("ReplicaKeyMetadata"))?;
-        let key_id = replica.key_id.clone();
+        let mut answer = match session.kms()?.call(Repeat::Safe, request, send).await {
+            // It is asked for, and whoever waits sees whether it comes.
+            Err(Failure::Service { message, .. })
+                if target.is_some() && message.contains("not confirmed by") =>
+            {
+                ReplicateKeyResponse::default()
+            }
+            answer => answer?,
+        };
+        let replica = answer.replica_key_metadata.as_ref();
+        let given = self.key.rsplit('/').next().unwrap_or_default();
+        let key_id = replica.map_or(given, |replica| &replica.key_id).to_owned();
         let other = OtherRegion {
             name: &self.region,
             key: &key_id,

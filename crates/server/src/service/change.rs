@@ -78,6 +78,8 @@ pub struct Changed<T> {
     pub reply: Reply,
     /// What the caller was allowed.
     pub allowed: T,
+    /// The answer is from memory.
+    pub is_repeated: bool,
     view: Arc<View>,
 }
 
@@ -195,11 +197,17 @@ pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
         match attempt(region, wanted, &authorize, &decide).await {
             Ok(Attempt::Answered(Err(refused), ..)) => return Err(refused.into()),
             Ok(Attempt::Answered(Ok(reply), allowed, answered)) => {
+                let is_repeated = matches!(answered, Answered::In(_));
                 let view = match answered {
                     Answered::In(view) => view,
                     Answered::At(log_index) => view_at(region, log_index, deadline).await?,
                 };
-                return Ok(Changed { reply, allowed, view });
+                return Ok(Changed {
+                    reply,
+                    allowed,
+                    is_repeated,
+                    view,
+                });
             }
             Ok(Attempt::Stale) => {}
             // The request key makes a second proposal of the same request harmless.

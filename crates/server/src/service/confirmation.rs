@@ -9,9 +9,10 @@ use super::{Call, Service};
 use crate::errors::OperationError;
 use kms_authz::Authorized;
 use kms_domain::confirmation::Confirmation;
-use kms_domain::key::KeyName;
+use kms_domain::key::{Key, KeyName};
+use kms_domain::multi_region::Role;
 use kms_domain::vocabulary::RegionName;
-use kms_domain::{KmsError, Operation, State};
+use kms_domain::{KmsError, Operation, Reply, State};
 use tokio::time::Instant;
 
 use super::authorization::AuthorizedKey;
@@ -141,19 +142,26 @@ impl Service {
         call: &Call,
         changed: &Changed<T>,
     ) -> Result<(), OperationError> {
-        let is_linked = |key: &KeyName| {
-            let key = changed.state().key(key);
-            key.is_some_and(|key| key.link_in_force().is_some() && !key.is_replica())
+        let key = changed.allowed.changed_key();
+        let key = key.and_then(|key| changed.state().key(&key));
+        let is_shared = |key: &&Arc<Key>| {
+            waits(call.action) || (waits_if_linked(call.action) && key.link_in_force().is_some())
         };
-        let is_shared =
-            |key: &KeyName| waits(call.action) || (waits_if_linked(call.action) && is_linked(key));
-        let key = changed.allowed.changed_key().filter(is_shared);
-        let copy = key.and_then(|key| Some((key, changed.state().key(&key)?.multi_region.as_ref()?)));
-        let Some((key, stamp)) = copy.map(|(key, copy)| (key, copy.stamp())) else {
+        let copy = key
+            .filter(is_shared)
+            .and_then(|key| Some((key.name, key.multi_region.as_ref()?)));
+        let Some((key, copy)) = copy else {
             return Ok(());
         };
-        self.await_confirmation(call, |state| state.confirmation(&key, &stamp))
-            .await
+        // By the time of a repetition the key may have the stamp of this region's successor.
+        let was_taken = changed.is_repeated && copy.lost_home.as_ref() == Some(&self.region);
+        let confirmation = |state: &State| match &changed.reply {
+            Reply::SharedChanged(stamp) => state.confirmation(&key, stamp),
+            _ if was_taken && copy.role == Role::Replica => Confirmation::Undone,
+            _ if copy.role == Role::Replica && !waits(call.action) => Confirmation::Safe,
+            _ => state.confirmation(&key, &copy.stamp()),
+        };
+        self.await_confirmation(call, confirmation).await
     }
 
     /// Waits until a change is safe, or says why it is not.
@@ -170,7 +178,7 @@ impl Service {
         let text = match confirmation(&self.node.view().state) {
             Confirmation::Safe => return Ok(()),
             Confirmation::Undone => {
-                format!("{region} was named lost: the change is undone where the key is decided for")
+                format!("{region} was named lost: the change may be undone where the key is decided for")
             }
             Confirmation::Waits(_, lack) => {
                 let text = format!(

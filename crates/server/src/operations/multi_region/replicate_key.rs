@@ -6,17 +6,17 @@ use crate::service::metadata::replica_metadata;
 use crate::service::policies::{GivenPolicy, kept_or_default};
 use crate::service::validation::{KeyForms, region_name, tags, text_within};
 use crate::service::{Call, Service};
-use kms_authz::Context;
 use kms_authz::key_policy::policy_shown;
+use kms_authz::{Context, Resource};
 use kms_domain::command::ReplicateKey;
 use kms_domain::commands::IAM_LEVEL;
 use kms_domain::commands::rules::tags_from_list;
 use kms_domain::confirmation::Confirmation;
 use kms_domain::key::KeyName;
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
-use kms_domain::multi_region::{MultiRegion, NO_REPLICA};
+use kms_domain::multi_region::NO_REPLICA;
 use kms_domain::vocabulary::{Incarnation, RegionName};
-use kms_domain::{Command, KmsError, Operation, State};
+use kms_domain::{Command, KmsError, Operation, Reply, State};
 use kms_proto::kms::v1;
 
 impl Service {
@@ -63,26 +63,39 @@ impl Service {
                         made.to(Operation::TagResource).new_key(key.name())?;
                     }
                     let bypass = request.bypass_policy_lockout_safety_check;
-                    asked.check_lockout(&key.resource(), &kept(&key)?, bypass)?;
+                    made.check_lockout(&Resource::AbsentKey(key.name()), &kept(&key)?, bypass)?;
                     Ok(key)
                 },
                 |key| Ok(key.decided(replicate(key)?)),
             )
             .await?;
         let (arn, name) = (changed.allowed.arn(), changed.allowed.name());
-        if let Some(stamp) = changed.key().multi_region.as_ref().map(MultiRegion::stamp) {
-            let confirmation = |state: &State| match declined(state, &name, &region) {
-                Some(_) => Confirmation::Safe,
-                None => state.confirmation_of_replica(&name, &stamp, &region),
-            };
-            self.await_confirmation(call, confirmation).await?;
-        }
+        let confirmation = |state: &State| match &changed.reply {
+            Reply::SharedChanged(stamp) => state.confirmation_of_replica(&name, stamp, &region),
+            _ => Confirmation::Safe,
+        };
+        // A region that refuses is not silent.
+        let answered = |state: &State| match refusal(state, &name, &region) {
+            Some(_) => Confirmation::Safe,
+            None => confirmation(state),
+        };
+        self.await_confirmation(call, answered).await?;
         let state = self
             .await_region(call, &region, |state| is_known(state, &name, &region))
             .await;
-        if let Some(reason) = declined(&state, &name, &region) {
-            return Err(KmsError::UnsupportedOperation(format!("{arn}: {region} says that {reason}")).into());
-        }
+        let says = |reason| format!("{arn}: {region} says that {reason}");
+        match refusal(&state, &name, &region) {
+            Some(reason) if reason.starts_with(NO_REPLICA) => {
+                Err(KmsError::UnsupportedOperation(says(reason)))
+            }
+            reason if confirmation(&state) != Confirmation::Safe => Err(KmsError::DependencyTimeout(says(
+                reason.unwrap_or("it is to be asked again"),
+            ))),
+            _ if is_given_up(&state, &name, &region) => Err(KmsError::UnsupportedOperation(format!(
+                "{arn}: the replica in {region} was refused there, or given up"
+            ))),
+            _ => Ok(()),
+        }?;
         Ok(v1::ReplicateKeyResponse {
             replica_key_metadata: Some(replica_metadata(
                 changed.key(),
@@ -126,9 +139,11 @@ fn refusal<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&
     outbox.refusal.as_ref().map(|refusal| refusal.reason.as_str())
 }
 
-/// Why the replica's region will not make it.
-fn declined<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a str> {
-    refusal(state, key, region).filter(|reason| reason.starts_with(NO_REPLICA))
+/// Whether the primary does not count the replica any more.
+fn is_given_up(state: &State, key: &KeyName, region: &RegionName) -> bool {
+    let primary = state.key(key).filter(|key| !key.is_replica());
+    let copy = primary.and_then(|key| key.multi_region.as_ref());
+    copy.is_some_and(|copy| !copy.replicas.contains_key(region))
 }
 
 /// Whether the replica's region knows it, or has refused it.
