@@ -149,6 +149,8 @@ def lost() -> None:
     until("the heir to take changes", take_away, REFUSAL)
     expect(DENIED, kept["app"], HEIR)
     soon(DENIED, kept["app"], THIRD)
+    until("the role to be the heir's", lambda: iam(HEIR).put_role_policy(RoleName="job", **ENCRYPTS), REFUSAL)
+    expect(ALLOWED, kept["session"], HEIR, THIRD)
     kept.update(new=make_user("new", HEIR), session=assume("job", HEIR))
     for caller in ("new", "session"):
         soon(ALLOWED, kept[caller], HEIR, THIRD)
@@ -163,6 +165,10 @@ def returned() -> None:
     until("the regions to agree", all_agree, REFUSAL)
     expect(DENIED, kept["app"], HOME, HEIR, THIRD)
     soon(ALLOWED, kept["new"], HOME)
+    # The former home vouches for no new session elsewhere.
+    late = assume("job")
+    expect(ALLOWED, late, HOME)
+    expect(NOBODY, late, HEIR, THIRD)
     expect(NOBODY, kept["thief"], HEIR)
     assert HEIR in refused("UnmodifiableEntity", iam(HOME).create_user, UserName="newer")
 

@@ -160,6 +160,15 @@ def whoever_assumes_a_role_has_its_rights_within_the_sessions_own():
     kms_of(session_with(bounded)).describe_key(KeyId=key)
     message = refused(DENIED, kms_of(session_with(bounded)).encrypt, KeyId=key, Plaintext=b"x")
     assert "no session policy allows" in message, message
+    bound = IAM.create_policy(PolicyName="bound", PolicyDocument=policy(allow("kms:Encrypt")))["Policy"]["Arn"]
+    managed = kms_of(session_with(sts.assume_role(**asked, PolicyArns=[{"arn": bound}])["Credentials"]))
+    managed.encrypt(KeyId=key, Plaintext=b"x")
+    IAM.create_policy_version(PolicyArn=bound, PolicyDocument=policy(allow("kms:DescribeKey")), SetAsDefault=True)
+    refused(DENIED, managed.encrypt, KeyId=key, Plaintext=b"x")
+    managed.describe_key(KeyId=key)
+    IAM.delete_policy_version(PolicyArn=bound, VersionId="v1")
+    IAM.delete_policy(PolicyArn=bound)
+    refused(DENIED, managed.describe_key, KeyId=key)
     mixed = {**begun["Credentials"], "SessionToken": bounded["SessionToken"]}
     refused("UnrecognizedClientException", kms_of(session_with(mixed)).describe_key, KeyId=key)
     IAM.delete_role_policy(RoleName="worker", PolicyName="p")
@@ -292,8 +301,9 @@ def terraform_29340_a_grantee_is_shown_as_an_id() -> None:
     KMS.create_grant(KeyId=key, GranteePrincipal=role, RetiringPrincipal=role, Operations=["Encrypt"])
     listed = KMS.list_grants(KeyId=key)["Grants"]
     assert [(grant["GranteePrincipal"], grant["RetiringPrincipal"]) for grant in listed] == [(role, role)], listed
+    # As at AWS, only one who is gone is: the name may be somebody else's.
     IAM.delete_role(RoleName="grantee")
-    assert KMS.list_grants(KeyId=key)["Grants"] == listed
+    assert KMS.list_grants(KeyId=key)["Grants"][0]["GranteePrincipal"].startswith("AROA")
 
 
 def policies_are_simulated_by_the_code_that_decides():
@@ -320,7 +330,10 @@ def policies_are_simulated_by_the_code_that_decides():
 
 def other_regions_decide_by_the_same_policies():
     key = new_key(MultiRegion=True)["KeyId"]
-    KMS.replicate_key(KeyId=key, ReplicaRegion=THERE)
+    own = policy(allow("kms:*", f"arn:aws:kms:{THERE}:{ACCOUNT}:key/{key}", Principal={"AWS": ACCOUNT}))
+    asked = {"KeyId": key, "ReplicaRegion": THERE}
+    refused("MalformedPolicyDocumentException", KMS.replicate_key, **asked, Policy=own.replace(THERE, HERE))
+    KMS.replicate_key(**asked, Policy=own)
     user("app-four", allow("kms:Encrypt"))
     there = boto3.Session(profile_name=f"concord-{THERE}")
     client = kms_of(session_of("app-four", THERE))

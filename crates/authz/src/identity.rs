@@ -50,8 +50,13 @@ impl<'s> Identity<'s> {
         }
         let mut identity = Self::of_user(state, row, guard);
         if let Caller::Session(session) = caller {
-            for policy in &session.policies {
-                match policy.document(Kind::Identity) {
+            let own = session.policies.iter().map(|text| text.document(Kind::Identity));
+            let named = session
+                .managed_policies
+                .iter()
+                .map(|id| managed(state, *id, guard));
+            for document in own.chain(named) {
+                match document {
                     Some(document) => identity.session.push(document),
                     None => identity.is_incomplete = true,
                 }

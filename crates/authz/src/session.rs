@@ -26,6 +26,8 @@ pub struct Session {
     pub name: String,
     /// What bounds it beside the policies of its role or user.
     pub policies: Vec<PolicyText>,
+    /// Managed policies that do the same, as they are at each call.
+    pub managed_policies: Vec<IamId>,
     /// Given when it began, for conditions to read.
     pub tags: Tags,
     /// The service that acts for the caller, if it is a service's.

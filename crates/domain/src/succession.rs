@@ -15,7 +15,7 @@ use crate::identity::IdentityId;
 use crate::key::{Key, KeyName};
 use crate::multi_region::{Homed, MultiRegion, RecordId, Role, is_held_where_needed, to_be_asked};
 use crate::planted::{Fault, is_planted};
-use crate::vocabulary::{Epoch, Incarnation, KeyArn, RegionName, first_counter};
+use crate::vocabulary::{Epoch, Incarnation, KeyArn, RegionName, Timestamp, first_counter};
 use crate::{KmsError, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -196,6 +196,12 @@ impl State {
             let resolution = self.resolution(number);
             resolution.is_some_and(|resolution| resolution.motion.order.first() == Some(region))
         })
+    }
+
+    /// When `lost` was named lost, if that has given a row its present home and revision.
+    pub fn taken_from(&self, lost: &RegionName, home: &RegionName, revision: u64) -> Option<Timestamp> {
+        let motion = &self.resolution(revision / first_counter(1))?.motion;
+        (motion.lost.contains(lost) && motion.order.first() == Some(home)).then_some(motion.time)
     }
 
     /// Whether the newest loss was decided without a majority, so that regions named lost may have taken roles meanwhile. What is

@@ -137,6 +137,7 @@ fn caller_of(
         of: row.user.ok_or_else(unproven)?,
         name: String::new(),
         policies: Vec::new(),
+        managed_policies: Vec::new(),
         tags: Default::default(),
         via: None,
         begun: now,

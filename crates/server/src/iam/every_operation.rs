@@ -189,6 +189,7 @@ impl Account<'_> {
                 of: id(IamKind::Role),
                 name: "s".to_owned(),
                 policies: self.session.to_vec(),
+                managed_policies: Vec::new(),
                 tags: BTreeMap::new(),
                 via: None,
                 begun: Timestamp(1),

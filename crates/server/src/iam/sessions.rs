@@ -6,15 +6,15 @@ use super::editing::no_policy;
 use super::{Answer, Form};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use crate::service::sessions::credentials;
+use crate::service::sessions::{SESSION_SECONDS_MAX, credentials};
 use crate::service::{Call, Service};
 use kms_authz::key_policy::{principal_named, read_policy};
 use kms_authz::{Action, Caller, Parameter, Parameters, Session};
 use kms_domain::commands::rules::tags_from_list;
-use kms_domain::iam::{BuiltInPolicy, IamResource};
+use kms_domain::iam::IamResource;
 use kms_domain::policy_text::PolicyText;
 use kms_domain::vocabulary::tags::Tags;
-use kms_domain::vocabulary::{AccessKeyId, IamKind, Timestamp};
+use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_policy::{Kind, counted_length};
 
@@ -25,7 +25,7 @@ const ROLE_SECONDS: (u32, u32) = (900, 3_600);
 /// Longest session of a role, in seconds, whatever it allows.
 const ROLE_SECONDS_MAX: u32 = 43_200;
 /// Seconds of a user's session.
-const USER_SECONDS: (u32, u32) = (900, 129_600);
+const USER_SECONDS: (u32, u32) = (900, SESSION_SECONDS_MAX);
 const USER_SECONDS_DEFAULT: u32 = 43_200;
 
 /// An operation of STS, by its name.
@@ -125,7 +125,8 @@ async fn assume_role(
                 .map_err(|_| KmsError::Internal("a session has no ARN".into()))?,
             of: role.id,
             name: name.to_owned(),
-            policies: policies(state, role, form, own_policy.as_ref())?,
+            policies: own_policy.iter().cloned().collect(),
+            managed_policies: managed_policies(state, role, form)?,
             tags: tags.clone(),
             via: None,
             begun: call.context.time,
@@ -164,6 +165,7 @@ async fn get_session_token(
             of: user,
             name: String::new(),
             policies: Vec::new(),
+            managed_policies: Vec::new(),
             tags: Default::default(),
             via: None,
             begun: call.context.time,
@@ -193,19 +195,11 @@ fn session_policy(form: &Form) -> Result<Option<PolicyText>, OperationError> {
     Ok(Some(text.into()))
 }
 
-/// The policy that a request gives for a session, and the managed ones that it names, as they are now.
-fn policies(
-    state: &State,
-    role: &IamResource,
-    form: &Form,
-    own: Option<&PolicyText>,
-) -> Result<Vec<PolicyText>, OperationError> {
+/// Those that a request names for a session.
+fn managed_policies(state: &State, role: &IamResource, form: &Form) -> Result<Vec<IamId>, OperationError> {
     let named = form.structures("PolicyArns").map(|named| {
         let arn = named.get("arn").unwrap_or_default();
-        let id = policy_with_arn(state, role.account, arn).ok_or_else(|| no_policy(arn))?;
-        let built_in = BuiltInPolicy::of(&id).map(|policy| PolicyText::from(policy.document));
-        let text = built_in.or_else(|| state.iam_resource(&id)?.document().cloned());
-        text.ok_or_else(|| no_policy(arn))
+        policy_with_arn(state, role.account, arn).ok_or_else(|| no_policy(arn))
     });
-    own.cloned().map(Ok).into_iter().chain(named).collect()
+    named.collect()
 }

@@ -9,6 +9,7 @@ use kms_authz::{
     Action, Caller, Context, Parameter, Parameters, Reason, Request, Session, Verdict, evaluate, read_of,
 };
 use kms_domain::iam::IamResource;
+use kms_domain::identity::IdentityId;
 use kms_domain::rows::AccessKeyStatus;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, EncryptionContext, IamKind, Malformed, Timestamp};
@@ -48,6 +49,17 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
         )));
     }
     let actions: Vec<Action> = actions.into_iter().map(action_named).collect::<Result<_, _>>()?;
+    let is_about_grant = |action: &&Action| {
+        matches!(
+            action,
+            Action::Kms(Operation::CreateGrant | Operation::RetireGrant)
+        )
+    };
+    if let Some(action) = actions.iter().find(is_about_grant) {
+        return Err(invalid(format!(
+            "{action} depends on the grant: make the call with DryRun"
+        )));
+    }
     let reference = key_reference("keyId", key, KeyForms::Any)?;
     let (given, pairs) = circumstances(iam)?;
     iam.look_at_principal(|asked, state, principal| {
@@ -164,7 +176,8 @@ fn with_defaults(given: &Parameters, action: Action) -> Parameters {
 fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<Caller, Malformed> {
     if let Some(key) = state
         .access_keys_of_user(principal.id)
-        .find(|key| key.status == AccessKeyStatus::Active)
+        .filter(|key| key.status == AccessKeyStatus::Active)
+        .min_by_key(|key| state.block(&IdentityId::AccessKey(key.id)).is_some())
     {
         return Ok(Caller::AccessKey {
             principal: state.principal_of(key),
@@ -185,6 +198,7 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
         of: principal.id,
         name: SESSION_NAME.to_owned(),
         policies: Vec::new(),
+        managed_policies: Vec::new(),
         tags: Tags::new(),
         via: None,
         begun: now,

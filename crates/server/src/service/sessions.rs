@@ -8,7 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use kms_authz::{Session, Via};
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::generate_access_key_secret;
-use kms_domain::vocabulary::{AccessKeyId, Timestamp};
+use kms_domain::iam::BuiltInPolicy;
+use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 use kms_domain::{KmsError, State};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -18,6 +19,9 @@ use zeroize::{Zeroize, Zeroizing};
 const TOKEN_BYTES_MAX: usize = 7_500;
 const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
 
+/// The longest session: a user's.
+pub(crate) const SESSION_SECONDS_MAX: u32 = 129_600;
+
 /// A session as its token holds it.
 #[derive(Serialize, Deserialize)]
 struct Sealed {
@@ -26,6 +30,9 @@ struct Sealed {
     name: String,
     secret: String,
     policies: Vec<String>,
+    /// The last of `policies` are managed ones with these ids; their texts are for earlier programs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    managed: Vec<String>,
     tags: BTreeMap<String, String>,
     /// The service that acts for the caller, and for what.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,12 +67,19 @@ pub(crate) fn credentials(
     let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
     let secret = String::from_utf8(secret.expose().to_vec());
     let secret = Zeroizing::new(secret.map_err(|_| KmsError::Internal("the secret is no text".into()))?);
+    let managed = session.managed_policies.iter().map(|id| {
+        let own = state.iam_resource(id).and_then(|row| Some(&**row.document()?));
+        own.or_else(|| Some(BuiltInPolicy::of(id)?.document))
+            .unwrap_or_default()
+    });
+    let policies = session.policies.iter().map(|text| &**text).chain(managed);
     let mut sealed = Sealed {
         principal: session.principal.to_string(),
         of: session.of.to_string(),
         name: session.name.clone(),
         secret: secret.to_string(),
-        policies: session.policies.iter().map(|policy| policy.to_string()).collect(),
+        policies: policies.map(str::to_owned).collect(),
+        managed: session.managed_policies.iter().map(ToString::to_string).collect(),
         tags: session.tags.clone(),
         via: session
             .via
@@ -117,12 +131,15 @@ pub(crate) fn open(
     let token = STANDARD.decode(token).map_err(|_| ended())?;
     let opened = keyring.open_session(state, id, &token)?;
     let mut sealed: Sealed = serde_json::from_slice(opened.session.expose()).map_err(|_| ended())?;
+    let own = sealed.policies.len().saturating_sub(sealed.managed.len());
+    let managed: Result<_, _> = sealed.managed.iter().map(|id| id.parse()).collect();
     let session = Session {
         id,
         principal: sealed.principal.parse().map_err(|_| ended())?,
         of: sealed.of.parse().map_err(|_| ended())?,
         name: std::mem::take(&mut sealed.name),
-        policies: sealed.policies.drain(..).map(Into::into).collect(),
+        policies: sealed.policies.drain(..own).map(Into::into).collect(),
+        managed_policies: managed.map_err(|_| ended())?,
         tags: std::mem::take(&mut sealed.tags),
         via: sealed
             .via
@@ -139,11 +156,25 @@ pub(crate) fn open(
         return Err(ended());
     }
     let is_own = state.region().is_some_and(|region| region.name == opened.source);
-    let home = state.iam_resource(&session.of).map(|row| &row.home);
-    match session.ends > now && (is_own || home == Some(&opened.source)) {
+    match session.ends > now && (is_own || vouches_for(state, &opened.source, &session)) {
         true => Ok((session, SecretBytes::copy_of(sealed.secret.as_bytes()))),
         false => Err(ended()),
     }
+}
+
+/// Whether another region is the home of a session's role or user, or was when the session began and has been named lost since. Whatever it
+/// says of times, its word ends with the longest session that could begin before that.
+fn vouches_for(state: &State, region: &RegionName, session: &Session) -> bool {
+    let Some(row) = state.iam_resource(&session.of) else {
+        return false;
+    };
+    let longest_ms = u64::from(SESSION_SECONDS_MAX) * 1_000;
+    let was_before =
+        |lost_at: Timestamp| session.begun <= lost_at && session.ends <= lost_at.plus_ms(longest_ms);
+    row.home == *region
+        || state
+            .taken_from(region, &row.home, row.revision)
+            .is_some_and(was_before)
 }
 
 #[cfg(test)]
@@ -160,6 +191,7 @@ mod tests {
             of: "AROAAAAAAAAAAAAAAAAAA".parse().unwrap(),
             name: "one".into(),
             policies: vec!["{}".into()],
+            managed_policies: Vec::new(),
             tags: BTreeMap::from([("a".into(), "b".into())]),
             via: None,
             begun: Timestamp(1),

@@ -270,6 +270,7 @@ fn sessions_do_what_their_role_may_within_their_own_policy() {
                 .iter()
                 .map(|text| document(text).as_str().into())
                 .collect(),
+            managed_policies: Vec::new(),
             tags: BTreeMap::new(),
             via: None,
             begun: Timestamp(1),

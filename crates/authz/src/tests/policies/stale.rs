@@ -258,6 +258,7 @@ fn keto_1085_a_change_is_decided_on_old_data_of_a_role() {
         of: id(Role),
         name: "s".to_owned(),
         policies: Vec::new(),
+        managed_policies: Vec::new(),
         tags: BTreeMap::new(),
         via: None,
         begun: Timestamp(1),
