@@ -155,3 +155,26 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
     cluster.passed();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_without_tls_stays_one_in_a_region_that_has_tls() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("plain_request", &[HERE, THERE], 1, |_| ()).await?;
+    let config = cluster.node(&NodeName::new(THERE, 1)).config();
+    let tls = "[http]\ncertificate = \"tls/client.pem\"\nkey = \"tls/client-key.pem\"\n";
+    std::fs::write(
+        &config,
+        std::fs::read_to_string(&config)?.replace("[http]\n", tls),
+    )?;
+    cluster.bring_up().await?;
+    let handed_on = client(&cluster, THERE, HERE, &cluster.make_administrator(ACCOUNT).await?)?;
+    let policy = serde_json::json!({"Statement": [
+        {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"},
+        {"Effect": "Deny", "Principal": "*", "Action": "kms:DisableKey", "Resource": "*", "Condition": {"Bool": {"aws:SecureTransport": false}}},
+    ]});
+    let made = handed_on.create_key().policy(policy.to_string()).send().await?;
+    let key = made.key_metadata().context("metadata")?.key_id();
+    let refused = handed_on.disable_key().key_id(key).send().await.unwrap_err();
+    assert_eq!(refused.code(), Some("AccessDeniedException"));
+    cluster.passed();
+    Ok(())
+}

@@ -59,6 +59,12 @@ enum Answered {
     Elsewhere(Response<Full<Bytes>>),
 }
 
+/// How a request has come to the region that has handed it on.
+#[derive(Clone, Copy)]
+pub(super) struct HandedOn {
+    pub(super) is_secure: Option<bool>,
+}
+
 impl AwsApi {
     /// `is_secure` says whether callers come over TLS. Without `other_regions`, what is signed for another region is refused.
     pub(crate) fn new(
@@ -81,7 +87,12 @@ impl AwsApi {
     }
 
     /// Answers a request; one that was `handed_on` by another region goes no further.
-    pub(super) async fn respond<B>(&self, request: Request<B>, from: SocketAddr, handed_on: bool) -> Answer
+    pub(super) async fn respond<B>(
+        &self,
+        request: Request<B>,
+        from: SocketAddr,
+        handed_on: Option<HandedOn>,
+    ) -> Answer
     where
         B: Body<Data = Bytes>,
     {
@@ -96,13 +107,14 @@ impl AwsApi {
         let request_id = id_of(&parts.headers);
         let protocol = request::protocol(&parts.headers);
         let mut to_known = false;
-        let elsewhere = self.other_regions.as_ref().filter(|_| !handed_on);
+        let elsewhere = self.other_regions.as_ref().filter(|_| handed_on.is_none());
+        let is_secure = handed_on.and_then(|way| way.is_secure).unwrap_or(self.is_secure);
         let elsewhere =
             elsewhere.and_then(|others| others.named_by(&self.authenticator, &parts.headers, protocol));
         let elsewhere = elsewhere.as_deref();
         let response = match self
             .carry_out(
-                (&request_id, from),
+                (&request_id, from, is_secure),
                 elsewhere,
                 protocol,
                 parts,
@@ -122,7 +134,7 @@ impl AwsApi {
     /// Says in `to_known` whether the request's signature holds, whatever comes of it.
     async fn carry_out<B>(
         &self,
-        (request_id, from): (&str, SocketAddr),
+        (request_id, from, is_secure): (&str, SocketAddr, bool),
         elsewhere: Option<&OtherRegion>,
         protocol: Scoped,
         mut parts: Parts,
@@ -158,14 +170,16 @@ impl AwsApi {
             .await?;
         *to_known = true;
         if let Some((others, region)) = self.other_regions.as_ref().zip(elsewhere) {
-            let answered = others.answer(region, &authenticated.signed, from).await;
+            let answered = others
+                .answer(region, &authenticated.signed, (from, is_secure))
+                .await;
             return answered.map(Answered::Elsewhere);
         }
         let Authenticated { caller, signed, seen } = authenticated;
         let arrived = Arrived {
             context: self
                 .service
-                .context(caller, (from, self.is_secure), user_agent(&signed.parts.headers)),
+                .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
             request_id,
             deadline,
             seen,
@@ -349,7 +363,7 @@ pub(super) fn claim_of(
 
 impl Answers for Arc<AwsApi> {
     fn answer(&self, request: Request<Incoming>, from: SocketAddr) -> impl Future<Output = Answer> + Send {
-        self.respond(request, from, false)
+        self.respond(request, from, None)
     }
 }
 

@@ -2,7 +2,7 @@
 //! replica key at the replica's endpoint. What shows no plaintext is handed on, once and never further; the region that it is
 //! signed for verifies it again and answers.
 
-use super::api::AwsApi;
+use super::api::{AwsApi, HandedOn};
 use super::authenticate::Authenticator;
 use super::refusal::Refusal;
 use super::sigv4::{Scoped, Signed, scope_region};
@@ -79,7 +79,7 @@ impl OtherRegions {
         &self,
         to: &OtherRegion,
         signed: &Signed,
-        from: SocketAddr,
+        (from, is_secure): (SocketAddr, bool),
     ) -> Result<Response<Full<Bytes>>, Refusal> {
         let region = to.authenticator.region();
         let operation = request::operation(&signed.parts.headers)?;
@@ -100,6 +100,7 @@ impl OtherRegions {
             headers: headers.collect(),
             body: signed.body.to_vec(),
             source: from.to_string(),
+            secure: Some(is_secure),
             ..Default::default()
         };
         // With its request id a change happens once, however often it is sent.
@@ -154,7 +155,17 @@ impl AnswerHandedOn for AwsApi {
             *request.headers_mut() = headers;
             let source = handed_on.source.parse();
             let source = source.unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)));
-            let (parts, body) = self.respond(request, source, true).await.response.into_parts();
+            let (parts, body) = self
+                .respond(
+                    request,
+                    source,
+                    Some(HandedOn {
+                        is_secure: handed_on.secure,
+                    }),
+                )
+                .await
+                .response
+                .into_parts();
             let headers = parts.headers.iter().map(|(name, value)| HttpHeader {
                 name: name.to_string(),
                 value: value.as_bytes().to_vec(),
