@@ -6,12 +6,13 @@
 //! was before, and gives its place to the new life. So it is a region that returns from a loss ([`crate::succession`]), but that each
 //! of its copies of multi-Region keys has yet to be confirmed: one that was deleted since the backup is not wanted any more.
 
+use crate::commands::{IAM_LEVEL, give_access_keys_users};
 use crate::council::{FOUNDING_LEVEL, Resolution};
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::multi_region::{Homed, RecordId, waits_for_account};
 use crate::rows::{HpkeKeyRow, OutboxRow, Region, Row};
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
-use crate::{KmsError, State};
+use crate::{Changes, KmsError, State};
 use std::fmt;
 use std::sync::Arc;
 
@@ -83,6 +84,7 @@ impl State {
     /// deletion was cancelled since.
     pub fn in_new_life(&self, life: &NewLife) -> Option<Self> {
         let region = self.region()?;
+        let name = &region.name;
         let region = Region {
             incarnation: life.incarnation,
             feature_level: life.feature_level.max(region.feature_level),
@@ -113,7 +115,14 @@ impl State {
             Row::Region(Arc::new(region)),
             Row::HpkeKey(Arc::new(life.hpke_key.clone())),
         ];
-        Some(Self::from_rows(own.into_iter().chain(rows)))
+        let mut state = Self::from_rows(own.into_iter().chain(rows));
+        // The backup may be from before there were users. Where there are other regions, whoever takes its accounts over sees to that.
+        if state.has_level(IAM_LEVEL) && state.peers().next().is_none() {
+            let mut changes = Changes::none();
+            give_access_keys_users(&state, &mut changes, name);
+            state.write(changes.into_parts().0);
+        }
+        Some(state)
     }
 
     /// What a fenced region waits for, as far as its state tells; `None` when that is nothing, or when it is not fenced.

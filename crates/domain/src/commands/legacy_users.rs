@@ -72,7 +72,7 @@ pub(super) fn lacks_user(row: &AccessKey) -> bool {
 }
 
 /// Gives every access key that has its home here its user. What a loss has taken from here is another region's to change.
-pub(super) fn give_access_keys_users(state: &State, changes: &mut Changes, home: &RegionName) {
+pub(crate) fn give_access_keys_users(state: &State, changes: &mut Changes, home: &RegionName) {
     let mut users = LegacyUsers::new(state, home);
     let is_home = |row: &AccessKey| row.home == *home && !state.has_lost_home(home, row.revision);
     let without = state.access_keys().filter(|row| lacks_user(row) && is_home(row));

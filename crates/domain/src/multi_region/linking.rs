@@ -219,7 +219,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, l
 }
 
 /// A statement that names the key by its ARN in another region is about this copy here: a Deny would be lost otherwise.
-fn with_own_arn(state: &State, name: &KeyName, policy: &str) -> String {
+pub(super) fn with_own_arn(state: &State, name: &KeyName, policy: &str) -> String {
     let Some(own) = state.key_arn(name) else {
         return policy.to_owned();
     };

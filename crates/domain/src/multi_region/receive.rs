@@ -5,10 +5,11 @@ use super::abandon::{ABANDONMENT_LEVEL, Abandonment};
 use super::adopt::SUCCESSION_LEVEL;
 use super::claim::Claim;
 use super::examine::{check_addresses, examine, record_view, refused};
+use super::linking::with_own_arn;
 use super::links::{former_signer_of, signer_of};
 use super::record::{
-    AcceptOutcome, HandoverProof, LOST_COPIES_LEVEL, MaterialInRecord, Possession, Receipt, SharedRecord,
-    Shipment, ShipmentBody,
+    AcceptOutcome, HandoverProof, LOST_COPIES_LEVEL, MaterialInRecord, Possession, Receipt, ReplicaCreation,
+    SharedRecord, Shipment, ShipmentBody,
 };
 use super::reseal::{MaterialBinding, Reseal, Said};
 use super::ship::possession_of;
@@ -103,7 +104,9 @@ pub fn receive<R: Reseal>(
                     false => Vec::new(),
                 },
                 possession: shown(state, region, peer, &shipment.key, possession, reseal),
-                creation: creation.clone(),
+                creation: creation
+                    .as_ref()
+                    .map(|creation| for_this_region(state, &shipment.key, creation)),
                 proofs: verified.to_vec(),
             }
         }
@@ -222,4 +225,13 @@ fn open<R: Reseal>(
             })
         })
         .collect()
+}
+
+/// A replica that is made again, in the name of the account itself, has its primary's policy. One that a caller has given stays as it is.
+fn for_this_region(state: &State, key: &KeyName, creation: &ReplicaCreation) -> ReplicaCreation {
+    let mut creation = creation.clone();
+    if creation.principal.arn().ends_with(":root") {
+        creation.policy = with_own_arn(state, key, &creation.policy);
+    }
+    creation
 }

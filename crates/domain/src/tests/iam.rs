@@ -195,6 +195,19 @@ fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
     }
 }
 
+#[test]
+fn access_keys_in_a_backup_from_before_there_were_users_get_theirs() {
+    let mut region = region_at(IAM_LEVEL - 1);
+    region.run(access_key(1, "app")).expect("made");
+    super::new_life::restore(&mut region);
+    let user = region
+        .state
+        .iam_named(account(), IamKind::User, "app")
+        .expect("a user");
+    assert!(user.administers());
+    assert_eq!(region.state.access_keys_of_user(user.id).count(), 1);
+}
+
 fn grant(key: KeyName, number: u8, name: &str) -> Grant {
     Grant {
         key,

@@ -8,10 +8,10 @@ use crate::key::KeyName;
 use crate::new_life::{Awaits, NewLife};
 use crate::rows::HpkeKeyRow;
 use crate::vocabulary::Incarnation;
-use crate::{Command, KeyState, Reply};
+use crate::{Command, KeyState, Operation, Reply, UsableKey};
 use std::sync::Arc;
 
-fn restore(region: &mut TestRegion) {
+pub(super) fn restore(region: &mut TestRegion) {
     let life = NewLife {
         incarnation: Incarnation([9; 16]),
         signing_public: [9; 32],
@@ -161,4 +161,25 @@ fn a_council_is_founded_anew_by_restored_regions_alone_and_by_two_operators() {
     let [pledge, voted] = vote(&region, 4, motion);
     region.run(pledge).expect("pledged");
     assert_eq!(region.run(voted), Ok(Reply::Council(CouncilAnswer::Voted)));
+}
+
+#[test]
+fn no_operation_uses_a_key_behind_the_fence() {
+    let mut region = TestRegion::new();
+    let key = region.create(1);
+    restore(&mut region);
+    let uses: Vec<_> = Operation::ALL
+        .iter()
+        .filter(|operation| operation.uses_keys())
+        .collect();
+    assert!(uses.len() > 10);
+    for operation in uses {
+        let refused = UsableKey::check(&region.state, &key, *operation)
+            .map(drop)
+            .expect_err("fenced");
+        assert!(
+            refused.to_string().contains("is fenced"),
+            "{operation}: {refused}"
+        );
+    }
 }

@@ -5,6 +5,7 @@ use super::many_keys::ManyKeys;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::RemakeReplicas;
+use kms_domain::commands::IAM_LEVEL;
 use kms_domain::key::Key;
 use kms_domain::vocabulary::Incarnation;
 use kms_domain::{Command, KmsError};
@@ -38,7 +39,12 @@ impl Operating {
             .into());
         }
         let keys = ManyKeys::of(state, None, || state.lost_copies_in(&region).collect())?;
-        let check = |key: &Key| state.check_remake(key, &region);
+        let check = |key: &Key| match key.policy.is_empty() || level >= Some(IAM_LEVEL) {
+            true => state.check_remake(key, &region),
+            false => Err(KmsError::Validation(format!(
+                "{region} does not enforce the key's policy: it needs feature level {IAM_LEVEL}"
+            ))),
+        };
         let command = |keys| {
             Command::RemakeReplicas(RemakeReplicas {
                 region: region.clone(),

@@ -266,6 +266,14 @@ async fn a_superseded_folder_is_never_opened_again_and_says_how_to_go_on() {
         .await
         .unwrap();
     drop(disk);
+    let copy = TempDir::new().unwrap();
+    let as_survivor = DataFolder::open_copy(
+        folder.path(),
+        &copy.path().join("copy"),
+        &TestRootKey(9),
+        options(),
+    );
+    assert!(matches!(as_survivor, Err(StorageError::Superseded { .. })));
     for _ in 0..2 {
         let error = refusal(folder.path(), &identity(1), &TestRootKey(9));
         assert!(
