@@ -11,7 +11,7 @@ use kms_domain::State;
 use kms_trail::{Additional, CALL, Entry, Event, INTENT, Record, Unwritten};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use uuid::Builder;
+use uuid::{Builder, Uuid};
 
 /// How operators see how the node stands, also when nothing can be written. It shows nothing of keys, and tools ask for it every few
 /// seconds.
@@ -225,7 +225,8 @@ fn resource_of(
 
 /// A UUID of version 7, which begins with its time: so an event is found by its id.
 fn event_id(ms: u64) -> String {
-    Builder::from_unix_timestamp_millis(ms, &rand::random())
+    let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
+    Builder::from_unix_timestamp_millis(ms, &random)
         .into_uuid()
         .to_string()
 }
