@@ -1,13 +1,16 @@
 //! A region is lost with all its nodes: others decide for its keys within seconds, as was foretold, and nobody who encrypts there
 //! notices. It returns, and follows.
 
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use crate::aws_rust::client;
+use crate::logging::metrics;
+use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate, with_id};
 use anyhow::Context;
+use aws_sdk_kms::primitives::Blob;
 use kms_proto::kms::v1::{
     EnableKeyRotationRequest, GetKeyRotationStatusRequest, ReplicateKeyRequest, RotateKeyOnDemandRequest,
 };
 use kms_tests::client::Kms;
-use kms_tests::cluster::Cluster;
+use kms_tests::cluster::{ACCOUNT, Cluster};
 use kms_tests::ledger::{decrypt, within};
 use kms_tests::names::NodeName;
 use kms_tests::region_links::RegionLinks;
@@ -33,7 +36,7 @@ const TENANT: &str = "444455556666";
 const PROMOTED_WITHIN: Duration = Duration::from_secs(20);
 
 /// Longest time from the start of the lost region to its following for every key.
-const RETURNED_WITHIN: Duration = Duration::from_secs(30);
+pub(crate) const RETURNED_WITHIN: Duration = Duration::from_secs(30);
 
 pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
     let command = [&["--context", region, "--output", "json", "disaster"], arguments].concat();
@@ -83,6 +86,14 @@ pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyho
         .multi_region_configuration
         .context("a multi-Region key")?;
     Ok(set.primary_key.context("it has a primary")?.region)
+}
+
+fn gauge(cluster: &Cluster, node: &NodeName, name: &str) -> anyhow::Result<String> {
+    let all = metrics(cluster, node)?;
+    let value = all
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    Ok(value.context("there is no such metric")?.to_owned())
 }
 
 /// What a region says of the one access key of [`TENANT`].
@@ -191,6 +202,8 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
         .await?;
     }
 
+    let aws = client(&cluster, THIRD, &cluster.make_administrator(ACCOUNT).await?)?;
+
     // What is foretold changes nothing.
     let before = cluster.same_state_hash(HEIR, SETTLED).await?;
     let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
@@ -232,6 +245,29 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     }
     let (made, failed) = callers.end().await;
     assert!(made > 20 && failed == 0, "{failed} of {made} calls failed");
+    let opened = aws
+        .decrypt()
+        .ciphertext_blob(Blob::new(keys[some].clone()))
+        .send()
+        .await?;
+    assert_eq!(opened.plaintext, Some(Blob::new(some.as_bytes())));
+    let stale = disaster(&cluster, HEIR, &[&ask[..], &go].concat()).unwrap_err();
+    assert!(stale.to_string().contains("since you looked"), "{stale}");
+    let records = cluster.kmsctl(&[
+        "--context",
+        HEIR,
+        "audit",
+        "search",
+        "--lines",
+        "--event",
+        "PromoteAfterLoss",
+    ])?;
+    let is_it = |line: &str| {
+        line.contains("INC-4211") && line.contains("\"Operator\"") && !line.contains("errorCode")
+    };
+    assert!(records.lines().any(is_it), "{records}");
+    let resolution = gauge(&cluster, &cluster.leader(HEIR).await?, "kms_council_resolution")?;
+    assert_eq!(resolution, done["Resolution"].to_string());
     let again = disaster(
         &cluster,
         HEIR,
@@ -384,13 +420,14 @@ fn silence(cluster: &Cluster, here: &str, there: &str) -> anyhow::Result<Option<
     Ok(pair["Greeting"]["LastHeardMs"].as_u64())
 }
 
-/// Has a primary rotate every so many days.
+/// Has a primary rotate every so many days. The same once more is a repetition.
 async fn rotate_every(kms: &mut Kms, key_id: &str, days: i32) -> Result<(), Status> {
     let request = EnableKeyRotationRequest {
         key_id: key_id.to_owned(),
         rotation_period_in_days: Some(days),
     };
-    kms.enable_key_rotation(within(request, CALL * 2)).await.map(drop)
+    let request = with_id(within(request, CALL * 2), &format!("{key_id}-{days}"));
+    kms.enable_key_rotation(request).await.map(drop)
 }
 
 async fn period(cluster: &Cluster, region: &str, key_id: &str) -> anyhow::Result<i32> {
@@ -494,6 +531,8 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
             Ok(())
         })
         .await?;
+        let repeated = rotate_every(&mut here, &key, done + 1).await.unwrap_err();
+        assert!(repeated.message().contains("was named lost"), "{repeated}");
         until("its return to be noted", SETTLED, || async {
             let shown = disaster(&cluster, HEIR, &["status"])?;
             anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");
@@ -598,7 +637,18 @@ async fn a_rotation_goes_on_without_a_dead_replica_which_catches_up() -> anyhow:
         rotated(some.clone()).await.is_err(),
         "a rotation waits for all replicas"
     );
+    let gauges = || {
+        let names = [
+            "kms_rotations_blocked",
+            "kms_replicas_excluded",
+            "kms_replication_lag_seconds",
+        ];
+        names.map(|name| gauge(&cluster, &NodeName::new(LOST, 1), name).unwrap())
+    };
+    assert_eq!(gauges()[..2], ["3", "0"]);
     assert_eq!(exclude(THIRD)?["Excluded"], keys.len());
+    assert_eq!(gauges()[..2], ["0", "3"]);
+    assert_ne!(gauges()[2], "0");
     let status = cluster.kmsctl(&["--context", LOST, "replication", "status"])?;
     assert!(status.contains("Updating, excluded"), "{status}");
     let mut ciphertexts = Vec::new();
@@ -631,71 +681,6 @@ async fn a_rotation_goes_on_without_a_dead_replica_which_catches_up() -> anyhow:
         cluster.kmsctl(&["--context", LOST, "replication", "exclude", HEIR, &named])
     })
     .await?;
-    cluster.passed();
-    Ok(())
-}
-
-/// Keys of the region that will be lost, each with other copies: everywhere, in one other region, and one that is not to be primary.
-async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
-    let mut keys = Vec::new();
-    for regions in [&[HEIR, THIRD][..], &[HEIR], &[THIRD], &[HEIR, THIRD]] {
-        let key = create_key(&mut any_kms(cluster, LOST)?, true).await?;
-        for region in regions {
-            until("the region to be asked", SETTLED, || {
-                replicate(cluster, LOST, region, &key)
-            })
-            .await?;
-            enabled(cluster, region, &key).await?;
-        }
-        keys.push(key);
-    }
-    let last = keys.last().context("there are keys")?;
-    cluster.kmsctl(&[
-        "--context",
-        HEIR,
-        "keys",
-        "schedule-deletion",
-        last,
-        "--days",
-        "30",
-    ])?;
-    Ok(keys)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("foretold", &THREE_REGIONS, 1).await?;
-    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
-    for _ in 0..rounds(1, 20) {
-        let keys = keys_of_all_kinds(&cluster).await?;
-        cluster.kill_all(&cluster.nodes_of(LOST))?;
-        let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
-        let foretold = disaster(&cluster, HEIR, &[&ask[..], &["--dry-run"]].concat())?;
-        let told = foretold["Keys"].as_array().context("a list")?;
-        let mut told: BTreeMap<&str, &str> = told
-            .iter()
-            .filter_map(|key| Some((key["Key"].as_str()?.rsplit('/').next()?, key["Region"].as_str()?)))
-            .collect();
-        disaster(
-            &cluster,
-            HEIR,
-            &[&ask[..], &["--yes", "--although-it-answers"]].concat(),
-        )?;
-        for (key, heir) in keys.iter().zip([HEIR, HEIR, THIRD, THIRD]) {
-            assert_eq!(told.remove(key.as_str()), Some(heir), "{foretold}");
-            assert_eq!(primary(&cluster, heir, key).await?, heir);
-        }
-        for node in cluster.nodes_of(LOST) {
-            cluster.start(&node)?;
-        }
-        until("the lost region to return", SETTLED, || async {
-            let shown = disaster(&cluster, HEIR, &["status"])?;
-            anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");
-            Ok(())
-        })
-        .await?;
-        disaster(&cluster, HEIR, &["give-back", LOST, "--yes"])?;
-    }
     cluster.passed();
     Ok(())
 }

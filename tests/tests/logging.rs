@@ -23,7 +23,7 @@ async fn one_node(test: &str, filter: &str) -> anyhow::Result<(TestCluster, Node
 }
 
 /// What a node tells at `/metrics`.
-fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
+pub(crate) fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", cluster.port(node, Endpoint::Metrics)))?;
     stream.set_read_timeout(Some(CALL))?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;

@@ -9,6 +9,7 @@ use super::council::{VOTES_PATIENCE, member, no_resolution, of_this_region, own_
 use super::fold::time;
 use super::operating::Operating;
 use crate::errors::OperationError;
+use kms_domain::commands::IAM_LEVEL;
 use kms_domain::council::{CouncilMember, Motion};
 use kms_domain::key::KeyName;
 use kms_domain::new_life::NEW_LIFE_LEVEL;
@@ -230,6 +231,21 @@ impl Operating {
         if let Some(first) = first.filter(|first| order.first() != Some(first)) {
             return refuse(format!(
                 "{first} cannot be the successor: it is lost, or no member of the council"
+            ));
+        }
+        // An heir that knows no users would make administrators of all whose access keys it has.
+        let level_of = |region: &RegionName| match region == own {
+            true => Some(level),
+            false => Some(self.replication.greeting(region)?.answer?.feature_level),
+        };
+        let mut up = order.iter().filter(|region| !lost.contains(region));
+        if let Some(heir) = up
+            .next()
+            .filter(|heir| level_of(heir).is_some_and(|level| level < IAM_LEVEL))
+            && let Some(newer) = up.find(|region| level_of(region) >= Some(IAM_LEVEL))
+        {
+            return refuse(format!(
+                "{heir} is below feature level {IAM_LEVEL}, and knows no users or policies of the accounts that it would get: give --to {newer}"
             ));
         }
         Ok(Succession {

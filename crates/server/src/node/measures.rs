@@ -9,10 +9,13 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use kms_domain::multi_region::{RecordId, describe};
+use kms_domain::vocabulary::Timestamp;
 use kms_raft::Role;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
@@ -37,6 +40,7 @@ kms_build_info 1, with the version of the software.
 kms_certificate_expires_timestamp_seconds When the certificate of a listener expires, since the Unix epoch.
 kms_clock_offset_seconds By how much the node's clock is ahead of its region's.
 kms_connections_refused_total Connections refused, by listener and reason.
+kms_council_resolution The number of the newest resolution of the council that the region holds, 0 if none.
 kms_disk_changes_refused 1 if the node takes no changes because its disk is full, else 0.
 kms_disk_free_bytes What is free on the disk of the data folder.
 kms_disk_kept_aside_bytes What is kept aside for the log on that disk, and counts as used there.
@@ -63,11 +67,14 @@ kms_raft_purged_index The last entry that was removed from the node's log.
 kms_raft_snapshot_index The last log entry that the node's newest snapshot holds.
 kms_raft_term The newest term that the node knows.
 kms_region_fenced 1 if the region was restored and uses no key yet, else 0.
+kms_replicas_excluded Replicas that are behind, and for which no rotation waits.
 kms_replication_bytes_total Bytes sent to a peer region.
 kms_replication_failures_total Calls to a peer region that failed.
+kms_replication_lag_seconds For how long the oldest record has waited to reach another region.
 kms_replication_outbox_rows Records that wait to reach this peer region.
 kms_replication_received_total Shipments received from a peer region, by outcome.
 kms_replication_shipments_total Shipments that a peer region has answered, by outcome.
+kms_rotations_blocked Keys whose rotation waits for a replica that is behind.
 kms_serving 1 if the node serves callers, else 0.
 kms_snapshot_bytes Size of the node's newest snapshot.
 kms_undone_changes Keys with changes that the loss of the region has undone, and that nobody has settled.
@@ -128,6 +135,10 @@ pub(super) async fn serve(recorder: PrometheusHandle, running: Arc<Running>) -> 
 
 async fn scrape(State(scrape): State<Scrape>) -> impl IntoResponse {
     read_gauges(&scrape.running);
+    let (view, now) = (scrape.running.raft.view(), scrape.running.clock.now());
+    if let Err(error) = tokio::task::spawn_blocking(move || read_outbox(&view.state, now)).await {
+        tracing::warn!(%error, "figures of replication cannot be read");
+    }
     counter!("kms_log_lines_lost_total").absolute(logging::lines_lost());
     if let Err(error) = read_process() {
         tracing::warn!(%error, "figures of the process cannot be read");
@@ -155,6 +166,8 @@ fn read_gauges(running: &Running) {
     gauge!("kms_keys_without_primary").set(number(view.state.orphans().count() as u64));
     gauge!("kms_undone_changes").set(number(view.state.changes_aside().count() as u64));
     gauge!("kms_outbox_rows").set(number(view.state.outbox_len() as u64));
+    let resolution = view.state.newest_resolution();
+    gauge!("kms_council_resolution").set(number(resolution.map_or(0, |newest| newest.number)));
     gauge!("kms_uptime_seconds").set(running.started_at.elapsed().as_secs_f64());
     if let Some(offset_ms) = running.clock.offset_ms() {
         let size = number(offset_ms.unsigned_abs()) / 1_000.0;
@@ -185,6 +198,30 @@ fn read_gauges(running: &Running) {
     if let Some(free_bytes) = disk.free_bytes {
         gauge!("kms_disk_free_bytes").set(number(free_bytes));
     }
+}
+
+/// Goes through all that waits for other regions, which is much while one is down.
+fn read_outbox(state: &kms_domain::State, now: Timestamp) {
+    let (mut lag_ms, mut excluded, mut blocked) = (0, 0, BTreeSet::new());
+    for row in state.peers().flat_map(|peer| state.outbox_of(&peer.name, None)) {
+        lag_ms = now.since_ms(row.since).max(lag_ms);
+        let RecordId::Key(name) = &row.record else {
+            continue;
+        };
+        let Some(key) = state.key(name) else { continue };
+        let replica = key
+            .multi_region
+            .as_ref()
+            .and_then(|copy| copy.replicas.get(&row.peer));
+        excluded += u64::from(replica.is_some_and(|replica| replica.excluded));
+        let rotating = key.rotation.pending.as_ref().and_then(|_| describe(state, name));
+        if rotating.is_some_and(|key| key.rotation_blocked_by.contains(&row.peer)) {
+            blocked.insert(name);
+        }
+    }
+    gauge!("kms_replication_lag_seconds").set(number(lag_ms) / 1_000.0);
+    gauge!("kms_replicas_excluded").set(number(excluded));
+    gauge!("kms_rotations_blocked").set(number(blocked.len() as u64));
 }
 
 /// Figures of the process, under the names that all software gives them.
