@@ -1,0 +1,182 @@
+//! A region that is cut off, and alive, while the others name it lost.
+
+use super::*;
+
+/// Since when a region has not heard another one, in ms.
+fn silence(cluster: &Cluster, here: &str, there: &str) -> anyhow::Result<Option<u64>> {
+    let answer = cluster.kmsctl(&["--output", "json", "--context", here, "region", "peers"])?;
+    let answer: Value = serde_json::from_str(&answer)?;
+    let mut pairs = answer["Pairs"].as_array().context("regions are paired")?.iter();
+    let pair = pairs.find(|pair| pair["Identity"]["Name"] == there);
+    let pair = pair.with_context(|| format!("{there} is not in {answer}"))?;
+    Ok(pair["Greeting"]["LastHeardMs"].as_u64())
+}
+
+/// Has a primary rotate every so many days. The same once more is a repetition.
+async fn rotate_every(kms: &mut Kms, key_id: &str, days: i32) -> Result<(), Status> {
+    let request = EnableKeyRotationRequest {
+        key_id: key_id.to_owned(),
+        rotation_period_in_days: Some(days),
+    };
+    let request = with_id(within(request, CALL * 2), &format!("{key_id}-{days}"));
+    kms.enable_key_rotation(request).await.map(drop)
+}
+
+async fn period(cluster: &Cluster, region: &str, key_id: &str) -> anyhow::Result<i32> {
+    let request = GetKeyRotationStatusRequest {
+        key_id: key_id.to_owned(),
+    };
+    let status = any_kms(cluster, region)?
+        .get_key_rotation_status(within(request, CALL))
+        .await?;
+    status.into_inner().rotation_period_in_days.context("it rotates")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("cut-off", &THREE_REGIONS, 1).await?;
+    let links = RegionLinks::between(&cluster).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let mut here = any_kms(&cluster, LOST)?;
+    for round in 0..rounds(2, 50) {
+        let key = create_key(&mut here, true).await?;
+        // What was waited for in vain is not waited for again at once.
+        for region in [HEIR, THIRD] {
+            until("regions to be asked again", SETTLED, || {
+                replicate(&cluster, LOST, region, &key)
+            })
+            .await?;
+        }
+        // Changes go on while the links are cut, each answered or not.
+        let mut done = 0;
+        let mut refused = Vec::new();
+        for days in 100..130 {
+            if days == 110 {
+                links.cut_off(LOST);
+            }
+            match rotate_every(&mut here, &key, days).await {
+                Ok(()) => done = days,
+                Err(status) => refused.push(status),
+            }
+            if refused.len() == 3 {
+                break;
+            }
+        }
+        assert!((109..=110).contains(&done), "{done} was called done");
+        assert!(
+            refused[0].message().contains("not confirmed by"),
+            "{}",
+            refused[0]
+        );
+        assert!(
+            refused[2].message().contains("nothing was changed"),
+            "{}",
+            refused[2]
+        );
+        encrypt(&mut here, &key, b"cryptography goes on").await?;
+
+        until("the lost region to be dismissed by nobody", SETTLED, || async {
+            let dismiss = ["--context", HEIR, "council", "dismiss", LOST, "--reason", "gone"];
+            let silent = silence(&cluster, HEIR, LOST)?;
+            anyhow::ensure!(silent > Some(5_000), "{silent:?}");
+            let refused = cluster.kmsctl(&dismiss).unwrap_err().to_string();
+            assert!(refused.contains("name it lost first"), "{refused}");
+            Ok(())
+        })
+        .await?;
+
+        let reason = format!("round {round}");
+        let ask = [
+            "promote",
+            "--lost",
+            LOST,
+            "--to",
+            HEIR,
+            "--reason",
+            &reason,
+            "--yes",
+            "--although-it-answers",
+        ];
+        disaster(&cluster, HEIR, &ask)?;
+        assert_eq!(primary(&cluster, HEIR, &key).await?, HEIR);
+        assert!(
+            period(&cluster, HEIR, &key).await? >= done,
+            "{done} days were called done"
+        );
+        let late = rotate_every(&mut here, &key, 200).await.unwrap_err();
+        assert!(
+            late.message().contains("nothing was changed") || late.message().contains("not confirmed"),
+            "{late}"
+        );
+
+        let undone = period(&cluster, LOST, &key).await?;
+        links.mend(LOST);
+        until("the region that was cut off to follow", SETTLED, || async {
+            let (primary, days) = (
+                primary(&cluster, LOST, &key).await?,
+                period(&cluster, LOST, &key).await?,
+            );
+            anyhow::ensure!(
+                primary == HEIR && days == period(&cluster, HEIR, &key).await?,
+                "{primary}, {days}"
+            );
+            Ok(())
+        })
+        .await?;
+        let repeated = rotate_every(&mut here, &key, done + 1).await.unwrap_err();
+        assert!(repeated.message().contains("was named lost"), "{repeated}");
+        until("its return to be noted", SETTLED, || async {
+            let shown = disaster(&cluster, HEIR, &["status"])?;
+            anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");
+            Ok(())
+        })
+        .await?;
+        // The keys of earlier rounds were given back, and are lost again.
+        ask_again(&cluster, &key, undone, round + 1).await?;
+    }
+    cluster.passed();
+    Ok(())
+}
+
+/// What a region had changed while it was cut off is shown there, and in force again after its key was given back.
+async fn ask_again(cluster: &Cluster, key: &str, undone: i32, keys: usize) -> anyhow::Result<()> {
+    let shown = disaster(cluster, LOST, &["review"])?;
+    let kept = shown["Keys"].as_array().context("a list")?;
+    assert_eq!(kept.len(), 1, "{shown}");
+    assert_eq!(
+        (&kept[0]["RotationPeriodDays"], &kept[0]["PrimaryRegion"]),
+        (&undone.into(), &HEIR.into())
+    );
+    let status = cluster.kmsctl(&["--context", LOST, "replication", "status"])?;
+    assert!(
+        status.contains("newest resolution: ") && status.contains("kept aside: 1 (kmsctl disaster review)"),
+        "{status}"
+    );
+    let early = disaster(cluster, LOST, &["adopt", "--all"])
+        .unwrap_err()
+        .to_string();
+    assert!(early.contains("eu-west-1 decides for"), "{early}");
+    let moved = disaster(cluster, HEIR, &["give-back", LOST, "--yes"])?;
+    assert_eq!(
+        (&moved["Moving"], &moved["Refused"]),
+        (&keys.into(), &serde_json::json!([])),
+        "{moved}"
+    );
+    until("the key to be given back", SETTLED, || async {
+        disaster(cluster, LOST, &["adopt", "--all"])
+    })
+    .await?;
+    assert_eq!(
+        disaster(cluster, LOST, &["review"])?["Keys"],
+        serde_json::json!([])
+    );
+    for region in THREE_REGIONS {
+        until("the change to be in force", SETTLED, || async {
+            let days = period(cluster, region, key).await?;
+            anyhow::ensure!(days == undone, "{days} days in {region}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
