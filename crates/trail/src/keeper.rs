@@ -58,9 +58,12 @@ impl Keeper {
             closed
                 .try_iter()
                 .for_each(|index| keep_index(&self.options.folder, &index));
+            let before = self.shared.store.disk_bytes();
             let packed = self.pack_oldest();
-            // Also when there is no room to compress one: this is what makes room.
-            while self.remove_oldest()? {}
+            // Nothing is removed while compressing makes room faster than calls take it.
+            if self.shared.store.disk_bytes() >= before || !matches!(packed, Ok(true)) {
+                while self.remove_oldest()? {}
+            }
             if !packed? {
                 return Ok(());
             }
@@ -112,15 +115,10 @@ impl Keeper {
     /// Removes the oldest segment if it is too old, or if all take too much room. The trail says so before.
     fn remove_oldest(&self) -> io::Result<bool> {
         let now = (self.options.clock)();
-        let oldest = {
-            let closed = self.shared.store.closed();
-            let bytes: u64 = closed.values().map(|closed| closed.disk_bytes).sum();
-            let bytes = bytes + u64::from(self.shared.store.active().bytes);
-            let oldest = closed.values().next().cloned();
-            oldest.filter(|oldest| {
-                now.saturating_sub(oldest.latest_ms) > self.options.keep_ms || bytes > self.options.bytes_max
-            })
-        };
+        let is_full = self.shared.store.disk_bytes() > self.options.bytes_max;
+        let oldest = self.shared.store.closed().values().next().cloned();
+        let oldest =
+            oldest.filter(|oldest| is_full || now.saturating_sub(oldest.latest_ms) > self.options.keep_ms);
         let Some(oldest) = oldest else { return Ok(false) };
         let folder = &self.options.folder;
         let note = Note::LinesRemoved {
@@ -161,8 +159,6 @@ impl Keeper {
             .waiting
             .fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         self.messages.send(Message::Write(job)).is_ok()
-            && written
-                .blocking_recv()
-                .is_ok_and(|written| written.outcome.is_ok())
+            && written.blocking_recv().is_ok_and(|written| written.is_ok())
     }
 }

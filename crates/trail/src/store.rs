@@ -81,6 +81,17 @@ impl Store {
         }
     }
 
+    /// What all segments take on the disk.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        let active = u64::from(self.active().bytes);
+        active
+            + self
+                .closed()
+                .values()
+                .map(|closed| closed.disk_bytes)
+                .sum::<u64>()
+    }
+
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }

@@ -35,6 +35,7 @@ fn options(folder: &Path) -> Options {
         clock: clock(1_766_000_000_000).1,
         disk: Arc::new(PlainDisk),
         give_way: || (),
+        runtime: tokio::runtime::Handle::current(),
     }
 }
 
@@ -528,17 +529,27 @@ async fn old_lines_are_removed_although_they_cannot_be_compressed() {
 static KEEPER_HELD: std::sync::RwLock<()> = std::sync::RwLock::new(());
 
 #[test]
-fn a_keeper_that_has_fallen_behind_leaves_each_segment_with_its_index() {
+fn a_keeper_that_has_fallen_behind_removes_nothing_that_fits_compressed_and_leaves_each_segment_its_index() {
     let folder = tempfile::tempdir().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let _inside = runtime.enter();
     let held = KEEPER_HELD.write().unwrap();
     let trail = Trail::open(Options {
         give_way: || drop(KEEPER_HELD.read()),
+        bytes_max: 600_000,
         ..options(folder.path())
     })
     .unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    runtime.block_on(write(&trail, 1, 400));
-    drop((held, trail));
+    runtime.block_on(write(&trail, 1, 1_200));
+    assert!(trail.standing().bytes > 650_000, "{:?}", trail.standing());
+    drop(held);
+    let since = std::time::Instant::now();
+    while trail.standing().bytes > 600_000 {
+        assert!(since.elapsed().as_secs() < 60, "no room is made");
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    drop(trail);
+    assert!(crate::store::packed_path(folder.path(), 1).exists());
     let files = folder.path().read_dir().unwrap().map(|file| file.unwrap().path());
     let packed: Vec<_> = files.filter(|file| file.extension().unwrap() == "lz4").collect();
     assert!(packed.len() > 3, "{packed:?}");

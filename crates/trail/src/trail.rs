@@ -4,7 +4,7 @@ use crate::event::Note;
 use crate::keeper::Keeper;
 use crate::opening::{Opened, open};
 use crate::store::Store;
-use crate::waking::Written;
+use crate::waking::Waiting;
 use crate::writer::{Job, Message, Writer};
 use crate::{Digest, Disk, Event, Line, TrailError, Wanted};
 use std::fmt;
@@ -44,6 +44,8 @@ pub struct Options {
     pub disk: Arc<dyn Disk>,
     /// Called once on each thread that is to give way to all others.
     pub give_way: fn(),
+    /// Where those run who wait for their records.
+    pub runtime: tokio::runtime::Handle,
 }
 
 /// One event, ready to be written.
@@ -184,9 +186,7 @@ impl Trail {
     pub async fn write(&self, entry: Entry) -> Result<(), Unwritten> {
         let (done, written) = oneshot::channel();
         self.send(entry, Some(done))?;
-        written
-            .await
-            .map_or(Err(Unwritten::Closed), |written| written.outcome.clone())
+        written.await.unwrap_or(Err(Unwritten::Closed))
     }
 
     /// Writes an event of which nobody waits to hear.
@@ -204,7 +204,7 @@ impl Trail {
         self.write(Entry::note(note, &self.region)).await
     }
 
-    fn send(&self, entry: Entry, done: Option<oneshot::Sender<Written>>) -> Result<(), Unwritten> {
+    fn send(&self, entry: Entry, done: Option<Waiting>) -> Result<(), Unwritten> {
         if self.shared.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
             return Err(Unwritten::Overloaded);
@@ -226,10 +226,9 @@ impl Trail {
     /// How it stands.
     pub fn standing(&self) -> Standing {
         let mut standing = self.shared.standing().clone();
+        standing.bytes = self.shared.store.disk_bytes();
         let active = self.shared.store.active();
         let closed = self.shared.store.closed();
-        standing.bytes =
-            u64::from(active.bytes) + closed.values().map(|closed| closed.disk_bytes).sum::<u64>();
         let first = active.blocks.first().map(|block| block.earliest_ms);
         standing.oldest_ms = closed.values().next().map(|oldest| oldest.earliest_ms).or(first);
         standing

@@ -6,7 +6,7 @@ use crate::line::write_line;
 use crate::opening::Tail;
 use crate::store::{Closed, raw_path, sync_folder_of};
 use crate::trail::Shared;
-use crate::waking::{Waking, Written};
+use crate::waking::{Waiting, Waking};
 use crate::{Digest, Entry, Link, Note, Options, Record, Unwritten};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// Bytes that are written together, but for a longer line.
 const GROUP_BYTES: usize = 4 << 20;
@@ -39,7 +38,7 @@ pub(crate) enum Message {
 /// An entry, and who waits for it.
 pub(crate) struct Job {
     pub(crate) entry: Entry,
-    pub(crate) done: Option<oneshot::Sender<Written>>,
+    pub(crate) done: Option<Waiting>,
 }
 
 /// A line that has its place.
@@ -71,6 +70,7 @@ impl Writer {
         let written = u64::from(shared.store.active().bytes);
         Self {
             shared,
+            waking: Waking::new(options.runtime.clone()),
             options,
             written,
             file: tail.file,
@@ -80,7 +80,6 @@ impl Writer {
             first: tail.first,
             closed,
             buffer: Vec::new(),
-            waking: Waking::default(),
         }
     }
 
@@ -145,8 +144,8 @@ impl Writer {
         let mut calls = Vec::with_capacity(jobs.len());
         for Job { entry, done } in jobs {
             match done {
-                // Who waits for a note may give way to everybody.
-                Some(done) if entry.record == Record::Note => Written::tell(done, &outcome),
+                // The keeper waits for notes, also when no task runs any more.
+                Some(done) if entry.record == Record::Note => drop(done.send(outcome.clone())),
                 done => calls.extend(done),
             }
             // The change may have been made: its outcome follows when there is room.

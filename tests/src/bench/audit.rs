@@ -165,6 +165,7 @@ async fn write_month(
         clock: Arc::new(move || clock.load(Ordering::Relaxed)),
         disk: Arc::new(PlainDisk),
         give_way: || (),
+        runtime: tokio::runtime::Handle::current(),
     })?;
     for record in 1..=records {
         now.store(begin_ms + MONTH_MS * record / records, Ordering::Relaxed);

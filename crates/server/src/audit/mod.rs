@@ -121,6 +121,7 @@ impl Audit {
             clock: Arc::new(move || clock.now().0),
             disk: Arc::new(TrailDisk(Arc::clone(&room))),
             give_way,
+            runtime: tokio::runtime::Handle::current(),
         };
         Ok(Self {
             trail: Trail::open(options).map_err(|error| unusable(&error))?,
