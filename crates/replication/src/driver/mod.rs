@@ -36,7 +36,7 @@ pub(crate) use sending::outcome_name;
 #[cfg(test)]
 pub(crate) use {
     back_off::BackOff,
-    batch::Shipped,
+    batch::{Shipped, make_batch},
     schedule::{RecordResult, Schedule, Version},
 };
 
@@ -162,6 +162,11 @@ impl Handle {
     /// How a pinned region has answered this node's greetings; `None` before the first.
     pub fn greeting(&self, region: &RegionName) -> Option<Greeting> {
         self.shared.greetings.of(region)
+    }
+
+    /// The feature level of a pinned region, once it has answered this node.
+    pub fn feature_level(&self, region: &RegionName) -> Option<u32> {
+        self.greeting(region)?.feature_level()
     }
 
     /// Whether a pinned region has not answered for so long that what it has done meanwhile may not be known here.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kms_crypto::material::KeyMaterial;
 use kms_domain::Command;
-use kms_domain::command::{EnableKeyRotation, Pulse, SetAccessKeyStatus};
+use kms_domain::command::{EnableKeyRotation, Pulse, RaiseFeatureLevel, SetAccessKeyStatus};
 use kms_domain::identity::IdentityId;
 use kms_domain::multi_region::{
     AcceptOutcome, AnyReceipt, AnyShipment, IdentityOutcome, IdentityReceipt, Receipt, ReplicaPhase, receipt,
@@ -19,9 +19,10 @@ use super::fixture::{
     NOW, TestDial, TestRegion, access_key_id, account_id, clock, eventually, key_name, material_id,
     region_name,
 };
-use crate::driver::Shipped;
+use crate::driver::{Shipped, make_batch};
 use crate::reseal::HpkeReseal;
 use crate::{DialRegion, Handle, Limits, LocalRegion, Options, start};
+use kms_domain::commands::IAM_LEVEL;
 
 struct World {
     source: Arc<TestRegion>,
@@ -377,4 +378,31 @@ fn a_receipt_counts_for_the_identity_and_revision_that_were_shipped_and_nothing_
     forged[2].id = IdentityId::Account(account_id(2));
     forged[3].revision = 2;
     assert!(!forged.iter().any(answered));
+}
+
+#[test]
+fn an_active_access_key_waits_for_its_user_and_an_inactive_one_for_nobody() {
+    let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
+    source
+        .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level: IAM_LEVEL }))
+        .unwrap();
+    source.pin(&destination, &["https://eu"]);
+    source.create_account(1);
+    source.create_access_key(1, 1);
+    let (id, peer) = (access_key_id(1), source.pinned(&destination));
+    let shipped = || {
+        let records = vec![IdentityId::AccessKey(id).into()];
+        let batch = make_batch(
+            &source.state(),
+            (&peer, Some(IAM_LEVEL)),
+            records,
+            &source.keys,
+            1 << 20,
+        );
+        batch.unwrap().shipped.len()
+    };
+    assert_eq!(shipped(), 0);
+    let disable = SetAccessKeyStatus { id, enabled: false };
+    source.apply(Command::SetAccessKeyStatus(disable)).unwrap();
+    assert_eq!(shipped(), 1);
 }

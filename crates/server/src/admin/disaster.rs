@@ -233,21 +233,12 @@ impl Operating {
                 "{first} cannot be the successor: it is lost, or no member of the council"
             ));
         }
-        // An heir that knows no users would make administrators of all whose access keys it has.
         let level_of = |region: &RegionName| match region == own {
             true => Some(level),
-            false => Some(self.replication.greeting(region)?.answer?.feature_level),
+            false => self.replication.feature_level(region),
         };
-        let mut up = order.iter().filter(|region| !lost.contains(region));
-        if let Some(heir) = up
-            .next()
-            .filter(|heir| level_of(heir).is_some_and(|level| level < IAM_LEVEL))
-            && let Some(newer) = up.find(|region| level_of(region) >= Some(IAM_LEVEL))
-        {
-            return refuse(format!(
-                "{heir} is below feature level {IAM_LEVEL}, and knows no users or policies of the accounts that it would get: give --to {newer}"
-            ));
-        }
+        let up = order.iter().filter(|region| !lost.contains(region));
+        check_heir(up.map(|region| (region, level_of(region))))?;
         Ok(Succession {
             lost: lost.into_iter().cloned().collect(),
             order,
@@ -451,4 +442,43 @@ fn told(
 fn names(regions: &BTreeSet<RegionName>) -> String {
     let names: Vec<&str> = regions.iter().map(RegionName::as_str).collect();
     names.join(", ")
+}
+
+/// An heir that knows no users would make administrators of all whose access keys it has. `up` is in the order of succession, with feature levels.
+fn check_heir<'a>(mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>) -> Result<(), CouncilError> {
+    let Some((heir, level)) = up.next().filter(|(_, level)| *level < Some(IAM_LEVEL)) else {
+        return Ok(());
+    };
+    match (level, up.find(|(_, level)| *level >= Some(IAM_LEVEL))) {
+        (_, None) => Ok(()),
+        (None, Some((newer, _))) => refuse(format!(
+            "{heir} has not answered this node yet: try again in 10 s, name it lost, too, or give --to {newer}"
+        )),
+        (Some(_), Some((newer, _))) => refuse(format!(
+            "{heir} is below feature level {IAM_LEVEL}, and knows no users or policies of the accounts that it would get: give --to {newer}"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_region_that_may_be_without_users_inherits_before_one_that_has_them() {
+        let regions: [RegionName; 2] = ["eu-west-1", "us-east-1"].map(|name| name.parse().unwrap());
+        let (old, new) = (Some(IAM_LEVEL - 1), Some(IAM_LEVEL));
+        for (levels, inherits) in [
+            ([new, old], true),
+            ([old, old], true),
+            ([old, new], false),
+            ([None, new], false),
+        ] {
+            assert_eq!(
+                check_heir(regions.iter().zip(levels)).is_ok(),
+                inherits,
+                "{levels:?}"
+            );
+        }
+    }
 }

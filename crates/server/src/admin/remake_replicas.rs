@@ -27,10 +27,7 @@ impl Operating {
             return Err(KmsError::RegionNotPaired(region).into());
         }
         // A region below it does not know of replicas that begin disabled.
-        let greeting = self.replication.greeting(&region);
-        let level = greeting
-            .and_then(|greeting| greeting.answer)
-            .map(|answer| answer.feature_level);
+        let level = self.replication.feature_level(&region);
         if level.is_none_or(|level| level < REMAKE_LEVEL) {
             return Err(KmsError::Validation(match level {
                 None => format!("{region} has not answered yet: try again in a few seconds"),

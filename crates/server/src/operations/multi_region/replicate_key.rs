@@ -118,11 +118,7 @@ impl Service {
         policy: Option<&GivenPolicy>,
         call: &Call,
     ) -> Result<(), KmsError> {
-        let greeting = self
-            .replication
-            .greeting(region)
-            .and_then(|greeting| greeting.answer);
-        let is_old = greeting.is_none_or(|answer| answer.feature_level < IAM_LEVEL);
+        let is_old = self.replication.feature_level(region) < Some(IAM_LEVEL);
         match policy.filter(|policy| is_old && !policy.is_default(call.account())) {
             None => Ok(()),
             Some(_) => Err(KmsError::UnsupportedOperation(format!(
