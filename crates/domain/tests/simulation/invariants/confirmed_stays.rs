@@ -36,7 +36,7 @@ impl Invariant for ConfirmedStays {
             let is_lost_too = |(region, _): &(RegionName, Incarnation)| {
                 seen.here.restored && seen.here.state.loss(region).is_some()
             };
-            // The same where a third region takes the role: none that it may ask has the change.
+            // The same where a third region takes the role, or two operators have named a majority lost: none that it may ask has the change.
             let is_out_of_reach = |stamp: &RecordStamp, by: &[(RegionName, Incarnation)]| {
                 let maker = seen.regions.iter().find(|there| there.name == stamp.epoch.region);
                 let has_forgotten =
@@ -45,7 +45,7 @@ impl Invariant for ConfirmedStays {
                     .here
                     .state
                     .newest_loss()
-                    .filter(|_| has_forgotten && !by.is_empty());
+                    .filter(|newest| (has_forgotten || newest.motion.is_unfenced()) && !by.is_empty());
                 newest.is_some_and(|newest| by.iter().all(|(region, _)| newest.motion.leaves_out(region)))
             };
             let lives = |(region, life): &(RegionName, Incarnation)| {
