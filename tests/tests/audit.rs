@@ -1,6 +1,7 @@
 //! The audit trail: nothing is answered without a record, and nothing can be taken out of the records unseen.
 
 use crate::hostile_http;
+use crate::logging::gauge;
 use crate::support::{CALL, any_kms, create_key, encrypt, status};
 use anyhow::Context;
 use kms_proto::kms::v1::{DescribeKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest};
@@ -355,6 +356,10 @@ async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> any
                 .not_serving_reason
                 .context("the node says that it serves")?;
             anyhow::ensure!(reason.contains("the audit trail cannot be written"), "{reason}");
+            anyhow::ensure!(
+                gauge(cluster, node, "kms_audit_refuses_calls")? == 1.0,
+                "no alert would fire"
+            );
             Ok(())
         })
         .await

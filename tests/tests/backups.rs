@@ -6,6 +6,7 @@ mod released;
 
 use crate::aws_rust::client;
 use crate::disaster::{add_operator, two_operators};
+use crate::logging::gauge;
 use crate::printed::run;
 use crate::replacement::copy_folder;
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
@@ -128,6 +129,10 @@ async fn is_refused(cluster: &Cluster, region: &str, key: &str) -> anyhow::Resul
     );
     let changed = cluster.kmsctl(&["--context", region, "--timeout", "2s", "rotation", "enable", key]);
     assert!(changed.unwrap_err().to_string().contains("is fenced"));
+    assert_eq!(
+        gauge(cluster, &cluster.leader(region).await?, "kms_region_fenced")?,
+        1.0
+    );
     Ok(())
 }
 
@@ -338,6 +343,7 @@ async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()>
         })
         .await?;
         cluster.kmsctl(&["backup", "verify", &newest.display().to_string()])?;
+        assert!(gauge(&cluster, &node, "kms_backup_age_seconds")? < 600.0);
         seen = found()?;
     }
     cluster.passed();

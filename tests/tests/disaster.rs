@@ -8,7 +8,7 @@ mod glass;
 pub(crate) use glass::{add_operator, two_operators};
 
 use crate::aws_rust::client;
-use crate::logging::metrics;
+use crate::logging::gauge;
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate, with_id};
 use anyhow::Context;
 use aws_sdk_kms::primitives::Blob;
@@ -94,12 +94,19 @@ pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyho
     Ok(set.primary_key.context("it has a primary")?.region)
 }
 
-fn gauge(cluster: &Cluster, node: &NodeName, name: &str) -> anyhow::Result<String> {
-    let all = metrics(cluster, node)?;
-    let value = all
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    Ok(value.context("there is no such metric")?.to_owned())
+/// Ends [`LOST`], and has [`HEIR`] take its place.
+pub(crate) fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let promote = [
+        "promote",
+        "--lost",
+        LOST,
+        "--to",
+        HEIR,
+        "--yes",
+        "--although-it-answers",
+    ];
+    disaster(cluster, HEIR, &promote)
 }
 
 /// What a region says of the one access key of [`TENANT`].
@@ -273,7 +280,7 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     };
     assert!(records.lines().any(is_it), "{records}");
     let resolution = gauge(&cluster, &cluster.leader(HEIR).await?, "kms_council_resolution")?;
-    assert_eq!(resolution, done["Resolution"].to_string());
+    assert_eq!(Some(resolution), done["Resolution"].as_f64());
     let again = disaster(
         &cluster,
         HEIR,

@@ -49,33 +49,36 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
     for region in THREE_REGIONS {
         links.of(region).for_each(|link| link.delay(DELAY));
     }
-    let (mut moves, mut confirmed, mut arrived) = (Times::default(), Times::default(), Times::default());
+    let [mut moves, mut confirmed, mut after_move, mut arrived]: [Times; 4] = Default::default();
     let mut home = first;
     for round in 0..rounds(4, 200) {
         // A change that copies share is answered when another region has it.
-        let days = 100 + i32::try_from(round)?;
-        let request = EnableKeyRotationRequest {
-            key_id: key.clone(),
-            rotation_period_in_days: Some(days),
-        };
-        // As callers have it: with a connection that is open.
-        let mut kms = any_kms(&cluster, home)?;
-        describe(&mut kms, &key).await?;
-        let began = Instant::now();
-        kms.enable_key_rotation(within(request, CALL * 2)).await?;
-        confirmed.0.push(began.elapsed());
-        for region in THREE_REGIONS {
-            until("the change to arrive", SETTLED, || async {
-                let request = GetKeyRotationStatusRequest { key_id: key.clone() };
-                let mut kms = any_kms(&cluster, region)?;
-                let status = kms.get_key_rotation_status(within(request, CALL)).await?;
-                let shown = status.into_inner().rotation_period_in_days;
-                anyhow::ensure!(shown == Some(days), "every {shown:?} days in {region}");
-                Ok(())
-            })
-            .await?;
+        // A key has one shipment on its way at a time: the first change waits for that of the move before it.
+        let days = 100 + 2 * i32::try_from(round)?;
+        for (days, confirmed) in [(days, &mut after_move), (days + 1, &mut confirmed)] {
+            let request = EnableKeyRotationRequest {
+                key_id: key.clone(),
+                rotation_period_in_days: Some(days),
+            };
+            // As callers have it: with a connection that is open.
+            let mut kms = any_kms(&cluster, home)?;
+            describe(&mut kms, &key).await?;
+            let began = Instant::now();
+            kms.enable_key_rotation(within(request, CALL * 2)).await?;
+            confirmed.0.push(began.elapsed());
+            for region in THREE_REGIONS {
+                until("the change to arrive", SETTLED, || async {
+                    let request = GetKeyRotationStatusRequest { key_id: key.clone() };
+                    let mut kms = any_kms(&cluster, region)?;
+                    let status = kms.get_key_rotation_status(within(request, CALL)).await?;
+                    let shown = status.into_inner().rotation_period_in_days;
+                    anyhow::ensure!(shown == Some(days), "every {shown:?} days in {region}");
+                    Ok(())
+                })
+                .await?;
+            }
+            arrived.0.push(began.elapsed());
         }
-        arrived.0.push(began.elapsed());
 
         let next = if home == first { second } else { first };
         let request = UpdatePrimaryRegionRequest {
@@ -104,6 +107,7 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
         home = next;
     }
     confirmed.tell("a change is answered");
+    after_move.tell("the same while its key is being shipped");
     arrived.tell("it is in all regions");
     moves.tell("a move is done");
     cluster.passed();

@@ -1,6 +1,6 @@
 //! Sessions and rights of an account outlive a restart of all nodes, and the loss of its home region.
 
-use crate::disaster::{HEIR, LOST, THIRD, disaster};
+use crate::disaster::{HEIR, LOST, THIRD, kill_and_promote};
 use crate::hostile_http;
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::summary::skipped;
@@ -39,19 +39,7 @@ async fn sessions_and_rights_outlive_restarts_and_their_home_and_its_heir_takes_
     cluster.kmsctl(&["--context", HEIR, "blocks", "add", &thief, "--reason", "INC-4211"])?;
     run("away").await?;
 
-    disaster(
-        &cluster,
-        HEIR,
-        &[
-            "promote",
-            "--lost",
-            LOST,
-            "--to",
-            HEIR,
-            "--yes",
-            "--although-it-answers",
-        ],
-    )?;
+    kill_and_promote(&cluster)?;
     run("lost").await?;
 
     cluster.start_all()?;

@@ -33,6 +33,11 @@ pub(crate) fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Stri
     Ok(text.to_owned())
 }
 
+/// One of them, now.
+pub(crate) fn gauge(cluster: &Cluster, node: &NodeName, name: &str) -> anyhow::Result<f64> {
+    value(&metrics(cluster, node)?, name)
+}
+
 /// The value of a metric without labels.
 fn value(metrics: &str, name: &str) -> anyhow::Result<f64> {
     let mut lines = metrics.lines().filter_map(|line| line.split_once(' '));

@@ -1,14 +1,16 @@
 //! A region is lost in the middle of something. A link that is cut holds it there: one survivor knows of it, and the heir does not.
 
 use crate::calls::{create, external, random_bytes};
-use crate::disaster::{HEIR, LOST, THIRD, disaster, primary};
+use crate::disaster::{HEIR, LOST, THIRD, disaster, kill_and_promote, primary};
 use crate::imports::{NEW, import_as, import_material, materials, rotate_now};
+use crate::logging::gauge;
 use crate::support::{SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
 use kms_proto::kms::v1::{CreateKeyRequest, ReplicateKeyRequest, UpdatePrimaryRegionRequest};
 use kms_tests::client::{Kms, exception};
 use kms_tests::fault_proxy::FaultProxy;
 use kms_tests::interop::Peer;
 use kms_tests::ledger::{decrypt, within};
+use kms_tests::names::NodeName;
 use kms_tests::region_links::RegionLinks;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
@@ -118,17 +120,7 @@ impl Scene {
     }
 
     async fn lose(&self) -> anyhow::Result<()> {
-        self.cluster.kill_all(&self.cluster.nodes_of(LOST))?;
-        let promote = [
-            "promote",
-            "--lost",
-            LOST,
-            "--to",
-            HEIR,
-            "--yes",
-            "--although-it-answers",
-        ];
-        disaster(&self.cluster, HEIR, &promote)?;
+        kill_and_promote(&self.cluster)?;
         self.all_is_well_in(HEIR).await
     }
 
@@ -288,4 +280,93 @@ async fn a_promotion_during_an_import_lets_the_heir_take_the_same_bytes_and_rota
     .await?;
     scene.encrypts_with(HEIR, &waiting.key_material_id).await?;
     scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_change_of_a_linked_key_is_called_done_only_if_it_has_outlived_the_loss()
+-> anyhow::Result<()> {
+    let scene = Scene::new("linked-undone", LOST, &[HEIR, THIRD]).await?;
+    let ask = |words: &str| {
+        let command = format!("--context {LOST} {words} {}", scene.key);
+        scene.cluster.kmsctl(&command.split(' ').collect::<Vec<_>>())
+    };
+    ask("replication link --yes")?;
+    let kept = "--invocation-id kept aliases create alias/kept";
+    let undone = "--timeout 2s --invocation-id undone aliases create alias/undone";
+    ask(kept)?;
+    scene.links.cut_off(LOST);
+    ask(undone).unwrap_err();
+    scene.lose().await?;
+    scene.bring_back().await?;
+    for home in [HEIR, LOST] {
+        until("the key to have its primary", SETTLED, || async {
+            if home == LOST {
+                disaster(&scene.cluster, HEIR, &["give-back", LOST, "--yes"])?;
+            }
+            anyhow::ensure!(
+                primary(&scene.cluster, LOST, &scene.key).await? == home,
+                "it is not {home}'s"
+            );
+            Ok(())
+        })
+        .await?;
+        ask(kept)?;
+        let said = ask(undone).unwrap_err().to_string();
+        assert!(said.contains("was named lost"), "{said}");
+    }
+    scene.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whoever_waits_for_a_replica_sees_it_made_when_its_region_answers_again() -> anyhow::Result<()> {
+    let scene = Scene::new("waited-for", LOST, &[]).await?;
+    scene.cut(LOST, THIRD);
+    let replicate = [
+        "--context",
+        LOST,
+        "--timeout",
+        "2s",
+        "replicate",
+        &scene.key,
+        THIRD,
+        "--wait=60s",
+    ];
+    let made = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| scene.cluster.kmsctl(&replicate));
+        // The cut outlasts the call.
+        std::thread::sleep(BRIEFLY * 2);
+        scene.links.mend(LOST);
+        waiting.join().unwrap()
+    })?;
+    assert!(made.contains("Enabled"), "{made}");
+    scene.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_whose_last_replica_is_to_be_deleted_is_counted_until_that_takes_the_role() -> anyhow::Result<()>
+{
+    let scene = Scene::new("no-primary", LOST, &[HEIR]).await?;
+    let keys = |command| {
+        scene
+            .cluster
+            .kmsctl(&["--context", HEIR, "keys", command, &scene.key])
+    };
+    let counted = || {
+        gauge(
+            &scene.cluster,
+            &NodeName::new(HEIR, 1),
+            "kms_keys_without_primary",
+        )
+    };
+    keys("schedule-deletion")?;
+    kill_and_promote(&scene.cluster)?;
+    assert_eq!(counted()?, 1.0);
+    keys("cancel-deletion")?;
+    keys("enable")?;
+    scene.all_is_well_in(HEIR).await?;
+    assert_eq!(counted()?, 0.0);
+    scene.cluster.passed();
+    Ok(())
 }

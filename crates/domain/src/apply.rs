@@ -5,9 +5,10 @@
 
 use crate::commands::dispatch;
 use crate::identity::IdentityId;
+use crate::key::{Key, KeyName};
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
-use crate::multi_region::keep_linked;
-use crate::rows::{Answer, Row};
+use crate::multi_region::{MultiRegion, keep_linked};
+use crate::rows::{Answer, Row, RowKey};
 use crate::vocabulary::Principal;
 use crate::{Applied, Changes, Command, Guard, KmsError, Proposal, Reply, RequestKey, State};
 use std::sync::Arc;
@@ -45,6 +46,25 @@ impl State {
         } else {
             Some(Err(KmsError::RequestIdReused))
         }
+    }
+
+    /// Whether a command would change what the copies of a linked key have in common: what it asks for is not in force.
+    pub fn would_change_linked(&self, key: &KeyName, command: Command) -> bool {
+        let proposal = Proposal {
+            time: self.log_time(),
+            principal: None,
+            request: None,
+            guard: Guard::default(),
+            command,
+        };
+        let Ok((_, mut changes)) = dispatch(self, &proposal) else {
+            return false;
+        };
+        // A replica refuses what would change them.
+        let is_refused = keep_linked(self, &proposal.command, &mut changes).is_err();
+        let stamp = |key: &Arc<Key>| key.multi_region.as_ref().map(MultiRegion::stamp);
+        is_refused
+            || matches!(changes.pending(&RowKey::Key(*key)), Some(Some(Row::Key(changed))) if stamp(changed) != self.key(key).and_then(stamp))
     }
 
     /// Whether everything the guard names is still as it was read.

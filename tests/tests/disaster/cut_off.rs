@@ -79,6 +79,8 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
             let dismiss = ["--context", HEIR, "council", "dismiss", LOST, "--reason", "gone"];
             let silent = silence(&cluster, HEIR, LOST)?;
             anyhow::ensure!(silent > Some(5_000), "{silent:?}");
+            let name = format!("kms_peer_region_silent_seconds{{peer=\"{LOST}\"}}");
+            anyhow::ensure!(gauge(&cluster, &NodeName::new(HEIR, 1), &name)? > 2.0, "{name}");
             let refused = cluster.kmsctl(&dismiss).unwrap_err().to_string();
             assert!(refused.contains("name it lost first"), "{refused}");
             Ok(())
@@ -146,6 +148,10 @@ async fn ask_again(cluster: &Cluster, key: &str, undone: i32, keys: usize) -> an
     assert_eq!(
         (&kept[0]["RotationPeriodDays"], &kept[0]["PrimaryRegion"]),
         (&undone.into(), &HEIR.into())
+    );
+    assert_eq!(
+        gauge(cluster, &NodeName::new(LOST, 1), "kms_undone_changes")?,
+        1.0
     );
     let status = cluster.kmsctl(&["--context", LOST, "replication", "status"])?;
     assert!(

@@ -58,10 +58,10 @@ async fn a_rotation_goes_on_without_a_dead_replica_which_catches_up() -> anyhow:
         ];
         names.map(|name| gauge(&cluster, &NodeName::new(LOST, 1), name).unwrap())
     };
-    assert_eq!(gauges()[..2], ["3", "0"]);
+    assert_eq!(gauges()[..2], [3.0, 0.0]);
     assert_eq!(exclude(THIRD)?["Excluded"], keys.len());
-    assert_eq!(gauges()[..2], ["0", "3"]);
-    assert_ne!(gauges()[2], "0");
+    assert_eq!(gauges()[..2], [0.0, 3.0]);
+    assert_ne!(gauges()[2], 0.0);
     let status = cluster.kmsctl(&["--context", LOST, "replication", "status"])?;
     assert!(status.contains("Updating, excluded"), "{status}");
     let mut ciphertexts = Vec::new();

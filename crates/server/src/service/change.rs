@@ -29,7 +29,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub struct Decided {
     guard: Guard,
-    command: Command,
+    pub(super) command: Command,
 }
 
 impl Decided {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::change::Changed;
+use super::change::{Changed, Decided};
 use super::{Call, Service};
 use crate::errors::OperationError;
 use kms_authz::Authorized;
@@ -141,6 +141,7 @@ impl Service {
         &self,
         call: &Call,
         changed: &Changed<T>,
+        decide: impl FnOnce(&T) -> Result<Decided, OperationError>,
     ) -> Result<(), OperationError> {
         let key = changed.allowed.changed_key();
         let key = key.and_then(|key| changed.state().key(&key));
@@ -153,11 +154,23 @@ impl Service {
         let Some((key, copy)) = copy else {
             return Ok(());
         };
-        // By the time of a repetition the key may have the stamp of this region's successor.
-        let was_taken = changed.is_repeated && copy.lost_home.as_ref() == Some(&self.region);
+        // Not all replies have a stamp, and by the time of a repetition the key may have been taken from this region, and even given back.
+        let was_taken = copy
+            .taken
+            .iter()
+            .any(|taken| taken.stamp.epoch.region == self.region);
+        let state = changed.state();
+        let is_missing = || match (waits(call.action), copy.role) {
+            (true, Role::Replica) if copy.lost_home.as_ref() == Some(&self.region) => true,
+            (true, _) => state.change_aside(&key).is_some(),
+            (false, _) => {
+                decide(&changed.allowed).is_ok_and(|again| state.would_change_linked(&key, again.command))
+            }
+        };
+        let is_undone = changed.is_repeated && was_taken && is_missing();
         let confirmation = |state: &State| match &changed.reply {
             Reply::SharedChanged(stamp) => state.confirmation(&key, stamp),
-            _ if was_taken && copy.role == Role::Replica => Confirmation::Undone,
+            _ if is_undone => Confirmation::Undone,
             _ if copy.role == Role::Replica && !waits(call.action) => Confirmation::Safe,
             _ => state.confirmation(&key, &copy.stamp()),
         };

@@ -244,7 +244,7 @@ impl Service {
             decide(allowed)
         });
         let changed = changed.await?;
-        self.confirm(call, &changed).await?;
+        self.confirm(call, &changed, decide).await?;
         Ok(changed)
     }
 
