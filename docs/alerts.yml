@@ -151,12 +151,21 @@ groups:
           summary: "{{ $labels.instance }} of {{ $labels.region }} has lost log lines: nobody reads its standard output fast enough."
           runbook: "Look at what collects the logs. The service does not wait for it."
       - alert: KmsAuditDiskFills
-        expr: kms_audit_free_bytes < 2e9
-        for: 10m
+        expr: >-
+          kms_audit_free_bytes < 2e9
+          or (kms_audit_free_bytes and predict_linear(kms_audit_free_bytes[30m], 6 * 3600) < 0 and kms_audit_free_bytes offset 15m)
+        for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} has {{ $value | humanize1024 }}B left on its disk: two million calls, or fewer."
+          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} has {{ $value | humanize1024 }}B left on its disk: less than two million calls take, or than six hours at this rate."
           runbook: "Make room, or let it keep less: `[audit]` in the configuration, AUDIT.md. When the disk is full the node answers no calls."
+      - alert: KmsAuditRemovesEarly
+        expr: increase(kms_audit_removed_early_total[1d]) > 0
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} is at its size, and loses lines before `keep_days` are over."
+          runbook: "`kmsctl audit export` now, then raise `size_max_mib` or export more often: AUDIT.md."
       - alert: KmsAuditRefusesCalls
         expr: kms_audit_refuses_calls == 1
         for: 0s

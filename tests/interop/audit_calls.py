@@ -151,7 +151,9 @@ def everything():
     own[0].put_key_policy(KeyId=key["KeyId"], Policy=document)
     used = id_of(other[0].encrypt(KeyId=key["Arn"], Plaintext=b"p"))
     seen = [event for event in looked_up(**by("EventName", "Encrypt")) if request_ids([event]) == [used]]
-    identity = json.loads(seen[0]["CloudTrailEvent"])["userIdentity"]
+    record = json.loads(seen[0]["CloudTrailEvent"])
+    assert "eventTime" in record and "additionalEventData" not in record, record
+    identity = record["userIdentity"]
     assert identity["type"] == "AWSAccount" and identity["accountId"] == stranger["Account"], identity
     assert "arn" not in identity and "accessKeyId" not in identity and "Username" not in seen[0], seen
     own_view = looked_up(OTHER.client("cloudtrail", config=CLIENT), **by("EventName", "Encrypt"))

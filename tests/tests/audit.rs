@@ -1,7 +1,9 @@
 //! The audit trail: nothing is answered without a record, and nothing can be taken out of the records unseen.
 
+use crate::clocks::move_clock;
 use crate::hostile_http;
 use crate::logging::gauge;
+use crate::replacement::copy_folder;
 use crate::support::{CALL, any_kms, create_key, encrypt, status};
 use anyhow::Context;
 use kms_proto::kms::v1::{DescribeKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest};
@@ -14,7 +16,7 @@ use kms_tests::programs;
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, rounds};
 use kms_tests::wait::until;
-use kms_trail::{CALL as OUTCOME, Event, INTENT};
+use kms_trail::{CALL as OUTCOME, Event, INTENT, Verifier};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
@@ -252,6 +254,13 @@ async fn what_is_done_to_a_trail_while_its_node_is_down_is_found_and_named() -> 
     for _ in 0..20 {
         encrypt(&mut kms, &key_id, b"audited").await?;
     }
+    cluster.kmsctl(&["keys", "disable", &key_id])?;
+    let all = events(&cluster, "whole.jsonl")?;
+    // An outcome that is not known is a copy of its intent, and has to be found by the key.
+    let intent = all
+        .iter()
+        .find(|event| event.event_type == INTENT && event.event_name == "DisableKey");
+    assert!(intent.unwrap().resources[0].arn.ends_with(&key_id));
     anyhow::ensure!(findings(&cluster)?.is_empty(), "a whole trail is called damaged");
     until("the others to have seen the trail", SOON, || async {
         let first = cluster.node(&cluster.nodes_of(REGION)[0]).data().join("audit");
@@ -295,6 +304,10 @@ async fn what_is_done_to_a_trail_while_its_node_is_down_is_found_and_named() -> 
     );
     // A disk that is gone for good, with its node.
     cluster.kill(&node)?;
+    until("the other trails to be read", SOON, || async {
+        cluster.kmsctl(&["--context", REGION, "audit", "verify", "--without", "2"])
+    })
+    .await?;
     cluster.kmsctl(&["--context", REGION, "region", "remove-node", "2", "--yes"])?;
     until("the missing trail to be named", SOON, || async {
         let gone = findings(&cluster)?;
@@ -305,6 +318,57 @@ async fn what_is_done_to_a_trail_while_its_node_is_down_is_found_and_named() -> 
         Ok(())
     })
     .await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_region_shows_that_all_disks_were_put_back() -> anyhow::Result<()> {
+    const WITNESS: &str = "eu-west-1";
+    let cluster = TestCluster::start("witness", &[REGION, WITNESS], 1).await?;
+    let verify = || cluster.kmsctl(&["--context", REGION, "audit", "verify", "--witness", WITNESS]);
+    let node = NodeName::new(REGION, 1);
+    let data = cluster.node(&node).data();
+    let copy = data.with_extension("old");
+    damaged(&cluster, &node, |_| copy_folder(&data, &copy)).await?;
+    verify()?;
+    let copied = fs::read_to_string(only_segment(&copy.join("audit"))?)?
+        .lines()
+        .count() as u64;
+    until(
+        "the witness to have seen more than the copy has",
+        SOON,
+        || async {
+            let folder = cluster.node(&NodeName::new(WITNESS, 1)).data().join("audit");
+            let mut verifier = Verifier::new();
+            let lines = fs::read_to_string(only_segment(&folder)?)?;
+            lines.lines().for_each(|line| verifier.line(line.as_bytes()));
+            anyhow::ensure!(verifier.seen_up_to(REGION, 1) > copied, "not yet");
+            Ok(())
+        },
+    )
+    .await?;
+    let put_back = |_: &Path| Ok(fs::remove_dir_all(&data).and_then(|()| fs::rename(&copy, &data))?);
+    assert_eq!(damaged(&cluster, &node, put_back).await?, "");
+    let found = verify().unwrap_err().to_string();
+    assert!(
+        found.contains("us-east-1/1, line ") && found.contains("eu-west-1/1 has seen"),
+        "{found}"
+    );
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_of_a_time_when_the_clock_was_ahead_are_found_once_it_is_right() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("ahead", &[REGION], 1).await?;
+    let node = NodeName::new(REGION, 1);
+    let key = create_key(&mut cluster.kms(&node)?, false).await?;
+    damaged(&cluster, &node, |_| move_clock(&cluster, &node, 7 * 86_400_000)).await?;
+    encrypt(&mut cluster.kms(&node)?, &key, b"x").await?;
+    damaged(&cluster, &node, |_| move_clock(&cluster, &node, 0)).await?;
+    let found = cluster.kmsctl(&["audit", "search", "--event", "Encrypt"])?;
+    assert!(found.contains(&key), "{found}");
     cluster.passed();
     Ok(())
 }

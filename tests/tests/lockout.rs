@@ -35,6 +35,8 @@ async fn an_operator_brings_back_a_key_whose_policy_has_shut_everybody_out() -> 
 
     cluster.kmsctl(&["policy", "reset", &arn, "--reason", "INC-4211"])?;
     encrypt(&mut kms, &key, b"x").await?;
+    let changes = cluster.kmsctl(&["audit", "search", "--on", &key, "--changes"])?;
+    assert!(changes.contains("ResetKeyPolicy"), "{changes}");
     cluster.passed();
     Ok(())
 }

@@ -47,7 +47,7 @@ fn main() -> process::ExitCode {
     };
     let format = options.output;
     let result = match command {
-        Command::Audit(AuditCommand::Verify { files, signed_by }) if !files.is_empty() => {
+        Command::Audit(AuditCommand::Verify { files, signed_by, .. }) if !files.is_empty() => {
             verify_files(format, &files, signed_by.as_deref())
         }
         Command::Completions(completions) => completions.run(),

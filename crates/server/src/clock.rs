@@ -81,7 +81,7 @@ impl Clock {
     }
 
     /// The region's time now. It goes on by the monotonic clock, so that a wall clock that jumps takes nothing along.
-    fn region(&self) -> Option<Timestamp> {
+    pub(crate) fn region(&self) -> Option<Timestamp> {
         let anchor = (*self.anchor.read().unwrap_or_else(PoisonError::into_inner))?;
         let since = anchor.at.elapsed();
         let since_ms = u64::try_from(since.as_millis()).ok()?;

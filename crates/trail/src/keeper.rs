@@ -1,7 +1,7 @@
 //! What is done to segments that get no more lines: their index is kept, they are compressed, and removed when they are old.
 
 use crate::index::Index;
-use crate::store::{index_path, keep_index, packed_path, raw_path, read_at, read_index, write_whole};
+use crate::store::{Closed, index_path, keep_index, packed_path, raw_path, read_at, read_index, write_whole};
 use crate::trail::Shared;
 use crate::writer::{Job, Message};
 use crate::{Entry, Note, Options};
@@ -46,8 +46,21 @@ impl Keeper {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
+            self.forget_missing();
             if let Err(error) = self.keep(closed) {
                 tracing::warn!(%error, "old files of the audit trail stay as they are");
+            }
+        }
+    }
+
+    /// Files that somebody has deleted would hold up all behind them. The trail does not excuse them, so that `verify` names their lines.
+    fn forget_missing(&self) {
+        let all: Vec<u64> = self.shared.store.closed().keys().copied().collect();
+        for first in all {
+            let paths = [raw_path, packed_path].map(|path| path(&self.options.folder, first));
+            if paths.iter().all(|path| matches!(path.try_exists(), Ok(false))) {
+                tracing::error!(first, "a file of the audit trail is gone");
+                self.shared.store.change_closed().remove(&first);
             }
         }
     }
@@ -114,11 +127,13 @@ impl Keeper {
 
     /// Removes the oldest segment if it is too old, or if all take too much room. The trail says so before.
     fn remove_oldest(&self) -> io::Result<bool> {
-        let now = (self.options.clock)();
+        let now = (self.options.agreed_time)();
+        let is_old = |closed: &Closed| {
+            now.is_some_and(|now| now.saturating_sub(closed.latest_ms) > self.options.keep_ms)
+        };
         let is_full = self.shared.store.disk_bytes() > self.options.bytes_max;
         let oldest = self.shared.store.closed().values().next().cloned();
-        let oldest =
-            oldest.filter(|oldest| is_full || now.saturating_sub(oldest.latest_ms) > self.options.keep_ms);
+        let oldest = oldest.filter(|oldest| is_full || is_old(oldest));
         let Some(oldest) = oldest else { return Ok(false) };
         let folder = &self.options.folder;
         let note = Note::LinesRemoved {
@@ -133,6 +148,9 @@ impl Keeper {
             "old lines of the audit trail are removed"
         );
         self.shared.store.change_closed().remove(&oldest.first);
+        if !is_old(&oldest) {
+            self.shared.standing().removed_early += oldest.next - oldest.first;
+        }
         let paths: [PathBuf; 3] = [
             index_path(folder, oldest.first),
             packed_path(folder, oldest.first),

@@ -133,10 +133,19 @@ impl Store {
             .find(|closed| closed.next > from && closed.first < active.first)
             .cloned();
         drop(closed);
-        let index = match &older {
-            Some(closed) => self.index_of(closed)?,
-            None => Arc::new(active),
+        let Some(older) = older else {
+            return self.read_in(&active, from);
         };
+        let read = self.index_of(&older).and_then(|index| self.read_in(&index, from));
+        // What is damaged is left out, so that `verify` names its lines, and comes to those behind them.
+        let read = read.unwrap_or_else(|error| {
+            tracing::error!(first = older.first, %error, "a file of the audit trail cannot be read");
+            None
+        });
+        Ok(read.or(Some((Vec::new(), older.next))))
+    }
+
+    fn read_in(&self, index: &Index, from: u64) -> io::Result<Option<(Vec<u8>, u64)>> {
         if from >= index.next() {
             return Ok(None);
         }
@@ -145,9 +154,9 @@ impl Store {
             return Ok(None);
         };
         let end = index.blocks.len().min(block + BLOCKS_READ_MAX);
-        let mut lines = self.read_block(&index, block)?;
+        let mut lines = self.read_block(index, block)?;
         for later in block + 1..end {
-            lines.bytes.append(&mut self.read_block(&index, later)?.bytes);
+            lines.bytes.append(&mut self.read_block(index, later)?.bytes);
         }
         let start = index.starts.get(line as usize).copied().unwrap_or(index.bytes);
         let before = start.saturating_sub(lines.start) as usize;
@@ -205,7 +214,14 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Resu
     let (mut lines, mut frames, mut rest) = (Vec::new(), Vec::new(), packed.as_slice());
     while !rest.is_empty() {
         let (packed_start, start) = (length(&packed) - length(rest), length(&lines));
-        lz4_flex::frame::FrameDecoder::new(&mut rest).read_to_end(&mut lines)?;
+        if lz4_flex::frame::FrameDecoder::new(&mut rest)
+            .read_to_end(&mut lines)
+            .is_err()
+        {
+            // No reason for a node not to start: `verify` names the lines that are missing.
+            lines.truncate(start as usize);
+            break;
+        }
         frames.push((packed_start, start..length(&lines)));
     }
     let mut index = scan(first, &lines).index;

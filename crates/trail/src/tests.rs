@@ -1,3 +1,5 @@
+mod auditing;
+
 use crate::{
     Checkpoint, Digest, Disk, Entry, Event, Head, Hex, INTENT, Identity, Note, Options, PlainDisk, Record,
     Report, Resource, Term, Trail, Unwritten, Verifier, Wanted, signed_fields,
@@ -33,6 +35,7 @@ fn options(folder: &Path) -> Options {
         bytes_max: u64::MAX,
         known: None,
         clock: clock(1_766_000_000_000).1,
+        agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
         give_way: || (),
         runtime: tokio::runtime::Handle::current(),
@@ -397,7 +400,8 @@ async fn old_lines_are_compressed_found_as_before_and_removed_with_a_word() {
     let folder = tempfile::tempdir().unwrap();
     let (now, clock) = clock(1_766_000_000_000);
     let trail = Trail::open(Options {
-        clock,
+        clock: Arc::clone(&clock),
+        agreed_time: Arc::new(move || Some(clock())),
         ..options(folder.path())
     });
     let trail = trail.unwrap();

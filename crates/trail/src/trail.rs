@@ -40,6 +40,8 @@ pub struct Options {
     pub known: Option<(u64, Digest)>,
     /// Milliseconds since the Unix epoch.
     pub clock: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// The same, once other clocks agree. Lines grow old by this alone.
+    pub agreed_time: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
     /// Writes lines.
     pub disk: Arc<dyn Disk>,
     /// Called once on each thread that is to give way to all others.
@@ -109,6 +111,8 @@ pub struct Standing {
     pub bytes: u64,
     /// The time of the oldest line, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<u64>,
+    /// Lines that were removed for want of room since it was opened.
+    pub removed_early: u64,
 }
 
 /// What writer and readers share.

@@ -2,13 +2,16 @@
 
 use crate::event::Note;
 use crate::line::digest_of;
-use crate::{Digest, Event, NOTE, link_of};
+use crate::{Checkpoint, Digest, Event, Link, NOTE, link_of};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
 /// Lines of which a checkpoint can speak. More are not written between a node's look at its trail and its signature.
 const RECENT_MAX: usize = 1 << 20;
+
+/// A node that has written on for so long behind a call has had many turns to sign it, in milliseconds.
+const UNSIGNED_MS_MAX: u64 = 60_000;
 
 /// Whose a trail is: a region, and a node of it.
 type Place = (String, u64);
@@ -44,6 +47,8 @@ pub struct NodeReport {
     pub last_ms: u64,
     /// The last line that is signed; 0 if there is none.
     pub signed: u64,
+    /// Lines of calls behind it.
+    pub unsigned: usize,
     /// The keys that have signed it, as hexadecimal digits.
     pub keys: BTreeSet<String>,
 }
@@ -70,9 +75,68 @@ struct Reading {
     signed: BTreeMap<u64, Digest>,
     /// What it says to have removed.
     removed: BTreeMap<u64, Digest>,
+    /// Numbers and times of the calls that no signature covers yet.
+    unsigned: VecDeque<(u64, u64)>,
+    /// The first signature by another key since the last one by the trusted key.
+    signed_by_another: Option<u64>,
+    overlap: Overlap,
+}
+
+/// Exports that follow each other have lines in common.
+#[derive(Default, Clone, Copy)]
+enum Overlap {
+    #[default]
+    None,
+    /// Another file has begun.
+    Possible,
+    /// It has repeated lines up to this one.
+    UpTo(u64, Digest),
 }
 
 impl Reading {
+    /// Whether a line that an earlier file has is the same; none if it is a new one. The last that both have vouches for the chain before it.
+    fn repeats(&mut self, link: &Link, digest: Digest) -> Option<bool> {
+        let is_known = link.sequence <= self.report.last;
+        let follows = match std::mem::take(&mut self.overlap) {
+            Overlap::UpTo(_, before) => is_known && link.previous == before,
+            Overlap::Possible if is_known => true,
+            Overlap::Possible | Overlap::None => return None,
+        };
+        if link.sequence < self.report.last {
+            self.overlap = Overlap::UpTo(link.sequence, digest);
+            return Some(follows);
+        }
+        Some(follows && digest == self.last)
+    }
+
+    /// Notes a signature that fits. It covers nothing if its line was not read.
+    fn sign(&mut self, at: u64, checkpoint: &Checkpoint, trusted: Option<&str>) {
+        let (head, key) = (&checkpoint.head, Digest(checkpoint.key.0).to_string());
+        let is_read = self.digest(head.sequence).is_some();
+        if trusted.is_some_and(|trusted| !trusted.eq_ignore_ascii_case(&key)) {
+            self.signed_by_another.get_or_insert(at);
+        } else if is_read {
+            self.signed_by_another = None;
+            self.report.signed = head.sequence;
+            let covered = self.unsigned.partition_point(|(call, _)| *call <= head.sequence);
+            self.unsigned.drain(..covered);
+        }
+        self.report.keys.insert(key);
+        if is_read {
+            self.signed.insert(head.sequence, head.digest);
+        }
+    }
+
+    /// From where on the trusted key does not vouch for it, although it should.
+    fn unvouched(&self) -> Option<(u64, &'static str)> {
+        let is_overdue = |(_, ms): &&(u64, u64)| self.report.last_ms.saturating_sub(*ms) > UNSIGNED_MS_MAX;
+        let overdue = self.unsigned.front().filter(is_overdue);
+        let foreign = self
+            .signed_by_another
+            .map(|at| (at, "it is signed with another key than the region's"));
+        foreign.or(overdue.map(|(call, _)| (*call, "from here on nothing is signed")))
+    }
+
     /// The digest of a line that was signed, or is among the last.
     fn digest(&self, sequence: u64) -> Option<&Digest> {
         let back = usize::try_from(self.report.last.checked_sub(sequence)?).ok()?;
@@ -89,12 +153,43 @@ pub struct Verifier {
     seen: BTreeMap<Place, BTreeMap<(u64, Digest), Arc<Place>>>,
     /// Of which trail the last line was.
     current: Place,
+    /// The only key whose signatures count, as hexadecimal digits.
+    trusted: Option<String>,
 }
 
 impl Verifier {
     /// One that has read nothing.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// One for which signatures count only if they are by this key: anybody can sign with another.
+    pub fn trusting(key: &str) -> Self {
+        Self {
+            trusted: Some(key.to_owned()),
+            ..Self::default()
+        }
+    }
+
+    /// Holds the trails of a region that are read from now on against what those of another region have seen of them.
+    pub fn hear(&mut self, witness: &Self, region: &str) {
+        for (trail, sights) in witness.seen.iter().filter(|((of, _), _)| of == region) {
+            self.seen.entry(trail.clone()).or_default().extend(sights.clone());
+        }
+    }
+
+    /// The next file may begin with lines that this one has.
+    pub fn end_file(&mut self) {
+        for (trail, reading) in &mut self.trails {
+            if let Overlap::UpTo(sequence, _) = std::mem::replace(&mut reading.overlap, Overlap::Possible) {
+                self.findings.push(Finding {
+                    trail: trail.clone(),
+                    sequence,
+                    problem: "a file ends there, and the one before it goes on: give the oldest first"
+                        .to_owned(),
+                });
+            }
+        }
     }
 
     /// Reads the next line, without its end.
@@ -115,6 +210,17 @@ impl Verifier {
         self.current = (event.aws_region.to_string(), link.node);
         let is_first = !self.trails.contains_key(&self.current);
         let reading = self.trails.entry(self.current.clone()).or_default();
+        let digest = digest_of(line);
+        match reading.repeats(&link, digest) {
+            Some(true) => return,
+            Some(false) => {
+                return self.find(
+                    link.sequence,
+                    "the file before has other lines up to there".to_owned(),
+                );
+            }
+            None => {}
+        }
         let expected = reading.report.last.saturating_add(1);
         let mut problem = None;
         if is_first {
@@ -132,7 +238,6 @@ impl Verifier {
         } else if link.previous != reading.last {
             problem = Some("the line before it was changed".to_owned());
         }
-        let digest = digest_of(line);
         if link.sequence >= expected || is_first {
             reading.report.last = link.sequence;
             reading.report.last_ms = link.ms;
@@ -141,6 +246,9 @@ impl Verifier {
                 reading.recent.pop_front();
             }
             reading.recent.push_back(digest);
+            if event.event_type != NOTE {
+                reading.unsigned.push_back((link.sequence, link.ms));
+            }
         }
         if let Some(problem) = problem {
             self.find(link.sequence, problem);
@@ -180,15 +288,7 @@ impl Verifier {
                 let is_own = (&head.region, head.node) == (&self.current.0, self.current.1);
                 let holds = is_own && checkpoint.is_signed() && own.is_none_or(|own| *own == head.digest);
                 if holds {
-                    reading.report.signed = head.sequence;
-                    let key: String = checkpoint
-                        .key
-                        .0
-                        .iter()
-                        .map(|byte| format!("{byte:02x}"))
-                        .collect();
-                    reading.report.keys.insert(key);
-                    reading.signed.insert(head.sequence, head.digest);
+                    reading.sign(sequence, &checkpoint, self.trusted.as_deref());
                 }
                 let witness = Arc::new(self.current.clone());
                 for seen in checkpoint.seen {
@@ -210,7 +310,16 @@ impl Verifier {
 
     /// What all of it says together.
     pub fn finish(mut self) -> Report {
-        for (trail, reading) in &self.trails {
+        self.end_file();
+        for (trail, reading) in &mut self.trails {
+            reading.report.unsigned = reading.unsigned.len();
+            if let Some((sequence, problem)) = reading.unvouched().filter(|_| self.trusted.is_some()) {
+                self.findings.push(Finding {
+                    trail: trail.clone(),
+                    sequence,
+                    problem: problem.to_owned(),
+                });
+            }
             let first = reading.report.first;
             let named = reading.removed.range(first.saturating_sub(1)..).next();
             let is_named =

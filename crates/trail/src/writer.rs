@@ -223,7 +223,8 @@ impl Writer {
         self.first.clear();
         self.buffer = buffer;
         let mut standing = self.shared.standing();
-        standing.head = head.or(standing.head);
+        // A node that nobody calls signs, too: with its signatures it writes down what it has seen of others.
+        standing.head = head.or(standing.head).or(Some((sequence - 1, previous)));
         if standing.problem.take().is_some() {
             tracing::info!("the audit trail is written again");
         }

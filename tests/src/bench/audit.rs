@@ -163,6 +163,7 @@ async fn write_month(
         bytes_max: u64::MAX,
         known: None,
         clock: Arc::new(move || clock.load(Ordering::Relaxed)),
+        agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
         give_way: || (),
         runtime: tokio::runtime::Handle::current(),

@@ -44,6 +44,7 @@ const MADE_UP: &[(&str, &str)] = &[
     ("KmsDiskFull", "kms_disk_changes_refused 1\n"),
     ("KmsLogLinesLost", "kms_log_lines_lost_total COUNT\n"),
     ("KmsAuditDiskFills", "kms_audit_free_bytes 1000000\n"),
+    ("KmsAuditRemovesEarly", "kms_audit_removed_early_total COUNT\n"),
     ("KmsAuditRefusesCalls", "kms_audit_refuses_calls 1\n"),
 ];
 
@@ -77,13 +78,30 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
     Ok(())
 }
 
+#[test]
+fn a_disk_that_fills_quickly_is_warned_of_hours_before() -> anyhow::Result<()> {
+    let Some(programs) = programs() else {
+        skipped("alerts over hours", "there is no Prometheus (CONCORD_PROMETHEUS)");
+        return Ok(());
+    };
+    let tried = std::process::Command::new(programs.join("promtool"))
+        .args([
+            "test",
+            "rules",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/observing/hours.yml"),
+        ])
+        .output()?;
+    assert!(tried.status.success(), "{tried:?}");
+    Ok(())
+}
+
 async fn made_up(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
     let mut fired = Vec::new();
+    prometheus.make_up(&MADE_UP.iter().map(|(_, metrics)| *metrics).collect::<String>());
     for (alert, metrics) in MADE_UP {
         for metric in metrics.lines().filter_map(|line| line.split(['{', ' ']).next()) {
             anyhow::ensure!(prometheus.knows(metric).await?, "no node has the metric {metric}");
         }
-        prometheus.make_up(metrics);
         prometheus.wait_for(alert, MADE_UP_REGION).await?;
         fired.push(*alert);
     }

@@ -60,16 +60,21 @@ pub(crate) enum AuditCommand {
     /// if one was
     Verify {
         /// Files; of one node's, the oldest first
+        #[arg(conflicts_with_all = ["without", "witness"])]
         files: Vec<PathBuf>,
         /// The region's key, as `export` has shown it: anybody can sign a file with another one
         #[arg(long, value_name = "KEY", requires = "files")]
         signed_by: Option<String>,
+        #[command(flatten)]
+        sources: checking::Sources,
     },
     /// Save the trails of all nodes, as JSON lines that `verify` checks without the region
     Export {
         /// The file; it must not exist, and is there only when it is whole
         #[arg(long)]
         out: PathBuf,
+        #[command(flatten)]
+        sources: checking::Sources,
     },
 }
 
@@ -133,11 +138,13 @@ impl AuditCommand {
                 }
             }
             Self::Tail { wanted, lines } => tail(session, wanted, *lines).await,
-            Self::Verify { files, .. } if files.is_empty() => checking::verify_region(session).await,
-            Self::Verify { files, signed_by } => {
+            Self::Verify { files, sources, .. } if files.is_empty() => {
+                checking::verify_region(session, sources).await
+            }
+            Self::Verify { files, signed_by, .. } => {
                 checking::verify_files(session.format(), files, signed_by.as_deref())
             }
-            Self::Export { out } => checking::export(session, out).await,
+            Self::Export { out, sources } => checking::export(session, sources, out).await,
         }
     }
 }
@@ -195,6 +202,9 @@ async fn search(
         left = left.saturating_sub(u32::try_from(answer.events.len()).unwrap_or(left));
         take(answer.events)?;
         marker = answer.next_marker;
+        if marker.is_some() && left == 0 {
+            output::tell("there may be older events: give a higher --limit");
+        }
         if marker.is_none() || left == 0 {
             return Ok(());
         }
@@ -223,6 +233,8 @@ async fn tail(session: &Session, wanted: &Wanted, lines: bool) -> Result<(), Fai
     loop {
         let filter = AuditFilter {
             from: Some(from),
+            // What a wrong clock has dated ahead is not new.
+            to: Some(seconds_ago(-3_600)),
             ..wanted.filter()
         };
         from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);

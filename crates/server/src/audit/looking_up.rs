@@ -11,9 +11,9 @@ use std::io;
 /// Where a listing goes on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// When it began: what is written later is none of it.
+    /// When it began, for nodes that were silent then. Of others the numbers of lines say what is written later: their clocks may have been ahead.
     until_ms: u64,
-    /// The last line of each node that was given.
+    /// Of each node the line before which it goes on.
     given: BTreeMap<u64, u64>,
     /// Nodes that were named as silent.
     named: BTreeSet<u64>,
@@ -113,13 +113,18 @@ impl Audit {
             .unwrap_or(u64::MAX)
             .min(position.until_ms);
         let seconds = i64::try_from(until / 1_000).unwrap_or(i64::MAX);
-        let mut filter = filter.clone();
-        filter.to = Some(prost_types::Timestamp {
+        let mut until_it_began = filter.clone();
+        until_it_began.to = Some(prost_types::Timestamp {
             seconds,
             nanos: i32::try_from(until % 1_000 * 1_000_000).unwrap_or(0),
         });
         let ask = |node| SearchRequest {
-            filter: Some(filter.clone()),
+            filter: Some(
+                match position.given.is_empty() || position.given.contains_key(&node) {
+                    true => filter.clone(),
+                    false => until_it_began.clone(),
+                },
+            ),
             before: position.given.get(&node).copied().unwrap_or(u64::MAX),
             limit,
         };
@@ -134,6 +139,10 @@ impl Audit {
         for (node, answer) in answers {
             match answer {
                 Ok(lines) => {
+                    let behind_newest = lines
+                        .first()
+                        .map_or(0, |newest| newest.sequence.saturating_add(1));
+                    next.given.insert(node, behind_newest);
                     has_more |= lines.len() >= limit as usize;
                     page.events.extend(lines.into_iter().map(|line| (node, line)));
                 }

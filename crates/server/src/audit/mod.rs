@@ -107,6 +107,7 @@ impl Audit {
         let kept = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
         let room = KeptRoom::open(&folder, kept, calls(&folder), MEANING)?;
         let room = Arc::new(room);
+        let agreed = clock.clone();
         let options = Options {
             folder,
             region: config.region.to_string(),
@@ -119,6 +120,7 @@ impl Audit {
                 .trail_head()?
                 .map(|(sequence, digest)| (sequence, Digest(digest))),
             clock: Arc::new(move || clock.now().0),
+            agreed_time: Arc::new(move || Some(agreed.region()?.0)),
             disk: Arc::new(TrailDisk(Arc::clone(&room))),
             give_way,
             runtime: tokio::runtime::Handle::current(),

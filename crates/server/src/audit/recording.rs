@@ -6,9 +6,11 @@ use super::{Audit, words};
 use crate::errors::OperationError;
 use crate::service::call::{Call, RequestId};
 use crate::{admin, http, iam};
-use kms_authz::{Action, Resource};
+use kms_authz::{Action, Caller, Resource};
 use kms_domain::State;
+use kms_domain::key::KeyName;
 use kms_trail::{Additional, CALL, Entry, Event, INTENT, Record, Unwritten};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use uuid::{Builder, Uuid};
@@ -110,6 +112,18 @@ impl<'a> Recording<'a> {
         }
     }
 
+    /// The key of a change on which nothing is ruled: an intent comes before that, and operators are let in for the whole region.
+    fn key_named(&self, caller: &Caller, state: &State) -> Option<KeyName> {
+        let parameters: Value = serde_json::from_str(self.parameters.as_ref()?.get()).ok()?;
+        let members = ["keyId", "targetKeyId", "keyArn", "key"];
+        let named = members.iter().find_map(|member| parameters[member].as_str())?;
+        let account = caller.principal().account();
+        let resolved = || Some(state.resolve(account, &named.parse().ok()?).ok()?.name());
+        let key: KeyName = named.parse().ok().or_else(resolved)?;
+        // A stranger reads its own records, and learns from them nothing of what is there.
+        (key.account == account || matches!(caller, Caller::Operator(_))).then_some(key)
+    }
+
     /// What is known of the call now.
     fn event<'e, A: Copy + Into<Action>>(&'e self, call: &'e Call<A>, state: &State) -> Event<'e> {
         let context = &call.context;
@@ -124,6 +138,10 @@ impl<'a> Recording<'a> {
             .filter_map(|resource| resource_of(resource, region))
             .collect();
         resources.dedup();
+        if resources.is_empty() && is_change(self.action) {
+            let named = self.key_named(&context.caller, state);
+            resources.extend(named.and_then(|key| resource_of(&Resource::AbsentKey(key), region)));
+        }
         Event {
             user_identity: Some(identity_of(&context.caller, state)),
             event_source: source_of(self.action).into(),

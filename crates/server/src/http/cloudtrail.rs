@@ -211,8 +211,10 @@ fn shown(line: &TrailLine, account: AccountId) -> Shown {
             account_id: stranger.account_id,
             ..Identity::default()
         });
-        event.additional_event_data = None;
-        text = serde_json::to_string(&event).unwrap_or_default();
+        let mut record: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
+        record.retain(|member, _| !matches!(member.as_str(), "additionalEventData" | "chain"));
+        record.insert("userIdentity".to_owned(), serde_json::json!(event.user_identity));
+        text = serde_json::Value::Object(record).to_string();
     }
     let identity = event.user_identity.unwrap_or_default();
     let resources = event.resources.into_iter().map(|resource| ShownResource {

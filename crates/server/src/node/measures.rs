@@ -35,6 +35,7 @@ kms_audit_free_bytes What is free on the disk of the node's audit trail.
 kms_audit_kept_aside_bytes What is kept aside for the audit trail on its disk.
 kms_audit_oldest_timestamp_seconds When the oldest line of the node's audit trail was written, since the Unix epoch.
 kms_audit_refuses_calls 1 if the node answers no call because its audit trail cannot be written, else 0.
+kms_audit_removed_early_total Lines of the audit trail that were removed before their time, because of its size.
 kms_backup_age_seconds Age of the newest backup in the folder of the node's configuration; infinite if there is none.
 kms_build_info 1, with the version of the software.
 kms_certificate_expires_timestamp_seconds When the certificate of a listener expires, since the Unix epoch.
@@ -185,6 +186,7 @@ fn read_gauges(running: &Running) {
     gauge!("kms_region_fenced").set(flag(view.state.region().is_some_and(|region| region.fenced)));
     let trail = running.audit.standing();
     gauge!("kms_audit_refuses_calls").set(flag(trail.problem.is_some()));
+    counter!("kms_audit_removed_early_total").absolute(trail.removed_early);
     gauge!("kms_audit_bytes").set(number(trail.bytes));
     let disk = running.audit.space();
     gauge!("kms_audit_kept_aside_bytes").set(number(disk.kept_aside_bytes));

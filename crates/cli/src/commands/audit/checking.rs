@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 
+use clap::Args;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     GetRegionIdentityRequest, ReadAuditTrailRequest, ReadAuditTrailResponse, RegionStatusRequest,
@@ -26,23 +27,38 @@ const TRAILS: &[Column] = &[
     ("FROM", "/From"),
     ("TO", "/To"),
     ("SIGNED UP TO LINE", "/SignedUpTo"),
+    ("UNSIGNED CALLS", "/UnsignedCalls"),
     ("SIGNED BY", "/SignedBy"),
 ];
 
+/// Which trails of a region are read, and what they are held against.
+#[derive(Args, Debug, Default)]
+pub(crate) struct Sources {
+    /// Leave out a node that is down; may be repeated
+    #[arg(long, value_name = "NODE")]
+    without: Vec<u64>,
+    /// Hold them against what another region has seen of them: that finds it if all disks of this one were put back
+    #[arg(long, value_name = "CONTEXT")]
+    witness: Option<String>,
+}
+
 /// Checks the trails of all nodes.
-pub(super) async fn verify_region(session: &Session) -> Result<(), Failure> {
-    let (report, key) = read_all(session, &mut |_| Ok(())).await?;
-    tell(session.format(), &report, Some(&key))
+pub(super) async fn verify_region(session: &Session, sources: &Sources) -> Result<(), Failure> {
+    tell(
+        session.format(),
+        &checked(session, sources, &mut |_| Ok(())).await?,
+    )
 }
 
 /// Checks files; needs neither a region nor a configuration.
 pub(crate) fn verify_files(format: Format, files: &[PathBuf], key: Option<&str>) -> Result<(), Failure> {
-    let mut verifier = Verifier::new();
+    let mut verifier = key.map_or_else(Verifier::new, Verifier::trusting);
     for file in files {
         verify_file(file, &mut verifier)?;
+        verifier.end_file();
     }
     let report = verifier.finish();
-    tell(format, &report, key)?;
+    tell(format, &report)?;
     match report
         .trails
         .values()
@@ -53,27 +69,56 @@ pub(crate) fn verify_files(format: Format, files: &[PathBuf], key: Option<&str>)
     }
 }
 
-/// Reads the trails of all nodes, line by line, up to where they went when it began. Gives what was found, and the region's key.
-async fn read_all(
+/// What is found in the region's trails, and in those of its witness.
+async fn checked(
     session: &Session,
+    sources: &Sources,
     take: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<(Report, String), Failure> {
-    let connection = session.admin(TIMEOUT)?;
+) -> Result<Report, Failure> {
+    // First, so that it has seen nothing that is written later than the others are read.
+    let witness = match &sources.witness {
+        Some(context) => {
+            let connection = session.admin_of(context, TIMEOUT)?;
+            read_all(&connection, &[], &Verifier::new(), &mut |_| Ok(())).await?
+        }
+        None => Verifier::new(),
+    };
+    let verifier = read_all(&session.admin(TIMEOUT)?, &sources.without, &witness, take).await?;
+    let mut report = verifier.finish();
+    report
+        .findings
+        .retain(|finding| !sources.without.contains(&finding.trail.1));
+    report.findings.extend(witness.finish().findings);
+    Ok(report)
+}
+
+/// Reads the trails of a region's nodes, line by line, up to where they went when it began.
+async fn read_all(
+    connection: &Connection,
+    without: &[u64],
+    witness: &Verifier,
+    take: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<Verifier, Failure> {
     let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
     let status = connection
         .call(Repeat::Reads, RegionStatusRequest {}, send)
         .await?;
-    let mut verifier = Verifier::new();
+    let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
+    let identity = connection
+        .call(Repeat::Reads, GetRegionIdentityRequest {}, send)
+        .await?;
+    let key = identity.identity.unwrap_or_default().signing_public_key;
+    let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    let mut verifier = Verifier::trusting(&key);
+    verifier.hear(witness, &status.region);
     // Of each node the next line, and the last that is wanted.
     let mut left = BTreeMap::new();
-    for member in &status.members {
-        left.insert(
-            member.node_id,
-            (1, read(&connection, member.node_id, 1).await?.last),
-        );
+    let nodes = status.members.iter().map(|member| member.node_id);
+    for node in nodes.filter(|node| !without.contains(node)) {
+        left.insert(node, (1, read(connection, node, 1).await?.last));
     }
     while let Some((node, (from, last))) = left.iter_mut().find(|(_, (from, last))| from <= last) {
-        let answer = read(&connection, *node, *from).await?;
+        let answer = read(connection, *node, *from).await?;
         for line in answer.lines.split(|byte| *byte == b'\n') {
             // What is written meanwhile is none of it, this command's own traces among it.
             if !line.is_empty() && link_of(line).is_none_or(|link| link.sequence <= *last) {
@@ -91,15 +136,7 @@ async fn read_all(
             *last = verifier.seen_up_to(&status.region, *node).max(*last);
         }
     }
-    let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
-    let identity = connection
-        .call(Repeat::Reads, GetRegionIdentityRequest {}, send)
-        .await?;
-    let key = identity.identity.unwrap_or_default().signing_public_key;
-    Ok((
-        verifier.finish(),
-        key.iter().map(|byte| format!("{byte:02x}")).collect(),
-    ))
+    Ok(verifier)
 }
 
 async fn read(connection: &Connection, node_id: u64, from: u64) -> Result<ReadAuditTrailResponse, Failure> {
@@ -112,7 +149,7 @@ async fn read(connection: &Connection, node_id: u64, from: u64) -> Result<ReadAu
         .await
 }
 
-pub(super) async fn export(session: &Session, out: &Path) -> Result<(), Failure> {
+pub(super) async fn export(session: &Session, sources: &Sources, out: &Path) -> Result<(), Failure> {
     let file = WholeFile::begin(out, ".audit-")?;
     let mut writer = io::BufWriter::new(file.writer());
     let mut take = |line: &[u8]| {
@@ -121,12 +158,12 @@ pub(super) async fn export(session: &Session, out: &Path) -> Result<(), Failure>
             .and_then(|()| writer.write_all(b"\n"))
             .map_err(cannot_write(out))
     };
-    let (report, key) = read_all(session, &mut take).await?;
+    let report = checked(session, sources, &mut take).await?;
     writer
         .into_inner()
         .map_err(|error| cannot_write(out)(error.into_error()))?;
     file.finish()?;
-    tell(session.format(), &report, Some(&key))
+    tell(session.format(), &report)
 }
 
 fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
@@ -138,8 +175,8 @@ fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Shows what was found. `key` is the region's, if it is known.
-fn tell(format: Format, report: &Report, key: Option<&str>) -> Result<(), Failure> {
+/// Shows what was found.
+fn tell(format: Format, report: &Report) -> Result<(), Failure> {
     let trails = report.trails.iter().map(|((region, node), trail)| {
         json!({
             "Trail": format!("{region}/{node}"),
@@ -147,19 +184,12 @@ fn tell(format: Format, report: &Report, key: Option<&str>) -> Result<(), Failur
             "From": time(trail.first_ms),
             "To": time(trail.last_ms),
             "SignedUpTo": trail.signed,
+            "UnsignedCalls": trail.unsigned,
             "SignedBy": trail.keys,
         })
     });
     let trails: Vec<Value> = trails.collect();
-    let mut findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
-    // A region that was restored has signed with other keys before. Whoever wrote a trail anew has no key of it now.
-    for ((region, node), trail) in &report.trails {
-        if key.is_some_and(|key| !trail.keys.is_empty() && !trail.keys.contains(key)) {
-            findings.push(format!(
-                "{region}/{node}: none of it is signed with the region's key"
-            ));
-        }
-    }
+    let findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
     let answer = json!({ "Trails": trails, "Findings": findings });
     output::print(format, &answer, || output::list(&trails, TRAILS))?;
     match findings.as_slice() {

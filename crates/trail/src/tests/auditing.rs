@@ -1,0 +1,150 @@
+//! What an auditor meets over the years: many exports, forged ones, old files that are damaged or gone, wrong clocks.
+
+use super::*;
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let since = Instant::now();
+    while !holds() {
+        assert!(since.elapsed().as_secs() < 60, "{what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+fn packed(folder: &Path) -> Vec<PathBuf> {
+    let files = folder.read_dir().unwrap().map(|file| file.unwrap().path());
+    let mut packed: Vec<_> = files.filter(|file| file.extension().unwrap() == "lz4").collect();
+    packed.sort();
+    packed
+}
+
+fn found_in(mut verifier: Verifier, files: &[&[Vec<u8>]]) -> String {
+    for file in files {
+        file.iter().for_each(|line| verifier.line(line));
+        verifier.end_file();
+    }
+    problems(&verifier.finish()).join("\n")
+}
+
+#[tokio::test]
+async fn one_true_signature_vouches_for_nothing_behind_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (now, clock) = clock(1_766_000_000_000);
+    let trail = Trail::open(Options {
+        clock,
+        ..options(folder.path())
+    })
+    .unwrap();
+    write(&trail, 1, 5).await;
+    let signed = sign(&trail, 1, Vec::new()).await.sequence;
+    let (_, report) = verified(&lines(&trail)).trails.pop_first().unwrap();
+    let found = || {
+        found_in(
+            Verifier::trusting(report.keys.first().unwrap()),
+            &[&lines(&trail)],
+        )
+    };
+    write(&trail, 6, 7).await;
+    assert_eq!(found(), "");
+    assert_eq!(verified(&lines(&trail)).trails[&(REGION.into(), 1)].unsigned, 2);
+    now.fetch_add(120_000, Ordering::Relaxed);
+    write(&trail, 8, 9).await;
+    assert_eq!(
+        found(),
+        format!("us-east-1/1, line {}: from here on nothing is signed", signed + 2)
+    );
+    sign(&trail, 1, Vec::new()).await;
+    assert!(found().ends_with("another key than the region's"), "{}", found());
+}
+
+#[tokio::test]
+async fn exports_that_overlap_are_one_trail_if_they_agree() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::open(options(folder.path())).unwrap();
+    write(&trail, 1, 20).await;
+    let all = lines(&trail);
+    let found = |later: &[Vec<u8>]| found_in(Verifier::new(), &[&all[..15], later]);
+    for from in [0, 8, 14, 15] {
+        assert_eq!(found(&all[from..]), "");
+    }
+    assert!(found(&all[16..]).contains("line 16 is missing"));
+    assert!(found(&all[..10]).contains("give the oldest first"));
+    for at in 8..15 {
+        let mut edited = all.clone();
+        edited[at] = String::from_utf8_lossy(&all[at])
+            .replace("user-", "eve-")
+            .into_bytes();
+        assert!(found(&edited[8..]).contains("has other lines"), "{at}");
+    }
+}
+
+#[tokio::test]
+async fn old_files_that_were_swapped_cut_or_overwritten_are_named_and_all_behind_them_is_read() {
+    for (damage, keeps_index) in (0..3).flat_map(|damage| [(damage, true), (damage, false)]) {
+        let folder = tempfile::tempdir().unwrap();
+        let trail = Trail::open(options(folder.path())).unwrap();
+        write(&trail, 1, 300).await;
+        until("nothing is compressed", || packed(folder.path()).len() > 2).await;
+        drop(trail);
+        let files = &packed(folder.path())[1..3];
+        let [one, other] = [0, 1].map(|file| fs::read(&files[file]).unwrap());
+        let written = match damage {
+            0 => [&other[..], &one],
+            1 => [&one[..one.len() / 2], &other],
+            _ => [&[7; 5_000][..], &other],
+        };
+        for (file, bytes) in files.iter().zip(written) {
+            fs::write(file, bytes).unwrap();
+            if !keeps_index {
+                fs::remove_file(file.with_extension("").with_extension("index")).unwrap();
+            }
+        }
+        let trail = Trail::open(options(folder.path())).unwrap();
+        write(&trail, 301, 301).await;
+        let report = verified(&lines(&trail));
+        let first: u64 = files[0].file_name().unwrap().to_str().unwrap()[..20]
+            .parse()
+            .unwrap();
+        let found = problems(&report).join("\n");
+        assert!(
+            found.contains(&format!("lines {first} to ")),
+            "{damage}, {keeps_index}: {found}"
+        );
+        assert_eq!(report.trails[&(REGION.into(), 1)].last, trail.last());
+    }
+}
+
+#[tokio::test]
+async fn a_clock_that_no_other_agrees_with_makes_no_line_old() {
+    let folder = tempfile::tempdir().unwrap();
+    let (now, clock) = clock(1_766_000_000_000);
+    let trail = Trail::open(Options {
+        clock,
+        ..options(folder.path())
+    })
+    .unwrap();
+    write(&trail, 1, 50).await;
+    now.fetch_add(365 * DAY_MS, Ordering::Relaxed);
+    write(&trail, 51, 300).await;
+    until("nothing is compressed", || packed(folder.path()).len() > 2).await;
+    assert_eq!(verified(&lines(&trail)).trails[&(REGION.into(), 1)].first, 1);
+}
+
+#[tokio::test]
+async fn a_file_that_was_deleted_by_hand_does_not_let_the_trail_grow_for_ever() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::open(Options {
+        bytes_max: 100_000,
+        ..options(folder.path())
+    })
+    .unwrap();
+    write(&trail, 1, 50).await;
+    let index = crate::store::index_path(folder.path(), 1);
+    until("it has no index", || index.exists()).await;
+    fs::remove_file(index).unwrap();
+    fs::remove_file(crate::store::raw_path(folder.path(), 1)).unwrap();
+    write(&trail, 51, 400).await;
+    until("nothing is removed", || trail.standing().removed_early > 0).await;
+}
