@@ -13,6 +13,7 @@ from waiting import until
 
 HERE, THERE = sys.argv[1], sys.argv[2]
 ACCOUNT = "111122223333"
+ROOT = f"arn:aws:iam::{ACCOUNT}:root"
 ADMINISTRATOR = boto3.Session(profile_name=f"concord-{HERE}")
 IAM = ADMINISTRATOR.client("iam", config=CLIENT)
 KMS = ADMINISTRATOR.client("kms", config=CLIENT)
@@ -352,6 +353,84 @@ def other_regions_decide_by_the_same_policies():
     until("the end of its rights", is_refused, AssertionError)
 
 
+def deny(action, condition):
+    return {**allow(action), "Effect": "Deny", "Condition": condition}
+
+
+def open_role(name, *statements, **more):
+    """A new role for all whom the account lets assume it."""
+    trust = {"Effect": "Allow", "Action": "sts:*", "Principal": {"AWS": ROOT}}
+    role = IAM.create_role(RoleName=name, AssumeRolePolicyDocument=policy(trust), **more)["Role"]
+    IAM.put_role_policy(RoleName=name, PolicyName="own", PolicyDocument=policy(*statements))
+    return {"RoleArn": role["Arn"], "RoleSessionName": name}
+
+
+def a_grant_to_an_account_leaves_it_to_that_accounts_policies():
+    managed = allow(["kms:*Policy", "kms:*Grant*"], Principal={"AWS": ROOT})
+    key = new_key(Policy=policy(managed))["Arn"]
+    nobody, somebody = kms_of(user("anybody")), kms_of(user("let-in", allow(["kms:Encrypt", "kms:RetireGrant"])))
+    refused(DENIED, somebody.encrypt, KeyId=key, Plaintext=b"x")
+    grant = KMS.create_grant(KeyId=key, GranteePrincipal=ROOT, RetiringPrincipal=ROOT, Operations=["Encrypt"])
+    somebody.encrypt(KeyId=key, Plaintext=b"x")
+    refused(DENIED, nobody.encrypt, KeyId=key, Plaintext=b"x")
+    assert grant["GrantId"] in str(KMS.list_retirable_grants(RetiringPrincipal=ROOT)["Grants"])
+    refused(DENIED, nobody.retire_grant, GrantToken=grant["GrantToken"])
+    somebody.retire_grant(GrantToken=grant["GrantToken"])
+
+
+def conditions_see_what_is_made_however_it_is_asked_for():
+    shared = new_key(MultiRegion=True)["Arn"]
+    limits = {"EncryptionContextSubset": {"a": "b"}}
+    grant = KMS.create_grant(KeyId=shared, GranteePrincipal=ROOT, Operations=["Encrypt"], Constraints=limits)
+    granted = {"KeyId": shared, "GrantId": grant["GrantId"]}
+    replica, mac = {"KeyId": shared, "ReplicaRegion": THERE}, {"KeyUsage": "GENERATE_VERIFY_MAC"}
+    kms = kms_of(user("restricted"))
+    for action, name, value, call, parameters in [
+        ("CreateKey", "KeySpec", "HMAC_256", kms.create_key, {"CustomerMasterKeySpec": "HMAC_256", **mac}),
+        ("CreateKey", "CustomerMasterKeySpec", "HMAC_256", kms.create_key, {"KeySpec": "HMAC_256", **mac}),
+        ("CreateKey", "CustomerMasterKeyUsage", "ENCRYPT_DECRYPT", kms.create_key, {}),
+        ("CreateKey", "MultiRegionKeyType", "PRIMARY", kms.create_key, {"MultiRegion": True}),
+        ("CreateKey", "MultiRegionKeyType", "REPLICA", kms.replicate_key, replica),
+        ("CreateKey", "MultiRegion", "true", kms.replicate_key, replica),
+        ("ListGrants", "GrantIsForAWSResource", "false", kms.list_grants, {"KeyId": shared}),
+        ("RevokeGrant", "GrantIsForAWSResource", "false", kms.revoke_grant, granted),
+        ("RetireGrant", "GrantConstraintType", "EncryptionContextSubset", kms.retire_grant, granted),
+    ]:
+        document = policy(allow("kms:*"), deny(f"kms:{action}", {"StringEquals": {f"kms:{name}": value}}))
+        IAM.put_user_policy(UserName="restricted", PolicyName="own", PolicyDocument=document)
+        assert "explicit deny" in refused(DENIED, call, **parameters), name
+
+
+def transitive_tags_and_the_source_identity_last_through_a_chain_of_roles():
+    kept = {"aws:PrincipalTag/team": "shop", "aws:SourceIdentity": "alice"}
+    only_then = {"StringEquals": kept, "Null": {"aws:PrincipalTag/shift": "true"}}
+    role = open_role("chained", allow("sts:*"), allow("kms:ListKeys", Condition=only_then), MaxSessionDuration=7_200)
+
+    def sts_in(begun):
+        return session_with(begun["Credentials"]).client("sts", config=CLIENT)
+
+    refused("AccessDenied", user("nameless", allow("sts:AssumeRole")).client("sts").assume_role, **role, SourceIdentity="bob")
+    # A user's session begins no chain.
+    sts = sts_in(ADMINISTRATOR.client("sts", config=CLIENT).get_session_token())
+    tags = [{"Key": "team", "Value": "shop"}, {"Key": "shift", "Value": "night"}]
+    first = sts_in(sts.assume_role(**role, DurationSeconds=7_200, Tags=tags, TransitiveTagKeys=["Team"], SourceIdentity="alice"))
+    for other in ({"DurationSeconds": 7_200}, {"SourceIdentity": "bob"}, {"Tags": [{"Key": "TEAM", "Value": "bank"}]}):
+        refused("ValidationError", first.assume_role, **role, **other)
+    third = sts_in(first.assume_role(**role)).assume_role(**role)
+    assert third["SourceIdentity"] == "alice"
+    kms_of(session_with(third["Credentials"])).list_keys()
+
+
+def a_session_with_a_long_managed_policy_is_good_in_other_regions():
+    document = policy(allow("kms:ListKeys", Sid="A" * 6_000))
+    bound = IAM.create_policy(PolicyName="lengthy", PolicyDocument=document)["Policy"]["Arn"]
+    role = open_role("travelling", allow("kms:*"))
+    begun = ADMINISTRATOR.client("sts", config=CLIENT).assume_role(**role, PolicyArns=[{"arn": bound}])
+    there = kms_of(session_with(begun["Credentials"], THERE))
+    until("the role to be known there", there.list_keys, REFUSAL)
+    refused(DENIED, there.list_aliases)
+
+
 PROMISES = [
     users_and_what_they_have_are_managed,
     managed_policies_have_versions,
@@ -366,6 +445,10 @@ PROMISES = [
     terraform_29340_a_grantee_is_shown_as_an_id,
     policies_are_simulated_by_the_code_that_decides,
     other_regions_decide_by_the_same_policies,
+    a_grant_to_an_account_leaves_it_to_that_accounts_policies,
+    conditions_see_what_is_made_however_it_is_asked_for,
+    transitive_tags_and_the_source_identity_last_through_a_chain_of_roles,
+    a_session_with_a_long_managed_policy_is_good_in_other_regions,
 ]
 
 for promise in PROMISES:

@@ -126,7 +126,8 @@ def sessions() -> None:
         begin(DurationSeconds=900)
         refused("ValidationError", begin, DurationSeconds=899)
     longest(2_048, lambda size: assume(Policy=sized(size)), "PackedPolicyTooLarge")
-    refused("PackedPolicyTooLarge", assume, Policy=sized(2_048), PolicyArns=[{"arn": f"{ACCOUNT}:policy/long"}])
+    assume(Policy=sized(2_048), PolicyArns=[{"arn": f"{ACCOUNT}:policy/long"}])
+    refused("PackedPolicyTooLarge", assume, Policy=sized(2_048) + " " * 6_000)
 
 
 def grants() -> None:

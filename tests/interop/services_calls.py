@@ -1,7 +1,7 @@
 """A service encrypts for its callers: by their keys or by its own, in their name, and nobody else does.
 
 Usage: services_calls.py prepare FOLDER REGION
-       services_calls.py use FOLDER REGION ENDPOINT
+       services_calls.py use|blocked FOLDER REGION ENDPOINT
 `prepare` makes the service's user and prints its ARN, for the nodes' configuration. `use` starts the object store of object_server.py as
 that user, and stores and reads through an unmodified S3 client. Prints a line for each promise that was kept.
 """
@@ -12,6 +12,7 @@ import os
 import pathlib
 import subprocess
 import sys
+import time
 
 import acting
 import boto3
@@ -19,7 +20,7 @@ import botocore.auth
 import botocore.awsrequest
 import botocore.config
 import botocore.exceptions
-from aws_calls import CLIENT
+from aws_calls import CLIENT, allow, policy
 
 STEP, FOLDER, REGION, *ENDPOINT = sys.argv[1:]
 CREDENTIALS = pathlib.Path(FOLDER) / "service.json"
@@ -74,7 +75,51 @@ def use():
     finally:
         server.kill()
         server.wait()
-    only_with_a_proof(botocore.credentials.Credentials(*json.loads(CREDENTIALS.read_text()).values()))
+    only_with_a_proof(service())
+    conditions_read_what_is_proved()
+    (CREDENTIALS.parent / "caller").write_text(OWN.get_credentials().access_key)
+
+
+def service():
+    return botocore.credentials.Credentials(*json.loads(CREDENTIALS.read_text()).values())
+
+
+def kms_for(session, **parameters):
+    _, answer = acting.ask(ENDPOINT[0], REGION, service(), signed_head("s3", session=session), **parameters)
+    return boto3.client("kms", region_name=REGION, endpoint_url=ENDPOINT[0], **acting.lent(answer))
+
+
+def conditions_read_what_is_proved():
+    iam, kms = (OWN.client(name, config=CLIENT) for name in ("iam", "kms"))
+    key = kms.create_key()["KeyMetadata"]
+    use, account = {"KeyId": key["Arn"], "Plaintext": b"p"}, key["AWSAccountId"]
+    trust = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": account}}
+    role = iam.create_role(RoleName="reader", AssumeRolePolicyDocument=policy(trust))["Role"]["Arn"]
+    begun = OWN.client("sts", config=CLIENT).assume_role(RoleArn=role, RoleSessionName="one")["Credentials"]
+    session = boto3.Session(region_name=REGION, **{ours: begun[theirs] for theirs, ours in acting.PARAMETERS.items()})
+
+    def only_if(condition):
+        iam.put_role_policy(RoleName="reader", PolicyName="p", PolicyDocument=policy(allow("kms:*", Condition=condition)))
+
+    source = {"SourceArn": "arn:aws:s3:::shop", "SourceAccount": account}
+    told = {f"aws:{name}": value for name, value in source.items()}
+    for name, value in {**told, "aws:CalledVia": "s3.amazonaws.com", "kms:ViaService": f"s3.{REGION}.amazonaws.com"}.items():
+        only_if({"ForAnyValue:StringEquals": {name: value}})
+        kms_for(session, **source).encrypt(**use)
+        refused(session.client("kms", endpoint_url=ENDPOINT[0]).encrypt, **use)
+    kept("conditions read the service and its source where a service acts, and nowhere else")
+
+    issued = begun["Expiration"] - datetime.timedelta(hours=1)
+    only_if({"DateGreaterThan": {"aws:TokenIssueTime": issued.strftime("%Y-%m-%dT%H:%M:%SZ")}})
+    # Conditions read whole seconds.
+    time.sleep(1)
+    refused(kms_for(session).encrypt, **use)
+    kept("a session that was revoked is not made new by a service")
+
+
+def blocked():
+    status, answer = acts(service(), signed_head("s3"))
+    assert status == 403, answer
 
 
 def store_and_read(store):
@@ -162,4 +207,4 @@ def only_with_a_proof(credentials):
     kept("what a service was lent uses keys and does nothing else")
 
 
-{"prepare": prepare, "use": use}[STEP]()
+{"prepare": prepare, "use": use, "blocked": blocked}[STEP]()

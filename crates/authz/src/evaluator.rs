@@ -1,7 +1,7 @@
 //! The order in which a request is judged: who is let in at all, then who administers, then what policies and grants say.
 
 use crate::facts::{Found, RequestFacts};
-use crate::grants::is_granted;
+use crate::grants::granted_to;
 use crate::identity::Identity;
 use crate::key_policy::{principal_named, resource_named};
 use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict};
@@ -255,10 +255,6 @@ impl Asked<'_> {
             (None, Some(None)) => return Err(Reason::PolicyMissing),
             (None, kept) => kept.flatten(),
         };
-        let is_granted = key.is_some_and(|key| {
-            let root = format!("arn:aws:iam::{account}:root");
-            is_granted(state, request, key.name, &[id, principal.arn(), &root])
-        });
         let role = identity.user.filter(|row| row.kind() == IamKind::Role);
         let role_arn = role.map(IamResource::arn).unwrap_or_default();
         let (kind, grantee) = match &request.context.caller {
@@ -278,6 +274,11 @@ impl Asked<'_> {
             }
             _ => (CallerKind::User { id }, Grantee::User),
         };
+        let grant = key.and_then(|key| {
+            let root = format!("arn:aws:iam::{account}:root");
+            let named = granted_to(state, request, key.name, &[id, principal.arn(), &root])?;
+            Some(if named == root { Grantee::Account } else { grantee })
+        });
         let facts = RequestFacts {
             state,
             request,
@@ -298,7 +299,7 @@ impl Asked<'_> {
             owner: owner.as_str(),
             facts: &facts,
         };
-        let is_stranger = owner != account && !is_granted && self.key_policy.is_none();
+        let is_stranger = owner != account && grant.is_none() && self.key_policy.is_none();
         if is_stranger && !document.is_some_and(|document| consents(document, &question)) {
             return Err(Reason::OtherAccount);
         }
@@ -306,7 +307,7 @@ impl Asked<'_> {
             identity: &identity.documents,
             boundary: identity.boundary,
             session: &identity.session,
-            grant: is_granted.then_some(grantee),
+            grant,
             ..alone(document)
         };
         Ok(kms_policy::decide(&question, &policies))

@@ -5,7 +5,7 @@
 use crate::any_case::AnyCase;
 use crate::identity::Identity;
 use crate::key_policy::resource_named;
-use crate::parameters::reads_boundary;
+use crate::parameters::{constraint_type, reads_boundary};
 use crate::{Caller, Request, Resource, Via};
 use kms_domain::State;
 use kms_domain::grant::Grant;
@@ -79,6 +79,20 @@ impl<'a> RequestFacts<'a> {
                 )),
                 None => Fact::Absent,
             },
+            "customermasterkeyspec" => self.fact("kms:keyspec"),
+            "customermasterkeyusage" => self.fact("kms:keyusage"),
+            "multiregionkeytype" if self.key().is_none() => {
+                match self.request.parameters.get("kms:multiregion") {
+                    Some(Fact::One(wanted)) if wanted == "true" => Fact::One("PRIMARY".into()),
+                    _ => Fact::Absent,
+                }
+            }
+            "grantconstrainttype" => {
+                let constraint = self.request.grant.and_then(|grant| grant.constraint.as_ref());
+                constraint.map_or(Fact::Absent, |constraint| {
+                    Fact::One(constraint_type(constraint).into())
+                })
+            }
             "calleraccount" => one(self.request.context.caller.principal().account().to_string()),
             "encryptioncontextkeys" => {
                 let names: Vec<_> = self.context().map(|(name, _)| name.into()).collect();
@@ -169,6 +183,10 @@ impl<'a> RequestFacts<'a> {
             "username" if role_session.is_some() => Fact::Absent,
             "username" => Fact::One(arn.rsplit('/').next().unwrap_or_default().into()),
             "tokenissuetime" => session.map_or(Fact::Absent, |session| one(iso_8601(session.begun))),
+            "sourceidentity" => {
+                let identity = session.and_then(|session| session.lasting.source_identity.as_deref());
+                identity.map_or(Fact::Absent, |identity| Fact::One(identity.into()))
+            }
             "sourceip" => one(context.source.to_canonical().to_string()),
             "useragent" => match &context.user_agent {
                 Some(agent) => Fact::One((&**agent).into()),
@@ -192,7 +210,7 @@ impl<'a> RequestFacts<'a> {
                 Some(arn) => Fact::One(arn.into()),
                 None => Fact::Absent,
             },
-            "sourceaccount" => match self.source_arn().and_then(|arn| arn.split(':').nth(4)) {
+            "sourceaccount" => match self.source_account() {
                 Some(account) if !account.is_empty() => Fact::One(account.into()),
                 _ => Fact::Absent,
             },
@@ -220,6 +238,11 @@ impl<'a> RequestFacts<'a> {
 
     fn source_arn(&self) -> Option<&str> {
         self.via()?.source_arn.as_deref()
+    }
+
+    fn source_account(&self) -> Option<&str> {
+        let given = self.via()?.source_account.as_deref();
+        given.or_else(|| self.source_arn()?.split(':').nth(4))
     }
 
     fn of_iam(&self, name: &str) -> Fact<'_> {

@@ -2,7 +2,7 @@
 
 use crate::{Action, Request};
 use kms_domain::State;
-use kms_domain::grant::{Grant, GrantPrincipal};
+use kms_domain::grant::Grant;
 use kms_domain::grant_index::Sought;
 use kms_domain::key::KeyName;
 use kms_domain::vocabulary::GrantOperation;
@@ -15,24 +15,30 @@ impl Action {
     }
 }
 
-/// Whether a grant on a key allows the request to one of these grantees. Nobody needs a grant token: a grant counts as soon as CreateGrant
+/// The first of these grantees to whom a grant on a key allows the request. Nobody needs a grant token: a grant counts as soon as CreateGrant
 /// has returned.
-pub(crate) fn is_granted(state: &State, request: &Request<'_>, key: KeyName, grantees: &[&str]) -> bool {
-    let Some(operation) = request.action.as_granted() else {
-        return false;
-    };
-    let names = |principal: &GrantPrincipal| grantees.contains(&principal.key());
+pub(crate) fn granted_to<'a>(
+    state: &State,
+    request: &Request<'_>,
+    key: KeyName,
+    grantees: &[&'a str],
+) -> Option<&'a str> {
+    let operation = request.action.as_granted()?;
+    let mut known = grantees.iter().copied().filter(|grantee| !grantee.is_empty());
     if operation == GrantOperation::RetireGrant {
-        return request.grant.is_some_and(|grant| {
-            let retires_its_own = names(&grant.grantee) && grant.operations.contains(&operation);
-            retires_its_own || grant.retiring.as_ref().is_some_and(names)
+        let grant = request.grant?;
+        let own = Some(&grant.grantee).filter(|_| grant.operations.contains(&operation));
+        return known.find(|grantee| {
+            own.into_iter()
+                .chain(&grant.retiring)
+                .any(|named| named.key() == *grantee)
         });
     }
     if state.grant_count_on(&key) == 0 {
-        return false;
+        return None;
     }
     let sought = match (operation, request.grant, request.encryption_context) {
-        (GrantOperation::CreateGrant, None, _) => return false,
+        (GrantOperation::CreateGrant, None, _) => return None,
         (GrantOperation::CreateGrant, Some(new), _) => {
             let is_exact = new
                 .constraint
@@ -44,8 +50,7 @@ pub(crate) fn is_granted(state: &State, request: &Request<'_>, key: KeyName, gra
         (_, _, None) => Sought::new(once(operation)),
     };
     let allows = |grant: &Grant| grant.operations.contains(&operation) && fits(grant, operation, request);
-    let mut known = grantees.iter().filter(|grantee| !grantee.is_empty());
-    known.any(|grantee| state.has_grant(grantee, key, &sought, allows))
+    known.find(|grantee| state.has_grant(grantee, key, &sought, allows))
 }
 
 /// A constraint is about the encryption context, and looked at where an operation has one. Of what a grant allows, its grantee passes on no

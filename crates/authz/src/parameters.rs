@@ -2,6 +2,8 @@
 //! (<https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>).
 
 use kms_domain::Operation;
+use kms_domain::grant::GrantConstraint;
+use kms_domain::key::Key;
 use kms_policy::Fact;
 use std::borrow::Cow;
 
@@ -31,6 +33,19 @@ impl Parameters {
         self.0.push((key.into(), value));
     }
 
+    /// Adds those of the CreateKey that would make a replica of this key.
+    pub fn add_replica_of(&mut self, key: &Key) {
+        for (name, value) in [
+            ("kms:keyspec", key.spec.as_str()),
+            ("kms:keyusage", key.usage.as_str()),
+            ("kms:keyorigin", key.origin.as_str()),
+            ("kms:multiregion", "true"),
+            ("kms:multiregionkeytype", "REPLICA"),
+        ] {
+            self.add(name, Parameter::One(value.into()));
+        }
+    }
+
     pub(crate) fn get(&self, key: &str) -> Option<Fact<'_>> {
         let found = self.0.iter().find(|(name, _)| *name == key);
         found.map(|(_, value)| value.fact())
@@ -43,11 +58,23 @@ impl Parameter {
         Self::One(if value { "true" } else { "false" }.into())
     }
 
+    /// The value of `kms:GrantConstraintType`.
+    pub fn type_of(constraint: &GrantConstraint) -> Self {
+        Self::One(constraint_type(constraint).into())
+    }
+
     pub(crate) fn fact(&self) -> Fact<'_> {
         match self {
             Self::One(value) => Fact::One(Cow::Borrowed(value)),
             Self::Many(values) => Fact::Many(values.iter().map(|value| value.as_str().into()).collect()),
         }
+    }
+}
+
+pub(crate) const fn constraint_type(constraint: &GrantConstraint) -> &'static str {
+    match constraint.is_subset {
+        true => "EncryptionContextSubset",
+        false => "EncryptionContextEquals",
     }
 }
 
@@ -62,6 +89,8 @@ const SIGNING: &[ReadParameter] = &[
 ];
 const MAC: &[ReadParameter] = &[("kms:macalgorithm", "mac_algorithm", None)];
 const SYMMETRIC: &[ReadParameter] = &[("kms:encryptionalgorithm", "", Some("SYMMETRIC_DEFAULT"))];
+/// Services make no grants.
+const FOR_SERVICE: ReadParameter = ("kms:grantisforawsresource", "", Some("false"));
 const BYPASS: ReadParameter = (
     "kms:bypasspolicylockoutsafetycheck",
     "bypass_policy_lockout_safety_check",
@@ -97,7 +126,8 @@ pub(crate) fn reads_boundary(operation: &str) -> bool {
 
 const BOUNDARY: &str = "iam:permissionsboundary";
 
-/// Which parameters of an operation conditions may read. Those with a default are there also when they are left out.
+/// Which parameters of an operation conditions may read. Those with a default are there also when they are left out; of two for one
+/// key the first counts.
 pub const fn read_of(operation: Operation) -> &'static [ReadParameter] {
     match operation {
         Operation::Encrypt | Operation::Decrypt => ENCRYPTION,
@@ -110,6 +140,7 @@ pub const fn read_of(operation: Operation) -> &'static [ReadParameter] {
         Operation::GenerateMac | Operation::VerifyMac => MAC,
         Operation::DeriveSharedSecret => &[("kms:keyagreementalgorithm", "key_agreement_algorithm", None)],
         Operation::CreateKey => &[
+            ("kms:keyspec", "customer_master_key_spec", None),
             ("kms:keyspec", "key_spec", Some("SYMMETRIC_DEFAULT")),
             ("kms:keyusage", "key_usage", Some("ENCRYPT_DECRYPT")),
             ("kms:keyorigin", "origin", Some("AWS_KMS")),
@@ -138,7 +169,9 @@ pub const fn read_of(operation: Operation) -> &'static [ReadParameter] {
             ("kms:grantoperations", "operations", None),
             ("kms:granteeprincipal", "grantee_principal", None),
             ("kms:retiringprincipal", "retiring_principal", None),
+            FOR_SERVICE,
         ],
+        Operation::ListGrants | Operation::RevokeGrant => &[FOR_SERVICE],
         _ => &[],
     }
 }

@@ -11,6 +11,17 @@ pub struct Via {
     pub service: String,
     /// What it does that for, such as an object's ARN, as it says itself.
     pub source_arn: Option<String>,
+    /// Whose that is, where its ARN does not say.
+    pub source_account: Option<String>,
+}
+
+/// What a session passes on to those that are begun in it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Lasting {
+    /// Names of its tags.
+    pub tag_keys: Vec<String>,
+    /// Who has begun the first of them, in that caller's words.
+    pub source_identity: Option<String>,
 }
 
 /// A session, as its token says. The role or user in whose name it is must still be there.
@@ -30,6 +41,8 @@ pub struct Session {
     pub managed_policies: Vec<IamId>,
     /// Given when it began, for conditions to read.
     pub tags: Tags,
+    /// What it passes on.
+    pub lasting: Lasting,
     /// The service that acts for the caller, if it is a service's.
     pub via: Option<Via>,
     /// When it began.

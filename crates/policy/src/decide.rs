@@ -123,6 +123,7 @@ impl Evaluation<'_, '_> {
         };
         if let Some(grantee) = self.policies.grant {
             let standing = match grantee {
+                Grantee::Account => Standing::Account,
                 Grantee::Role => Standing::Role,
                 Grantee::User | Grantee::Session | Grantee::Service => Standing::Own,
             };

@@ -107,6 +107,8 @@ pub struct ResourcePolicy<'a> {
 /// To whom a grant was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grantee {
+    /// The caller's account, which then decides by its own policies.
+    Account,
     /// The user.
     User,
     /// The session.

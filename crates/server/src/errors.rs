@@ -36,6 +36,9 @@ pub enum OperationError {
     /// A session's policies and tags do not fit into its token.
     #[error("The session's policies and tags are too long.")]
     SessionTooLarge,
+    /// A session has had its time. Clients get new credentials on this refusal.
+    #[error("The security token included in the request is expired")]
+    SessionExpired,
     /// A web identity token proves nobody.
     #[error(transparent)]
     Token(#[from] TokenRefused),
@@ -72,6 +75,7 @@ impl OperationError {
             Self::InvalidGrantId => "InvalidGrantIdException",
             Self::InvalidGrantToken => "InvalidGrantTokenException",
             Self::SessionTooLarge => "PackedPolicyTooLarge",
+            Self::SessionExpired => "ExpiredTokenException",
             Self::Token(refused) => refused.code(),
             Self::CloudTrail(exception, _) => exception,
             Self::ReservedAlias => "NotAuthorizedException",
@@ -97,7 +101,7 @@ impl OperationError {
             | Self::CloudTrail(..) => Code::InvalidArgument,
             Self::NotPrimary(..) => Code::FailedPrecondition,
             Self::ReservedAlias => Code::PermissionDenied,
-            Self::Token(_) => Code::Unauthenticated,
+            Self::Token(_) | Self::SessionExpired => Code::Unauthenticated,
             Self::Unavailable(_) => Code::Unavailable,
             Self::Timeout(_) => Code::DeadlineExceeded,
             Self::Unknown(_) => Code::Unknown,
@@ -132,6 +136,7 @@ impl OperationError {
             | Self::InvalidGrantToken
             | Self::NotPrimary(..)
             | Self::SessionTooLarge
+            | Self::SessionExpired
             | Self::Token(_)
             | Self::CloudTrail(..)
             | Self::ReservedAlias => "refused",

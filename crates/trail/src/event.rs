@@ -130,6 +130,9 @@ pub struct SessionContext {
     pub session_issuer: SessionIssuer,
     /// `creationDate` and `mfaAuthenticated`.
     pub attributes: SessionAttributes,
+    /// Who has begun it, or the first of its chain, in that caller's words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_identity: Option<String>,
 }
 
 /// The role or user in whose name a session is.

@@ -76,7 +76,8 @@ pub(super) fn question() -> impl Strategy<Value = Question> {
                 grant: grant
                     .filter(|_| has_key_policy)
                     .map(|direct| match (is_session, direct) {
-                        (false, _) => Grantee::User,
+                        (false, true) => Grantee::User,
+                        (false, false) => Grantee::Account,
                         (true, true) => Grantee::Session,
                         (true, false) => Grantee::Role,
                     }),

@@ -143,6 +143,7 @@ fn given_by_the_owner(question: &Question) -> Option<Named> {
             .max()
     };
     let by_grant = question.grant.map(|grantee| match grantee {
+        Grantee::Account => Named::ByAccount,
         Grantee::Role => Named::ByRole,
         Grantee::User | Grantee::Session | Grantee::Service => Named::Itself,
     });

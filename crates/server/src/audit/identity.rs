@@ -80,6 +80,7 @@ fn context_of(session: &Session, state: &State) -> SessionContext {
             account_id: session.principal.account().to_string(),
             user_name: row.map(|row| row.name.clone()).unwrap_or_default(),
         },
+        source_identity: session.lasting.source_identity.clone(),
         attributes: SessionAttributes {
             creation_date: Timestamp::from_second(begun).unwrap_or_default().to_string(),
             mfa_authenticated: "false".to_owned(),

@@ -92,6 +92,7 @@ impl Refusal {
             Self::Operation(error) => match error.exception() {
                 "AccessDeniedException" => ("AccessDenied", StatusCode::FORBIDDEN),
                 "UnrecognizedClientException" => ("InvalidClientTokenId", StatusCode::FORBIDDEN),
+                "ExpiredTokenException" => ("ExpiredToken", StatusCode::FORBIDDEN),
                 "ValidationException" => ("ValidationError", StatusCode::BAD_REQUEST),
                 "PackedPolicyTooLarge" => ("PackedPolicyTooLarge", StatusCode::BAD_REQUEST),
                 // Of IAM alone.
@@ -164,6 +165,11 @@ mod tests {
     #[test]
     fn each_protocol_tells_a_refusal_by_its_own_code_and_status() {
         let rows = [
+            (
+                OperationError::SessionExpired.into(),
+                ("ExpiredTokenException", 400),
+                ("ExpiredToken", 403),
+            ),
             (
                 Refusal::NotHere("x"),
                 ("UnknownOperationException", 404),

@@ -11,6 +11,7 @@ use crate::service::{Call, Service, sessions};
 use kms_authz::{Action, Authorized, Caller, Session, Via};
 use kms_crypto::{KeyMaterial, SecretBytes};
 use kms_domain::command::{CreateKey, CreateServiceKey, NewMaterial};
+use kms_domain::identity::IdentityId;
 use kms_domain::key::KeyName;
 use kms_domain::rows::AccessKeyStatus;
 use kms_domain::vocabulary::{
@@ -45,6 +46,10 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     {
         return Err(KmsError::Validation("SourceArn is an ARN".into()).into());
     }
+    let source_account = form.get("SourceAccount");
+    if source_account.is_some_and(|account| account.parse::<AccountId>().is_err()) {
+        return Err(KmsError::Validation("SourceAccount has 12 digits".into()).into());
+    }
     let begin = |asked: &Asked<'_, A>| {
         let allowed = asked.caller()?;
         let state = allowed.state();
@@ -63,11 +68,11 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         let via = Via {
             service: name.clone(),
             source_arn: source_arn.clone(),
+            source_account: source_account.map(str::to_owned),
         };
         let session = Session {
             id: AccessKeyId::temporary(service.keyring.random_bytes()),
             via: Some(via),
-            begun: call.context.time,
             ends: caller.ends.min(Timestamp(until)),
             ..caller
         };
@@ -126,9 +131,9 @@ fn caller_of(
             Some(_) => Err(unproven()),
         };
     }
-    let row = state
-        .access_key(&id)
-        .filter(|row| row.status == AccessKeyStatus::Active);
+    let row = state.access_key(&id).filter(|row| {
+        row.status == AccessKeyStatus::Active && state.block(&IdentityId::AccessKey(id)).is_none()
+    });
     let row = row.ok_or_else(unproven)?;
     let secret = service.keyring.open_access_key_secret(state, row)?;
     let session = Session {
@@ -138,6 +143,7 @@ fn caller_of(
         name: String::new(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
+        lasting: Default::default(),
         tags: Default::default(),
         via: None,
         begun: now,

@@ -190,6 +190,7 @@ impl Account<'_> {
                 name: "s".to_owned(),
                 policies: self.session.to_vec(),
                 managed_policies: Vec::new(),
+                lasting: Default::default(),
                 tags: BTreeMap::new(),
                 via: None,
                 begun: Timestamp(1),

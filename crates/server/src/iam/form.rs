@@ -57,11 +57,14 @@ const PARAMETERS: &[&str] = &[
     "Scope",
     "SetAsDefault",
     "SignedRequest",
+    "SourceAccount",
     "SourceArn",
+    "SourceIdentity",
     "Status",
     "TagKeys",
     "Tags",
     "ThumbprintList",
+    "TransitiveTagKeys",
     "Url",
     "UserName",
     "VersionId",
@@ -116,9 +119,10 @@ impl Form {
         let mut parameters = Parameters::default();
         if let Some((key, name)) = read_of_iam(operation) {
             let many: Vec<String> = self.list(name).into_iter().map(str::to_owned).collect();
-            match self.get(name) {
+            // As the operation reads it: the other form may say something else.
+            match self.get(name).filter(|_| name != "TagKeys") {
                 Some(value) => parameters.add(key, Parameter::One(value.to_owned().into())),
-                None if !many.is_empty() => parameters.add(key, Parameter::Many(many)),
+                None if name == "TagKeys" && !many.is_empty() => parameters.add(key, Parameter::Many(many)),
                 None => {}
             }
         }
@@ -241,6 +245,20 @@ mod tests {
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Form::new(owned.collect())
+    }
+
+    #[test]
+    fn conditions_read_a_parameter_in_the_form_in_which_its_operation_does() {
+        let read = |pairs: &[(&str, &str)], operation| form(pairs).parameters_of(operation);
+        let removed = ("TagKeys.member.1", "team");
+        assert_eq!(
+            read(&[("TagKeys", "harmless"), removed], "UntagUser"),
+            read(&[removed], "UntagUser")
+        );
+        assert_eq!(
+            read(&[("PermissionsBoundary.member.1", "arn")], "CreateUser"),
+            Default::default()
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::service::authorization::Asked;
 use crate::service::sessions::{SESSION_SECONDS_MAX, credentials};
 use crate::service::{Call, Service};
 use kms_authz::key_policy::{principal_named, read_policy};
-use kms_authz::{Action, Caller, Parameter, Parameters, Session};
+use kms_authz::{Action, Caller, Lasting, Parameter, Parameters, Session};
 use kms_domain::commands::rules::tags_from_list;
 use kms_domain::iam::IamResource;
 use kms_domain::policy_text::PolicyText;
@@ -61,6 +61,9 @@ pub(crate) async fn begin_session(
     match (call.action.0, &call.context.caller) {
         (ACT_FOR_CALLER, _) => act_for_caller(service, call, form).await,
         ("GetSessionToken", _) => get_session_token(service, call, form).await,
+        (_, Caller::WebIdentity(_)) if form.get("SourceIdentity").is_some() => {
+            Err(KmsError::Validation("SourceIdentity is a parameter of AssumeRole alone".into()).into())
+        }
         (_, Caller::WebIdentity(identity)) => {
             let tags: Vec<_> = identity.tags.clone().into_iter().collect();
             let begun = assume_role(service, call, form, tags_from_list(&tags)?).await?;
@@ -77,14 +80,15 @@ async fn assume_role(
     service: &Service,
     call: &Call<StsOperation>,
     form: &Form,
-    tags: Tags,
+    mut tags: Tags,
 ) -> Result<Answer, OperationError> {
     let (arn, name) = (form.required("RoleArn")?, form.required("RoleSessionName")?);
-    let is_name = |b: u8| b.is_ascii_alphanumeric() || b"_+=,.@-".contains(&b);
-    if !(2..=64).contains(&name.len()) || !name.bytes().all(is_name) {
-        let text = "RoleSessionName has 2 to 64 letters, digits and _ + = , . @ -";
-        return Err(KmsError::Validation(text.into()).into());
-    }
+    check_name("RoleSessionName", name)?;
+    let chained = match &call.context.caller {
+        Caller::Session(session) if session.of.kind() == IamKind::Role => Some(&**session),
+        _ => None,
+    };
+    let lasting = lasting(form, &mut tags, chained)?;
     let seconds = form.number(
         "DurationSeconds",
         (ROLE_SECONDS.0, ROLE_SECONDS_MAX),
@@ -96,6 +100,12 @@ async fn assume_role(
     if let Some(id) = form.get("ExternalId") {
         parameters.add("sts:externalid", Parameter::One(id.to_owned().into()));
     }
+    if let Some(identity) = &lasting.source_identity {
+        parameters.add("sts:sourceidentity", Parameter::One(identity.clone().into()));
+    }
+    if !lasting.tag_keys.is_empty() {
+        parameters.add("sts:transitivetagkeys", Parameter::Many(lasting.tag_keys.clone()));
+    }
     let id = AccessKeyId::temporary(service.keyring.random_bytes());
     let begin = |asked: &Asked<'_, StsOperation>| {
         let asked = asked.with_tags(&tags);
@@ -104,15 +114,13 @@ async fn assume_role(
         if !tags.is_empty() {
             asked.to(Action::Sts("TagSession")).role(arn)?;
         }
+        if lasting.source_identity.is_some() {
+            asked.to(Action::Sts("SetSourceIdentity")).role(arn)?;
+        }
         let state = allowed.state();
         let role = principal_named(state, arn).filter(|row| row.kind() == IamKind::Role);
         let role = role.ok_or_else(|| KmsError::AccessDenied("There is no such role.".into()))?;
-        let is_chained = matches!(call.context.caller, Caller::Session(_));
-        let longest = if is_chained {
-            ROLE_SECONDS.1
-        } else {
-            role.session_seconds_max
-        };
+        let longest = chained.map_or(role.session_seconds_max, |_| ROLE_SECONDS.1);
         if seconds > longest {
             let text = "The requested DurationSeconds exceeds the MaxSessionDuration set for this role.";
             return Err(KmsError::Validation(text.into()).into());
@@ -128,17 +136,61 @@ async fn assume_role(
             policies: own_policy.iter().cloned().collect(),
             managed_policies: managed_policies(state, role, form)?,
             tags: tags.clone(),
+            lasting: lasting.clone(),
             via: None,
             begun: call.context.time,
             ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
         let role_user = Answer::one("AssumedRoleId", format!("{}:{name}", role.id)).with("Arn", principal);
-        let answer = Answer::one("Credentials", shown(service, state, &session)?);
+        let mut answer = Answer::one("Credentials", shown(service, state, &session)?);
+        if let Some(identity) = session.lasting.source_identity {
+            answer = answer.with("SourceIdentity", identity);
+        }
         Ok(answer
             .with("AssumedRoleUser", role_user)
             .with("PackedPolicySize", 0_usize))
     };
     service.look(call, begin).await
+}
+
+fn check_name(parameter: &str, name: &str) -> Result<(), KmsError> {
+    let is_name = |b: u8| b.is_ascii_alphanumeric() || b"_+=,.@-".contains(&b);
+    match (2..=64).contains(&name.len()) && name.bytes().all(is_name) {
+        true => Ok(()),
+        false => Err(KmsError::Validation(format!(
+            "{parameter} has 2 to 64 letters, digits and _ + = , . @ -"
+        ))),
+    }
+}
+
+/// What a new session passes on: what is asked for, and what it gets from the one in which it is `chained`, which it cannot change. Those tags
+/// are added to its own.
+fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<Lasting, KmsError> {
+    let refused = |text: &str| KmsError::Validation(text.into());
+    let own = |name: &str| tags.keys().find(|own| own.to_lowercase() == name.to_lowercase());
+    let mut lasting = chained.map(|before| before.lasting.clone()).unwrap_or_default();
+    if lasting.tag_keys.iter().any(|name| own(name).is_some()) {
+        return Err(refused(
+            "A tag has the key of a transitive tag of the calling session.",
+        ));
+    }
+    let before = chained.into_iter().flat_map(|before| before.tags.clone());
+    let inherited: Tags = before
+        .filter(|(name, _)| lasting.tag_keys.contains(name))
+        .collect();
+    for name in form.list("TransitiveTagKeys") {
+        let name = own(name)
+            .ok_or_else(|| refused("A transitive tag key must be included in the requested tags."))?;
+        lasting.tag_keys.push(name.clone());
+    }
+    tags.extend(inherited);
+    if let Some(given) = form.get("SourceIdentity") {
+        check_name("SourceIdentity", given)?;
+        if lasting.source_identity.get_or_insert_with(|| given.to_owned()) != given {
+            return Err(refused("The calling session has another source identity."));
+        }
+    }
+    Ok(lasting)
 }
 
 /// Credentials of the caller for a while. They are good for everything but IAM.
@@ -166,6 +218,7 @@ async fn get_session_token(
             name: String::new(),
             policies: Vec::new(),
             managed_policies: Vec::new(),
+            lasting: Default::default(),
             tags: Default::default(),
             via: None,
             begun: call.context.time,

@@ -199,6 +199,7 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
         name: SESSION_NAME.to_owned(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
+        lasting: Default::default(),
         tags: Tags::new(),
         via: None,
         begun: now,

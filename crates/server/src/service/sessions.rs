@@ -5,7 +5,7 @@ use crate::errors::OperationError;
 use crate::keyring::Keyring;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kms_authz::{Session, Via};
+use kms_authz::{Lasting, Session, Via};
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::generate_access_key_secret;
 use kms_domain::iam::BuiltInPolicy;
@@ -18,6 +18,11 @@ use zeroize::{Zeroize, Zeroizing};
 /// Bytes of a token, and the characters that they make in base64. Its header has to pass.
 const TOKEN_BYTES_MAX: usize = 7_500;
 const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
+
+/// Bytes of managed policies that a token carries for programs that do not know their ids. More would take the room of other regions: such
+/// programs are given [`NOTHING`] then.
+const MANAGED_BYTES_MAX: usize = 1_024;
+const NOTHING: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
 
 /// The longest session: a user's.
 pub(crate) const SESSION_SECONDS_MAX: u32 = 129_600;
@@ -37,6 +42,12 @@ struct Sealed {
     /// The service that acts for the caller, and for what.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     via: Option<(String, Option<String>)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    source_account: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    source_identity: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    transitive: Vec<String>,
     begun: u64,
     ends: u64,
     /// The digest of the rest of its token; earlier programs have given none.
@@ -72,6 +83,8 @@ pub(crate) fn credentials(
         own.or_else(|| Some(BuiltInPolicy::of(id)?.document))
             .unwrap_or_default()
     });
+    let fit = managed.clone().map(str::len).sum::<usize>() <= MANAGED_BYTES_MAX;
+    let managed = managed.map(|text| if fit { text } else { NOTHING });
     let policies = session.policies.iter().map(|text| &**text).chain(managed);
     let mut sealed = Sealed {
         principal: session.principal.to_string(),
@@ -85,6 +98,9 @@ pub(crate) fn credentials(
             .via
             .as_ref()
             .map(|via| (via.service.clone(), via.source_arn.clone())),
+        source_account: session.via.as_ref().and_then(|via| via.source_account.clone()),
+        source_identity: session.lasting.source_identity.clone(),
+        transitive: session.lasting.tag_keys.clone(),
         begun: session.begun.0,
         ends: session.ends.0,
         rest: None,
@@ -116,7 +132,7 @@ pub(crate) fn credentials(
 /// The session that a token stands for, and the secret that its holder signs with.
 ///
 /// # Errors
-/// [`KmsError::AccessKeyEnded`], whatever is wrong: an altered token, another access key's, one that has ended, or one of a region that is not the
+/// [`KmsError::AccessKeyEnded`], whatever is wrong but its age: an altered token, another access key's, or one of a region that is not the
 /// home of its role or user.
 pub(crate) fn open(
     keyring: &Keyring,
@@ -141,10 +157,15 @@ pub(crate) fn open(
         policies: sealed.policies.drain(..own).map(Into::into).collect(),
         managed_policies: managed.map_err(|_| ended())?,
         tags: std::mem::take(&mut sealed.tags),
-        via: sealed
-            .via
-            .take()
-            .map(|(service, source_arn)| Via { service, source_arn }),
+        via: sealed.via.take().map(|(service, source_arn)| Via {
+            service,
+            source_arn,
+            source_account: sealed.source_account.take(),
+        }),
+        lasting: Lasting {
+            tag_keys: std::mem::take(&mut sealed.transitive),
+            source_identity: sealed.source_identity.take(),
+        },
         begun: Timestamp(sealed.begun),
         ends: Timestamp(sealed.ends),
     };
@@ -156,7 +177,8 @@ pub(crate) fn open(
         return Err(ended());
     }
     let is_own = state.region().is_some_and(|region| region.name == opened.source);
-    match session.ends > now && (is_own || vouches_for(state, &opened.source, &session)) {
+    match is_own || vouches_for(state, &opened.source, &session) {
+        true if session.ends <= now => Err(OperationError::SessionExpired),
         true => Ok((session, SecretBytes::copy_of(sealed.secret.as_bytes()))),
         false => Err(ended()),
     }
@@ -192,6 +214,7 @@ mod tests {
             name: "one".into(),
             policies: vec!["{}".into()],
             managed_policies: Vec::new(),
+            lasting: Default::default(),
             tags: BTreeMap::from([("a".into(), "b".into())]),
             via: None,
             begun: Timestamp(1),
@@ -204,7 +227,8 @@ mod tests {
             (opened, secret.expose()),
             (session.clone(), made.secret.as_bytes())
         );
-        assert!(opens(session.id, &made.token, 10).is_none());
+        let late = open(&keyring, &state, (session.id, &made.token), Timestamp(10));
+        assert_eq!(late.err(), Some(OperationError::SessionExpired));
         assert!(opens(AccessKeyId::temporary([2; 10]), &made.token, 9).is_none());
         let longer = [STANDARD.decode(&made.token).unwrap(), vec![0, 1, 7]].concat();
         assert!(opens(session.id, &STANDARD.encode(longer), 9).is_none());
@@ -214,5 +238,23 @@ mod tests {
             let altered = String::from_utf8(altered).unwrap();
             assert!(opens(session.id, &altered, 9).is_none(), "{place}");
         }
+    }
+
+    #[test]
+    fn a_token_as_the_first_programs_made_it_opens() {
+        let (state, keyring) = founded_state_with_keyring();
+        let id = AccessKeyId::temporary([1; 10]);
+        let json =
+            br#"{"principal":"arn:aws:sts::111122223333:assumed-role/job/one","of":"AROAAAAAAAAAAAAAAAAAA",
+            "name":"one","secret":"s","policies":["{}"],"tags":{},"begun":1,"ends":10}"#;
+        let sealed = |_: &[u8]| Ok(Zeroizing::new(json.to_vec()));
+        let token = keyring.seal_session(&state, id, sealed, (true, false, TOKEN_BYTES_MAX));
+        let opened = open(
+            &keyring,
+            &state,
+            (id, &STANDARD.encode(token.unwrap())),
+            Timestamp(9),
+        );
+        assert_eq!(opened.ok().unwrap().0.policies, ["{}".into()]);
     }
 }

@@ -271,6 +271,7 @@ fn sessions_do_what_their_role_may_within_their_own_policy() {
                 .map(|text| document(text).as_str().into())
                 .collect(),
             managed_policies: Vec::new(),
+            lasting: Default::default(),
             tags: BTreeMap::new(),
             via: None,
             begun: Timestamp(1),

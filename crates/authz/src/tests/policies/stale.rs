@@ -259,6 +259,7 @@ fn keto_1085_a_change_is_decided_on_old_data_of_a_role() {
         name: "s".to_owned(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
+        lasting: Default::default(),
         tags: BTreeMap::new(),
         via: None,
         begun: Timestamp(1),

@@ -40,15 +40,10 @@ impl Service {
         }
         let id = GrantId(self.keyring.random_bytes());
         let now = self.clock.now();
+        // Also when its grantee is not known, and there is no grant to ask.
         let mut parameters = call.parameters.clone();
-        parameters.add("kms:grantisforawsresource", Parameter::flag(false));
         if let Some(limits) = &limits {
-            let kind = if limits.is_subset {
-                "EncryptionContextSubset"
-            } else {
-                "EncryptionContextEquals"
-            };
-            parameters.add("kms:grantconstrainttype", Parameter::One(kind.into()));
+            parameters.add("kms:grantconstrainttype", Parameter::type_of(limits));
         }
         let grant_on = |state: &State, key| -> Result<Grant, OperationError> {
             let retiring = request.retiring_principal.as_deref();
@@ -69,8 +64,9 @@ impl Service {
                 call,
                 &request,
                 |asked| {
-                    let asked = asked.with_parameters(&parameters);
-                    asked.key_for_grant(("keyId", &request.key_id), grant_on)
+                    asked
+                        .with_parameters(&parameters)
+                        .key_for_grant(("keyId", &request.key_id), grant_on)
                 },
                 |key| {
                     key.check_state()?;

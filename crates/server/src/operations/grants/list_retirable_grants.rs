@@ -27,7 +27,8 @@ impl Service {
             let state = allowed.state();
             let region = region_of(state)?;
             let row = principal_named(state, arn).filter(|row| row.account == call.account());
-            let named = row.map_or_else(String::new, |row| row.id.to_string());
+            let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
+            let named = row.map(|row| row.id.to_string()).or(account).unwrap_or_default();
             let place = |grant: &&Arc<Grant>| format!("{}/{}", grant.key, grant.id);
             let page = self.page(
                 &listing,

@@ -55,10 +55,12 @@ impl Service {
                 &request,
                 |asked| {
                     let asked = asked.with_tags(&tags);
-                    // The other region has the same users and policies, and makes the key in this caller's name.
-                    let made = asked.under(&there);
-                    made.to(Operation::CreateKey).account()?;
                     let key = asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+                    let mut parameters = call.parameters.clone();
+                    parameters.add_replica_of(key.row());
+                    // The other region has the same users and policies, and makes the key in this caller's name.
+                    let made = asked.under(&there).with_parameters(&parameters);
+                    made.to(Operation::CreateKey).account()?;
                     if !tags.is_empty() {
                         made.to(Operation::TagResource).new_key(key.name())?;
                     }
