@@ -88,6 +88,7 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentAnswer>, Status> {
     let service = receiver(ReceiverOptions {
         witness: None,
         handed_on: None,
+        driver: None,
         region: Arc::new(here),
         key_ring: Arc::new(Keys),
         clock: Arc::new(|| NOW),

@@ -2,6 +2,7 @@
 //! no key; what others know of the time since then holds.
 
 mod drill;
+mod old_disks;
 mod released;
 
 use crate::aws_rust::client;
@@ -15,7 +16,7 @@ use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::primitives::Blob;
 use kms_proto::kms::v1::{RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest};
 use kms_tests::client::exception;
-use kms_tests::cluster::{ACCOUNT, Cluster, Plan};
+use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint, Plan};
 use kms_tests::ledger::{decrypt, within};
 use kms_tests::names::NodeName;
 use kms_tests::replacement::{add_node, start_newcomer};
@@ -104,7 +105,20 @@ pub(crate) async fn restore_on(
     source: [&str; 2],
 ) -> anyhow::Result<()> {
     let config = cluster.node(first).config().display().to_string();
-    let told = kmsd(cluster, &["restore", "--config", &config, source[0], source[1]])?;
+    let address = cluster.address(first, Endpoint::Raft);
+    let address = address.trim_start_matches("https://");
+    let told = kmsd(
+        cluster,
+        &[
+            "restore",
+            "--config",
+            &config,
+            "--raft-address",
+            address,
+            source[0],
+            source[1],
+        ],
+    )?;
     assert!(told.contains("It is fenced"), "{told}");
     let again = kmsd(cluster, &["restore", "--config", &config, source[0], source[1]]).unwrap_err();
     assert!(again.to_string().contains("is not empty"), "{again}");
@@ -304,6 +318,26 @@ pub(crate) fn keep_backups(cluster: &Cluster, node: &NodeName, settings: &str) -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_does_not_lead_makes_no_backup() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("follower", &[LOST], 3).await?;
+    let leader = cluster.leader(LOST).await?;
+    let follower = cluster
+        .nodes_of(LOST)
+        .into_iter()
+        .find(|node| *node != leader)
+        .unwrap();
+    let folder = keep_backups(&cluster, &follower, "")?;
+    until("it to have looked twice", SETTLED, || async {
+        anyhow::ensure!(gauge(&cluster, &follower, "kms_uptime_seconds")? > 6.0, "not yet");
+        Ok(())
+    })
+    .await?;
+    assert!(!folder.exists() || cluster.leader(LOST).await? == follower);
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()> {
     let cluster = TestCluster::start("kept", &[LOST], 1).await?;
     let node = cluster.nodes_of(LOST)[0].clone();
@@ -339,91 +373,16 @@ async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()>
                 "it is being written"
             );
             anyhow::ensure!(now.len() == count.min(2), "{now:?}");
+            anyhow::ensure!(
+                gauge(&cluster, &node, "kms_backup_age_seconds")? < 600.0,
+                "it is not told"
+            );
             Ok(new.clone())
         })
         .await?;
         cluster.kmsctl(&["backup", "verify", &newest.display().to_string()])?;
-        assert!(gauge(&cluster, &node, "kms_backup_age_seconds")? < 600.0);
         seen = found()?;
     }
-    cluster.passed();
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() -> anyhow::Result<()> {
-    let few = |plan: &mut Plan| {
-        for region in &THREE_REGIONS[1..] {
-            plan.regions.insert((*region).to_owned(), BTreeSet::from([1]));
-        }
-    };
-    let cluster = TestCluster::start_with("old-disks", &THREE_REGIONS, 3, few).await?;
-    let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
-    replicate(&cluster, LOST, OTHER, &key).await?;
-    let nodes = cluster.nodes_of(LOST);
-    let copy_of = |node: &NodeName| cluster.node(node).data().with_extension("old");
-    let newest_of = |node: &NodeName| cluster.node(node).data().with_extension("newest");
-    cluster.kill_all(&nodes)?;
-    for node in &nodes {
-        copy_folder(&cluster.node(node).data(), &copy_of(node))?;
-        cluster.start(node)?;
-    }
-    cluster.region_ready(LOST).await?;
-    // Others hear of what is newer than the copies.
-    for _ in 0..10 {
-        create_key(&mut any_kms(&cluster, LOST)?, false).await?;
-    }
-    let length = cluster.status(&cluster.leader(LOST).await?).await?.last_log_index;
-    until("the others to have heard of it", SETTLED, || async {
-        for region in &THREE_REGIONS[1..] {
-            let peers = json(&cluster, region, &["region", "peers"])?;
-            let pairs = peers["Pairs"].as_array().context("it has pairs")?;
-            let pair = pairs.iter().find(|pair| pair["Identity"]["Name"] == LOST);
-            let heard = pair.context("the region is one")?["Greeting"]["LogIndex"].as_u64();
-            anyhow::ensure!(heard >= Some(length), "{peers}");
-        }
-        Ok(())
-    })
-    .await?;
-
-    cluster.kill_all(&nodes)?;
-    for node in &nodes {
-        std::fs::rename(cluster.node(node).data(), newest_of(node))?;
-        std::fs::rename(copy_of(node), cluster.node(node).data())?;
-        cluster.start(node)?;
-    }
-    cluster.region_ready(LOST).await?;
-    let began = Instant::now();
-    until("the region to use no key", SETTLED, || async {
-        let refused = encrypt(&mut any_kms(&cluster, LOST)?, &key, b"x").await;
-        let refused = refused.err().context("it encrypts")?.to_string();
-        anyhow::ensure!(refused.contains("is fenced"), "{refused}");
-        Ok(())
-    })
-    .await?;
-    figure(
-        "old disks of a region found out",
-        &format!("{:?}", began.elapsed()),
-    );
-    assert!(began.elapsed() < Duration::from_secs(10));
-    let told = cluster.kmsctl(&["--context", OTHER, "region", "peers"])?;
-    assert!(told.contains("old copies of its disks"), "{told}");
-
-    // With the newest disks it is what it was, whatever others have said of the copies.
-    cluster.kill_all(&nodes)?;
-    for node in &nodes {
-        std::fs::remove_dir_all(cluster.node(node).data())?;
-        std::fs::rename(newest_of(node), cluster.node(node).data())?;
-        cluster.start(node)?;
-    }
-    cluster.region_ready(LOST).await?;
-    until("the others to find nothing wrong with it", SETTLED, || async {
-        let told = cluster.kmsctl(&["--context", OTHER, "region", "peers"])?;
-        anyhow::ensure!(!told.contains("old copies"), "{told}");
-        Ok(())
-    })
-    .await?;
-    encrypt(&mut any_kms(&cluster, LOST)?, &key, b"x").await?;
     cluster.passed();
     Ok(())
 }

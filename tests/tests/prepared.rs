@@ -22,6 +22,25 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
     for region in [HEIR, THIRD] {
         replicate(&cluster, LOST, region, &key).await?;
     }
+    refused(
+        HEIR,
+        &["disaster", "readmit", LOST, "--yes"],
+        "pair it again first",
+    );
+    let alone = [
+        "disaster",
+        "promote",
+        "--lost",
+        LOST,
+        "--although-it-answers",
+        "--break-glass",
+    ];
+    until("a majority to be heard", SETTLED, || async {
+        let said = format!("{:?}", ask(HEIR, &alone));
+        anyhow::ensure!(said.contains("a majority answers"), "{said}");
+        Ok(())
+    })
+    .await?;
     let other = create_key(&mut any_kms(&cluster, THIRD)?, false).await?;
     ask(LOST, &["aliases", "create", "alias/orders", &key])?;
     ask(THIRD, &["aliases", "create", "alias/orders", &other])?;

@@ -370,3 +370,14 @@ async fn a_key_whose_last_replica_is_to_be_deleted_is_counted_until_that_takes_t
     scene.cluster.passed();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_is_named_lost_while_another_region_is_silent() -> anyhow::Result<()> {
+    let scene = Scene::new("two-down", LOST, &[HEIR]).await?;
+    scene.cluster.kill_all(&scene.cluster.nodes_of(THIRD))?;
+    let said = kill_and_promote(&scene.cluster).unwrap_err().to_string();
+    assert!(said.contains("wait for it, or name it lost, too"), "{said}");
+    assert_eq!(primary(&scene.cluster, HEIR, &scene.key).await?, LOST);
+    scene.cluster.passed();
+    Ok(())
+}

@@ -169,13 +169,12 @@ async fn ask_again(cluster: &Cluster, key: &str, undone: i32, keys: usize) -> an
         "{moved}"
     );
     until("the key to be given back", SETTLED, || async {
-        disaster(cluster, LOST, &["adopt", "--all"])
+        disaster(cluster, LOST, &["adopt", "no key", &format!("{ACCOUNT}/{key}")]).unwrap_err();
+        let left = disaster(cluster, LOST, &["review"])?;
+        anyhow::ensure!(left["Keys"] == serde_json::json!([]), "{left}");
+        Ok(())
     })
     .await?;
-    assert_eq!(
-        disaster(cluster, LOST, &["review"])?["Keys"],
-        serde_json::json!([])
-    );
     for region in THREE_REGIONS {
         until("the change to be in force", SETTLED, || async {
             let days = period(cluster, region, key).await?;

@@ -1,6 +1,7 @@
 //! Two regions, which have no majority without each other: two operators decide.
 
 use super::*;
+use crate::clocks::move_clock;
 
 /// Has all further commands of operators come from this one.
 fn become_operator(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
@@ -154,6 +155,17 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
     let asked: Value = serde_json::from_str(&cluster.kmsctl(&dismiss)?)?;
     let approval = asked["Approval"].as_str().context("an approval")?;
     become_operator(&cluster, "olga")?;
+    let node = NodeName::new(HEIR, 1);
+    for ahead_ms in [16 * 60_000, 0] {
+        cluster.stop(&node)?;
+        move_clock(&cluster, &node, ahead_ms)?;
+        cluster.start(&node)?;
+        cluster.region_ready(HEIR).await?;
+        if ahead_ms > 0 {
+            let late = cluster.kmsctl(&[&dismiss[..], &[approval]].concat()).unwrap_err();
+            assert!(late.to_string().contains("older than 15 minutes"), "{late}");
+        }
+    }
     // That it does not answer any more is known after some seconds.
     let left = until("the lost region to be dismissed", SETTLED, || async {
         cluster.kmsctl(&[&dismiss[..], &[approval]].concat())

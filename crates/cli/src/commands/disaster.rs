@@ -93,6 +93,9 @@ pub(crate) struct Readmit {
     /// As with `disaster promote`: where no majority is left, as with two regions
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
     break_glass: Option<String>,
+    /// Although the council has it in this life already, as when it was formed after the region was restored
+    #[arg(long)]
+    again: bool,
     /// Do not ask
     #[arg(long)]
     yes: bool,
@@ -106,7 +109,7 @@ impl Readmit {
             reason: self.reason.clone(),
             dry_run: false,
             expect: None,
-            although_it_answers: true,
+            although_it_answers: self.again,
             to: self.to.clone(),
             break_glass: self.break_glass.clone(),
             keys: false,
@@ -159,8 +162,8 @@ impl Promote {
         if !asks_only {
             let lost = self.lost.join(", ");
             let question = match self.break_glass {
-                _ if self.readmits => format!(
-                    "{lost} gets its place back, and takes over what the others have decided since. No vote can be taken back."
+                None if self.readmits => format!(
+                    "{lost} gets its place back, and takes over what the others have decided since; its primary roles and accounts are theirs. No vote can be taken back."
                 ),
                 Some(_) => "ALL other regions are named lost. Those that live do not know it, and go on changing the same keys, until \
                             you run `disaster settle` in each."

@@ -126,11 +126,22 @@ pub(crate) async fn settle(session: &Session, which: &Which, adopt: bool) -> Res
     let all = all.filter_map(|row| row["Key"].as_str().map(str::to_owned));
     let connection = session.admin(TIMEOUT)?;
     let mut left: Vec<UndoneChanges> = Vec::new();
+    let mut refused = None;
     for key in all.chain(which.keys.iter().cloned()) {
         let request = SettleUndoneChangesRequest { key, adopt };
         let send = async |channel, request| AdminClient::new(channel).settle_undone_changes(request).await;
-        left.extend(connection.call(Repeat::Safe, request, send).await?.left);
+        match connection.call(Repeat::Safe, request, send).await {
+            Ok(answer) => left.extend(answer.left),
+            // One key that is refused holds up no other.
+            Err(failure @ Failure::Service { .. }) => {
+                if let Some(earlier) = refused.replace(failure) {
+                    output::tell(&earlier.to_string());
+                }
+            }
+            Err(failure) => return Err(failure),
+        }
     }
+    refused.map_or(Ok(()), Err)?;
     let left: Vec<Value> = left.iter().map(message::of).collect();
     output::print(session.format(), &json!({ "Left": left }), || {
         let rows: Vec<Value> = left.iter().map(in_words).collect();

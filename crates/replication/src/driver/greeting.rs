@@ -86,6 +86,8 @@ struct Contact {
     told: Option<GreetingAnswer>,
     /// Whether the log says that it is silent.
     silent: bool,
+    /// The life of which it was an old copy when it last answered.
+    old_copy_of: Option<Incarnation>,
 }
 
 /// What is known of all regions that this node greets.
@@ -103,6 +105,13 @@ impl Greetings {
             problem: known.problem.clone(),
             answer: known.told,
         })
+    }
+
+    pub(super) fn is_old_copy(&self, peer: &PeerRegion) -> bool {
+        let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
+        regions
+            .get(&peer.name)
+            .is_some_and(|known| known.old_copy_of == Some(peer.incarnation))
     }
 
     fn set(&self, region: &RegionName, known: Contact) {
@@ -154,6 +163,7 @@ impl Greeter {
             problem: None,
             told: None,
             silent: false,
+            old_copy_of: None,
         };
         Self {
             shared,
@@ -240,9 +250,11 @@ impl Greeter {
                 let silent_s = self.known.since.elapsed().as_secs();
                 self.known.since = Instant::now();
                 self.known.heard_at = Some(now);
-                self.known.problem = answer.as_ref().and_then(|answer| {
-                    problem_with(answer, own, peer).or_else(|| doubt(answer, peer, before.as_ref()))
-                });
+                let problem = answer.as_ref().and_then(|answer| problem_with(answer, own, peer));
+                let same_lives = answer.as_ref().filter(|_| problem.is_none());
+                let doubt = same_lives.and_then(|answer| doubt(answer, peer, before.as_ref()));
+                self.known.old_copy_of = doubt.as_ref().map(|_| peer.incarnation);
+                self.known.problem = problem.or(doubt);
                 if let (Some(witness), Some(answer)) = (&self.shared.witness, &answer)
                     && !answer.trail_heads.is_empty()
                 {

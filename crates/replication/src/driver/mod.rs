@@ -164,6 +164,11 @@ impl Handle {
         self.shared.greetings.of(region)
     }
 
+    /// Whether a pinned region ran on old copies of its disks when it last answered this node.
+    pub(crate) fn is_old_copy(&self, peer: &kms_domain::rows::PeerRegion) -> bool {
+        self.shared.greetings.is_old_copy(peer)
+    }
+
     /// The feature level of a pinned region, once it has answered this node.
     pub fn feature_level(&self, region: &RegionName) -> Option<u32> {
         self.greeting(region)?.feature_level()

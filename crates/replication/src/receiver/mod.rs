@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::calling_region::{CallingRegion, pinned_region};
-use crate::driver::Clock;
+use crate::driver::{Clock, Handle};
 use crate::frame::Route;
 use crate::hand_on::AnswerHandedOn;
 use crate::key_ring::KeyRing;
@@ -44,6 +44,8 @@ pub struct ReceiverOptions {
     pub handed_on: Option<Arc<dyn AnswerHandedOn>>,
     /// Tells others how far this region's audit trails are signed, if there are any.
     pub witness: Option<Arc<dyn Witness>>,
+    /// This node's driver, which knows who runs on old copies of its disks.
+    pub driver: Option<Handle>,
 }
 
 /// The service on the replication listener.
@@ -54,6 +56,7 @@ pub struct Receiver {
     limits: Limits,
     handed_on: Option<Arc<dyn AnswerHandedOn>>,
     witness: Option<Arc<dyn Witness>>,
+    driver: Option<Handle>,
     places: Semaphore,
     /// Requests of AWS clients take long: they wait in no other's place.
     handed_on_places: Semaphore,
@@ -76,6 +79,7 @@ impl Receiver {
             limits,
             handed_on,
             witness,
+            driver,
         } = options;
         let places = Semaphore::new(limits.requests_at_once_max);
         let handed_on_places = Semaphore::new(limits.requests_at_once_max);
@@ -86,6 +90,7 @@ impl Receiver {
             limits,
             handed_on,
             witness,
+            driver,
             places,
             handed_on_places,
         }
@@ -113,6 +118,17 @@ impl Receiver {
             return Err(Status::failed_precondition(
                 "the request is not between the present lives of these two regions; pair them again",
             ));
+        }
+        if self
+            .driver
+            .as_ref()
+            .is_some_and(|driver| driver.is_old_copy(&peer))
+        {
+            let text = format!(
+                "{} runs on old copies of its disks: it has to be restored",
+                peer.name
+            );
+            return Err(Status::failed_precondition(text));
         }
         Ok(Admitted { state, peer, route })
     }

@@ -377,6 +377,7 @@ impl TestRegion {
     pub(super) fn receiver_options(self: &Arc<Self>) -> ReceiverOptions {
         ReceiverOptions {
             handed_on: None,
+            driver: None,
             witness: None,
             region: Arc::clone(self) as Arc<dyn LocalRegion>,
             key_ring: Arc::new(self.keys.clone()),

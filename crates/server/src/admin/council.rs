@@ -62,7 +62,8 @@ impl Operating {
             }
             if members.iter().any(|member| member.region == region) {
                 return refuse(format!(
-                    "{region} is a member in an earlier life: dismiss it first (`kmsctl council dismiss {region}`)"
+                    "{region} is a member in an earlier life: if it was restored, `kmsctl disaster readmit {region}`; if it is empty, \
+                     dismiss it first (`kmsctl council dismiss {region}`)"
                 ));
             }
             members.push(admitted);
@@ -219,7 +220,7 @@ impl Operating {
         let problem = match present {
             None => Some("it is not paired with this region".to_owned()),
             Some(present) if present != *member => {
-                Some("it was made anew: dismiss it, and admit it again".to_owned())
+                Some("it was made anew: `disaster readmit` it if it was restored; if it is empty, dismiss it, and admit it again".to_owned())
             }
             Some(_) => greeting.as_ref().and_then(|greeting| greeting.problem.clone()),
         };

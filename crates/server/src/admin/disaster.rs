@@ -182,6 +182,13 @@ impl Operating {
         {
             return refuse(format!("{stranger} is no member of the council"));
         }
+        if request.readmits && members == state.council() && !request.although_it_answers {
+            return refuse(format!(
+                "{} has its place in the life in which it is paired here, and would lose its keys' roles and its accounts: if it was \
+                 restored, pair it again first; if it is fenced all the same, give --again",
+                names(named)
+            ));
+        }
         if named.contains(own) {
             return refuse(format!("{own} is the region that was asked: ask another one"));
         }
@@ -307,7 +314,13 @@ impl Operating {
                 .copies
                 .values()
                 .any(|copies| copies.values().any(|takes| *takes));
-            if !waits || Instant::now() + LOOK_INTERVAL >= deadline {
+            if waits && Instant::now() + LOOK_INTERVAL >= deadline {
+                return Err(OperationError::Timeout(format!(
+                    "the resolution has passed, and {} keys have no primary yet: `kmsctl disaster status` shows how it goes on, and who is silent",
+                    outlook.copies.len()
+                )));
+            }
+            if !waits {
                 let view = self.view().await?;
                 return Ok(view.state.newest_resolution().map_or(0, |newest| newest.number));
             }

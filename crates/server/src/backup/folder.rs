@@ -4,12 +4,14 @@ use super::making::{Pieces, begin};
 use crate::config::Backup;
 use crate::node::Running;
 use jiff::Timestamp;
+use metrics::gauge;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior};
 
 /// How often it is looked whether one is due.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -26,14 +28,15 @@ const EXTENSION: &str = ".backup";
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 
 /// The backups of one region in a folder.
-pub(crate) struct Kept {
+#[derive(Clone)]
+struct Kept {
     folder: PathBuf,
     prefix: String,
     node_id: u64,
 }
 
 impl Kept {
-    pub(crate) fn new(running: &Running, backup: &Backup) -> Self {
+    fn new(running: &Running, backup: &Backup) -> Self {
         Self {
             folder: backup.folder.clone(),
             prefix: format!("{}-{}-", running.config.cluster, running.config.region),
@@ -56,10 +59,9 @@ impl Kept {
         Ok(found)
     }
 
-    /// How old the newest one is; none where there is none.
-    pub(crate) fn age(&self, now: Timestamp) -> Option<Duration> {
-        let (newest, _) = self.made_until(now).ok()?.pop()?;
-        Some(now.duration_since(newest).unsigned_abs())
+    /// When the newest one was made.
+    fn newest(&self, now: Timestamp) -> Option<Timestamp> {
+        Some(self.made_until(now).ok()?.pop()?.0)
     }
 
     /// Writes one. It has its name only when it is whole and durable.
@@ -103,27 +105,50 @@ fn write_all(path: &Path, pieces: &mut Pieces) -> io::Result<()> {
 }
 
 /// By the region's time, which one wrong clock does not move.
-pub(crate) fn now(running: &Running) -> Timestamp {
+fn now(running: &Running) -> Timestamp {
     let now = i64::try_from(running.clock.now().0).unwrap_or(i64::MAX);
     Timestamp::from_millisecond(now).unwrap_or(Timestamp::MAX)
 }
 
-/// While this node leads, makes a backup whenever the newest in its folder is older than it may be.
+/// Makes backups, and tells how old the newest is. The folder may be on a machine that never answers: that holds one thread, and the age goes on
+/// growing.
 pub(crate) async fn keep_for_ever(running: Arc<Running>) {
-    let Some(backup) = running.config.backup.clone() else {
+    let Some(backup) = &running.config.backup else {
         return;
     };
+    let (found, mut newest) = watch::channel(None);
+    let tell = async {
+        loop {
+            drop(tokio::time::timeout(LOOK_INTERVAL, newest.changed()).await);
+            let age = newest
+                .borrow()
+                .map(|newest| now(&running).duration_since(newest).as_secs_f64());
+            gauge!("kms_backup_age_seconds").set(age.unwrap_or(f64::INFINITY));
+        }
+    };
+    tokio::join!(make_when_due(&running, backup, &found), tell);
+}
+
+/// While this node leads, makes a backup whenever the newest in its folder is older than it may be.
+async fn make_when_due(running: &Arc<Running>, backup: &Backup, found: &watch::Sender<Option<Timestamp>>) {
     let interval = Duration::from_secs(u64::from(backup.every_h) * 3_600);
     let mut pause = Duration::ZERO;
+    let mut looks = tokio::time::interval(LOOK_INTERVAL);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        tokio::time::sleep(LOOK_INTERVAL.min(interval)).await;
-        let kept = Kept::new(&running, &backup);
+        looks.tick().await;
+        let (kept, now) = (Kept::new(running, backup), now(running));
+        let looked_at = kept.clone();
+        let newest = tokio::task::spawn_blocking(move || looked_at.newest(now))
+            .await
+            .ok()
+            .flatten();
+        found.send_replace(newest);
         let leads = running.raft.is_leader() && running.raft.view().state.region().is_some();
-        let now = now(&running);
-        if !leads || kept.age(now).is_some_and(|age| age < interval) {
+        if !leads || newest.is_some_and(|newest| now.duration_since(newest).unsigned_abs() < interval) {
             continue;
         }
-        let made = match begin(&running, Instant::now() + PATIENCE).await {
+        let made = match begin(running, Instant::now() + PATIENCE).await {
             Ok(pieces) => {
                 let keep = backup.keep;
                 let writing = tokio::task::spawn_blocking(move || kept.write(pieces, now, keep));
@@ -137,6 +162,7 @@ pub(crate) async fn keep_for_ever(running: Arc<Running>) {
         };
         match made {
             Ok(file) => {
+                found.send_replace(Some(now));
                 pause = Duration::ZERO;
                 tracing::info!(file = %file.display(), "the region was backed up");
             }
@@ -180,7 +206,7 @@ mod tests {
             write(&long, day + 5, 2).unwrap();
             write(&short, day, 2).unwrap();
         }
-        assert_eq!(short.age(at(4)), Some(Duration::from_secs(86_400)));
+        assert_eq!(short.newest(at(4)), Some(at(3)));
         for kept in [&short, &long] {
             assert_eq!(kept.made_until(at(20)).unwrap().len(), 2);
         }
@@ -191,11 +217,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let kept = kept(folder.path(), "eu");
         let wrong = write(&kept, 25, 2).unwrap();
-        assert_eq!(kept.age(at(3)), None);
+        assert_eq!(kept.newest(at(3)), None);
         for day in 1..=3 {
             write(&kept, day, 2).unwrap();
         }
-        assert_eq!(kept.age(at(3)), Some(Duration::ZERO));
+        assert_eq!(kept.newest(at(3)), Some(at(3)));
         assert_eq!(kept.made_until(at(3)).unwrap().len(), 2);
         assert!(wrong.exists());
     }

@@ -8,6 +8,6 @@ mod restoring;
 mod surviving;
 
 pub use contents::{Contents, ContentsError, read};
-pub(crate) use folder::{Kept, keep_for_ever, now};
+pub(crate) use folder::keep_for_ever;
 pub(crate) use making::begin;
 pub use restoring::{Restored, Source, restore};

@@ -243,6 +243,7 @@ async fn replication(
         clock: Arc::new(move || clock.now()),
         limits: replication_limits(&running.config),
         handed_on: handed_on.map(|api| api as Arc<dyn AnswerHandedOn>),
+        driver: Some(running.replication.clone()),
         witness: Some(Arc::<Audit>::clone(&running.audit)),
     });
     let mut routes = Routes::new(receiver);

@@ -2,7 +2,6 @@
 
 use super::listeners::bind;
 use super::{NodeError, ReadinessStatus, Running};
-use crate::backup::{self, Kept};
 use crate::logging;
 use axum::Router;
 use axum::extract::State;
@@ -178,10 +177,6 @@ fn read_gauges(running: &Running) {
         let expires_at = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
         gauge!("kms_certificate_expires_timestamp_seconds", "listener" => tls.name())
             .set(expires_at.as_secs_f64());
-    }
-    if let Some(kept) = &running.config.backup {
-        let age = Kept::new(running, kept).age(backup::now(running));
-        gauge!("kms_backup_age_seconds").set(age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
     }
     gauge!("kms_region_fenced").set(flag(view.state.region().is_some_and(|region| region.fenced)));
     let trail = running.audit.standing();
