@@ -305,7 +305,7 @@ async fn what_is_done_to_a_trail_while_its_node_is_down_is_found_and_named() -> 
     // A disk that is gone for good, with its node.
     cluster.kill(&node)?;
     until("the other trails to be read", SOON, || async {
-        cluster.kmsctl(&["--context", REGION, "audit", "verify", "--without", "2"])
+        cluster.kmsctl(&["--context", REGION, "audit", "verify", "--without", "us-east-1/2"])
     })
     .await?;
     cluster.kmsctl(&["--context", REGION, "region", "remove-node", "2", "--yes"])?;
@@ -331,7 +331,9 @@ async fn another_region_shows_that_all_disks_were_put_back() -> anyhow::Result<(
     let data = cluster.node(&node).data();
     let copy = data.with_extension("old");
     damaged(&cluster, &node, |_| copy_folder(&data, &copy)).await?;
-    verify()?;
+    until("the witness to have seen something", SOON, || async { verify() }).await?;
+    let own = cluster.kmsctl(&["--context", REGION, "audit", "verify", "--witness", REGION]);
+    assert!(own.unwrap_err().to_string().contains("name another region"));
     let copied = fs::read_to_string(only_segment(&copy.join("audit"))?)?
         .lines()
         .count() as u64;

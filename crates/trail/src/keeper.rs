@@ -40,13 +40,14 @@ impl Keeper {
     /// Keeps segments until the writer ends.
     pub(crate) fn run(self, closed: &Receiver<Index>) {
         (self.options.give_way)();
+        let mut missing = Vec::new();
         loop {
             match closed.recv_timeout(LOOK_INTERVAL) {
                 Ok(index) => keep_index(&self.options.folder, &index),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            self.forget_missing();
+            self.look_for_missing(&mut missing);
             if let Err(error) = self.keep(closed) {
                 tracing::warn!(%error, "old files of the audit trail stay as they are");
             }
@@ -54,14 +55,19 @@ impl Keeper {
     }
 
     /// Files that somebody has deleted would hold up all behind them. The trail does not excuse them, so that `verify` names their lines.
-    fn forget_missing(&self) {
-        let all: Vec<u64> = self.shared.store.closed().keys().copied().collect();
-        for first in all {
-            let paths = [raw_path, packed_path].map(|path| path(&self.options.folder, first));
-            if paths.iter().all(|path| matches!(path.try_exists(), Ok(false))) {
-                tracing::error!(first, "a file of the audit trail is gone");
-                self.shared.store.change_closed().remove(&first);
-            }
+    fn look_for_missing(&self, missing: &mut Vec<Closed>) {
+        let is_gone = |closed: &Closed| {
+            let paths = [raw_path, packed_path].map(|path| path(&self.options.folder, closed.first));
+            paths.iter().all(|path| matches!(path.try_exists(), Ok(false)))
+        };
+        let store = &self.shared.store;
+        for back in missing.extract_if(.., |closed| !is_gone(closed)) {
+            store.change_closed().insert(back.first, back);
+        }
+        let all: Vec<Closed> = store.closed().values().cloned().collect();
+        for gone in all.into_iter().filter(is_gone) {
+            tracing::error!(first = gone.first, "a file of the audit trail is gone");
+            missing.extend(store.change_closed().remove(&gone.first));
         }
     }
 
@@ -128,12 +134,20 @@ impl Keeper {
     /// Removes the oldest segment if it is too old, or if all take too much room. The trail says so before.
     fn remove_oldest(&self) -> io::Result<bool> {
         let now = (self.options.agreed_time)();
-        let is_old = |closed: &Closed| {
-            now.is_some_and(|now| now.saturating_sub(closed.latest_ms) > self.options.keep_ms)
-        };
+        // One of which nothing can be read is as old as the next.
+        let latest_ms = self
+            .shared
+            .store
+            .closed()
+            .values()
+            .map(|closed| closed.latest_ms)
+            .find(|ms| *ms > 0);
+        let is_old = now
+            .zip(latest_ms)
+            .is_some_and(|(now, ms)| now.saturating_sub(ms) > self.options.keep_ms);
         let is_full = self.shared.store.disk_bytes() > self.options.bytes_max;
         let oldest = self.shared.store.closed().values().next().cloned();
-        let oldest = oldest.filter(|oldest| is_full || is_old(oldest));
+        let oldest = oldest.filter(|_| is_full || is_old);
         let Some(oldest) = oldest else { return Ok(false) };
         let folder = &self.options.folder;
         let note = Note::LinesRemoved {
@@ -148,7 +162,7 @@ impl Keeper {
             "old lines of the audit trail are removed"
         );
         self.shared.store.change_closed().remove(&oldest.first);
-        if !is_old(&oldest) {
+        if !is_old {
             self.shared.standing().removed_early += oldest.next - oldest.first;
         }
         let paths: [PathBuf; 3] = [

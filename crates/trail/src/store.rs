@@ -136,13 +136,22 @@ impl Store {
         let Some(older) = older else {
             return self.read_in(&active, from);
         };
-        let read = self.index_of(&older).and_then(|index| self.read_in(&index, from));
-        // What is damaged is left out, so that `verify` names its lines, and comes to those behind them.
-        let read = read.unwrap_or_else(|error| {
-            tracing::error!(first = older.first, %error, "a file of the audit trail cannot be read");
-            None
-        });
+        let read = self.read_in(&*self.index_of(&older)?, from)?;
         Ok(read.or(Some((Vec::new(), older.next))))
+    }
+
+    /// A block that is damaged has no lines, so that `verify` names them, and comes to those behind them.
+    fn read_what_is_left(&self, index: &Index, block: usize) -> io::Result<Lines> {
+        self.read_block(index, block).or_else(|error| {
+            if error.raw_os_error().is_some() || error.kind() == io::ErrorKind::NotFound {
+                return Err(error);
+            }
+            tracing::error!(first = index.first, block, %error, "a file of the audit trail is damaged");
+            Ok(Lines {
+                start: u32::MAX,
+                bytes: Vec::new(),
+            })
+        })
     }
 
     fn read_in(&self, index: &Index, from: u64) -> io::Result<Option<(Vec<u8>, u64)>> {
@@ -154,9 +163,11 @@ impl Store {
             return Ok(None);
         };
         let end = index.blocks.len().min(block + BLOCKS_READ_MAX);
-        let mut lines = self.read_block(index, block)?;
+        let mut lines = self.read_what_is_left(index, block)?;
         for later in block + 1..end {
-            lines.bytes.append(&mut self.read_block(index, later)?.bytes);
+            lines
+                .bytes
+                .append(&mut self.read_what_is_left(index, later)?.bytes);
         }
         let start = index.starts.get(line as usize).copied().unwrap_or(index.bytes);
         let before = start.saturating_sub(lines.start) as usize;
@@ -212,21 +223,23 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Resu
     }
     let packed = fs::read(packed_path(folder, first))?;
     let (mut lines, mut frames, mut rest) = (Vec::new(), Vec::new(), packed.as_slice());
-    while !rest.is_empty() {
+    let mut is_whole = true;
+    while is_whole && !rest.is_empty() {
         let (packed_start, start) = (length(&packed) - length(rest), length(&lines));
-        if lz4_flex::frame::FrameDecoder::new(&mut rest)
+        is_whole = lz4_flex::frame::FrameDecoder::new(&mut rest)
             .read_to_end(&mut lines)
-            .is_err()
-        {
+            .is_ok();
+        match is_whole {
+            true => frames.push((packed_start, start..length(&lines))),
             // No reason for a node not to start: `verify` names the lines that are missing.
-            lines.truncate(start as usize);
-            break;
+            false => lines.truncate(start as usize),
         }
-        frames.push((packed_start, start..length(&lines)));
     }
     let mut index = scan(first, &lines).index;
     index.follow_frames(&frames, length(&packed));
-    keep_index(folder, &index);
+    if is_whole {
+        keep_index(folder, &index);
+    }
     Ok(index)
 }
 

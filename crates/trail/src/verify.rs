@@ -79,6 +79,8 @@ struct Reading {
     unsigned: VecDeque<(u64, u64)>,
     /// The first signature by another key since the last one by the trusted key.
     signed_by_another: Option<u64>,
+    /// When its node last began again to write.
+    resumed_ms: u64,
     overlap: Overlap,
 }
 
@@ -129,7 +131,9 @@ impl Reading {
 
     /// From where on the trusted key does not vouch for it, although it should.
     fn unvouched(&self) -> Option<(u64, &'static str)> {
-        let is_overdue = |(_, ms): &&(u64, u64)| self.report.last_ms.saturating_sub(*ms) > UNSIGNED_MS_MAX;
+        let is_overdue = |(_, ms): &&(u64, u64)| {
+            self.report.last_ms.saturating_sub(self.resumed_ms.max(*ms)) > UNSIGNED_MS_MAX
+        };
         let overdue = self.unsigned.front().filter(is_overdue);
         let foreign = self
             .signed_by_another
@@ -171,11 +175,12 @@ impl Verifier {
         }
     }
 
-    /// Holds the trails of a region that are read from now on against what those of another region have seen of them.
-    pub fn hear(&mut self, witness: &Self, region: &str) {
+    /// Holds the trails of a region that are read from now on against what those of another region have seen of them. Says whether that is anything.
+    pub fn hear(&mut self, witness: &Self, region: &str) -> bool {
         for (trail, sights) in witness.seen.iter().filter(|((of, _), _)| of == region) {
             self.seen.entry(trail.clone()).or_default().extend(sights.clone());
         }
+        !self.seen.is_empty() && witness.trails.keys().all(|(of, _)| of != region)
     }
 
     /// The next file may begin with lines that this one has.
@@ -246,7 +251,7 @@ impl Verifier {
                 reading.recent.pop_front();
             }
             reading.recent.push_back(digest);
-            if event.event_type != NOTE {
+            if event.event_type != NOTE || event.user_identity.is_some() {
                 reading.unsigned.push_back((link.sequence, link.ms));
             }
         }
@@ -282,6 +287,9 @@ impl Verifier {
         };
         match note {
             Some(Note::LinesRemoved { through, digest }) => drop(reading.removed.insert(through, digest)),
+            Some(Note::NodeStarted { .. } | Note::WritingResumed { .. }) => {
+                reading.resumed_ms = reading.report.last_ms
+            }
             Some(Note::Checkpoint(checkpoint)) => {
                 let head = &checkpoint.head;
                 let own = reading.digest(head.sequence.min(reading.report.last));

@@ -276,6 +276,8 @@ impl Writer {
             }
             before
         };
+        // What is signed from now on is a line of this one, which outlasts the others.
+        self.shared.standing().head = None;
         self.file = Some(file);
         self.written = 0;
         if before.next() > before.first && self.closed.send(before).is_err() {

@@ -34,12 +34,18 @@ const TRAILS: &[Column] = &[
 /// Which trails of a region are read, and what they are held against.
 #[derive(Args, Debug, Default)]
 pub(crate) struct Sources {
-    /// Leave out a node that is down; may be repeated
-    #[arg(long, value_name = "NODE")]
-    without: Vec<u64>,
+    /// Leave out a node that is down or gone, also one of the witness; may be repeated
+    #[arg(long, value_name = "REGION/NODE")]
+    without: Vec<String>,
     /// Hold them against what another region has seen of them: that finds it if all disks of this one were put back
     #[arg(long, value_name = "CONTEXT")]
     witness: Option<String>,
+}
+
+impl Sources {
+    fn has(&self, region: &str, node: u64) -> bool {
+        !self.without.contains(&format!("{region}/{node}"))
+    }
 }
 
 /// Checks the trails of all nodes.
@@ -79,24 +85,24 @@ async fn checked(
     let witness = match &sources.witness {
         Some(context) => {
             let connection = session.admin_of(context, TIMEOUT)?;
-            read_all(&connection, &[], &Verifier::new(), &mut |_| Ok(())).await?
+            Some(read_all(&connection, sources, None, &mut |_| Ok(())).await?)
         }
-        None => Verifier::new(),
+        None => None,
     };
-    let verifier = read_all(&session.admin(TIMEOUT)?, &sources.without, &witness, take).await?;
-    let mut report = verifier.finish();
-    report
-        .findings
-        .retain(|finding| !sources.without.contains(&finding.trail.1));
-    report.findings.extend(witness.finish().findings);
+    let mut report = read_all(&session.admin(TIMEOUT)?, sources, witness.as_ref(), take)
+        .await?
+        .finish();
+    let findings = &mut report.findings;
+    findings.extend(witness.into_iter().flat_map(|witness| witness.finish().findings));
+    findings.retain(|finding| sources.has(&finding.trail.0, finding.trail.1));
     Ok(report)
 }
 
 /// Reads the trails of a region's nodes, line by line, up to where they went when it began.
 async fn read_all(
     connection: &Connection,
-    without: &[u64],
-    witness: &Verifier,
+    sources: &Sources,
+    witness: Option<&Verifier>,
     take: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Verifier, Failure> {
     let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
@@ -110,11 +116,16 @@ async fn read_all(
     let key = identity.identity.unwrap_or_default().signing_public_key;
     let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
     let mut verifier = Verifier::trusting(&key);
-    verifier.hear(witness, &status.region);
+    let region = &status.region;
+    if witness.is_some_and(|witness| !verifier.hear(witness, region)) {
+        return Err(Failure::Usage(format!(
+            "the witness has seen nothing of {region}: name another region that is paired with it"
+        )));
+    }
     // Of each node the next line, and the last that is wanted.
     let mut left = BTreeMap::new();
     let nodes = status.members.iter().map(|member| member.node_id);
-    for node in nodes.filter(|node| !without.contains(node)) {
+    for node in nodes.filter(|node| sources.has(region, *node)) {
         left.insert(node, (1, read(connection, node, 1).await?.last));
     }
     while let Some((node, (from, last))) = left.iter_mut().find(|(_, (from, last))| from <= last) {
@@ -133,7 +144,7 @@ async fn read_all(
         }
         // A node that was asked later may have seen more of another: without those lines that would look cut off.
         for (node, (_, last)) in &mut left {
-            *last = verifier.seen_up_to(&status.region, *node).max(*last);
+            *last = verifier.seen_up_to(region, *node).max(*last);
         }
     }
     Ok(verifier)
