@@ -237,6 +237,9 @@ def ciphertexts_name_keys_of_any_account():
     account = other.client("sts", config=CLIENT).get_caller_identity()["Account"]
     KMS.put_key_policy(KeyId=key["KeyId"], Policy=policy(*own, {**allow("kms:Decrypt"), "Principal": {"AWS": account}}))
     assert theirs.decrypt(CiphertextBlob=sealed)["Plaintext"] == b"x"
+    same = allow("kms:ReEncrypt*", Principal={"AWS": account}, Condition={"Bool": {"kms:ReEncryptOnSameKey": "true"}})
+    KMS.put_key_policy(KeyId=key["KeyId"], Policy=policy(*own, same))
+    theirs.re_encrypt(CiphertextBlob=sealed, DestinationKeyId=key["Arn"])
     message = refused(DENIED, kms_of(user("reader")).decrypt, CiphertextBlob=sealed)
     assert message.endswith("because no identity-based policy allows the kms:Decrypt action"), message
 
@@ -431,6 +434,50 @@ def a_session_with_a_long_managed_policy_is_good_in_other_regions():
     refused(DENIED, there.list_aliases)
 
 
+def what_narrows_a_request_is_heeded_or_refused():
+    key, service = {"KeyId": new_key()["Arn"]}, "s3.amazonaws.com"
+    grant = {**key, "GranteePrincipal": ROOT, "Operations": ["Encrypt"]}
+    for call, parameters in [
+        (KMS.create_grant, {**grant, "Constraints": {"SourceArn": f"arn:aws:sqs:{HERE}:{ACCOUNT}:orders"}}),
+        (KMS.create_grant, {**grant, "RetiringServicePrincipal": service}),
+        (KMS.list_grants, {**key, "GranteeServicePrincipal": service}),
+    ]:
+        refused("UnsupportedOperationException", call, **parameters)
+    role = open_role("narrowed", allow("sts:*"))["RoleArn"]
+    for name in ("temporary", "lasting"):
+        made = IAM.create_policy(PolicyName=name, Path=f"/{name}/", PolicyDocument=policy(allow("kms:ListKeys")))
+        IAM.attach_role_policy(RoleName="narrowed", PolicyArn=made["Policy"]["Arn"])
+    listed = IAM.list_attached_role_policies(RoleName="narrowed", PathPrefix="/temporary/")["AttachedPolicies"]
+    assert [one["PolicyName"] for one in listed] == ["temporary"], listed
+
+    def simulated(named, **more):
+        guard = policy(allow("kms:Encrypt", Principal={"AWS": named}))
+        asked = {"PolicySourceArn": role, "ActionNames": ["kms:Encrypt"], "ResourcePolicy": guard}
+        return IAM.simulate_principal_policy(**asked, **more)["EvaluationResults"][0]["EvalDecision"]
+
+    another = f"arn:aws:iam::{ACCOUNT}:user/another"
+    assert simulated(role) == simulated(another, CallerArn=another) == "allowed"
+    assert simulated(role, PermissionsBoundaryPolicyInputList=[policy(allow("sts:*"))]) == "implicitDeny"
+
+
+def other_spellings_and_former_names_give_nothing():
+    guarded = deny("iam:*", {"ForAnyValue:StringEquals": {"aws:TagKeys": "team"}})
+    by_name = [allow("kms:ListKeys", Condition={"StringLike": {f"aws:{name}": "*speller"}}) for name in ("username", "PrincipalArn")]
+    own = user("speller", allow("iam:*agUser"), allow("iam:UpdateGroup", f"arn:aws:iam::{ACCOUNT}:group/dev-*"), guarded, *by_name)
+    iam = own.client("iam", config=CLIENT)
+    IAM.tag_user(UserName="speller", Tags=[{"Key": "team", "Value": "shop"}])
+    iam.tag_user(UserName="speller", Tags=[{"Key": "shift", "Value": "night"}])
+    refused("AccessDenied", iam.tag_user, UserName="speller", Tags=[{"Key": "TEAM", "Value": "bank"}])
+    refused("AccessDenied", iam.untag_user, UserName="speller", TagKeys=["TEAM"])
+    IAM.create_group(GroupName="dev-a")
+    iam.meta.events.register("before-call.iam.UpdateGroup", lambda params, **_: params["body"].update(NewUserName="dev-b"))
+    refused("AccessDenied", iam.update_group, GroupName="dev-a", NewGroupName="chiefs")
+    kms = kms_of(session_with(own.client("sts", config=CLIENT).get_session_token()["Credentials"]))
+    kms.list_keys()
+    IAM.update_user(UserName="speller", NewUserName="moved-on")
+    refused(DENIED, kms.list_keys)
+
+
 PROMISES = [
     users_and_what_they_have_are_managed,
     managed_policies_have_versions,
@@ -449,6 +496,8 @@ PROMISES = [
     conditions_see_what_is_made_however_it_is_asked_for,
     transitive_tags_and_the_source_identity_last_through_a_chain_of_roles,
     a_session_with_a_long_managed_policy_is_good_in_other_regions,
+    what_narrows_a_request_is_heeded_or_refused,
+    other_spellings_and_former_names_give_nothing,
 ]
 
 for promise in PROMISES:

@@ -114,7 +114,10 @@ def conditions_read_what_is_proved():
     # Conditions read whole seconds.
     time.sleep(1)
     refused(kms_for(session).encrypt, **use)
-    kept("a session that was revoked is not made new by a service")
+    iam.delete_role_policy(RoleName="reader", PolicyName="p")
+    iam.delete_role(RoleName="reader")
+    assert acts(service(), signed_head("s3", session=session))[0] == 403
+    kept("a session that was revoked, or whose role is gone, is not made new by a service")
 
 
 def blocked():

@@ -163,8 +163,9 @@ impl<'a> RequestFacts<'a> {
             }
         }
         match name {
-            "principalarn" => match (role_session, self.identity.user) {
-                (Some(_), Some(role)) => one(role.arn()),
+            "principalarn" => match (session, self.identity.user) {
+                // As it is now: a user may have got another name or path since.
+                (Some(_), Some(row)) => one(row.arn()),
                 _ => Fact::One(arn.into()),
             },
             "principalaccount" => one(context.caller.principal().account().to_string()),
@@ -181,7 +182,10 @@ impl<'a> RequestFacts<'a> {
                 None => Fact::One(id.into()),
             },
             "username" if role_session.is_some() => Fact::Absent,
-            "username" => Fact::One(arn.rsplit('/').next().unwrap_or_default().into()),
+            "username" => match session.and(self.identity.user) {
+                Some(user) => Fact::One(user.name.as_str().into()),
+                None => Fact::One(arn.rsplit('/').next().unwrap_or_default().into()),
+            },
             "tokenissuetime" => session.map_or(Fact::Absent, |session| one(iso_8601(session.begun))),
             "sourceidentity" => {
                 let identity = session.and_then(|session| session.lasting.source_identity.as_deref());

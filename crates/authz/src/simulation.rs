@@ -2,7 +2,7 @@
 
 use crate::identity::{Identity, policy_name};
 use kms_domain::iam::IamResource;
-use kms_domain::vocabulary::AccountId;
+use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{Guard, State};
 use kms_policy::{
     Caller, CallerKind, Decision, Document, Fact, Facts, Policies, Request, ResourcePolicy, decide,
@@ -29,6 +29,8 @@ pub struct Simulated<'a> {
     pub context: &'a BTreeMap<String, Vec<String>>,
     /// The policy of the resource, if it has one.
     pub resource_policy: Option<&'a Document>,
+    /// The user whom that policy is to see, if it is another.
+    pub caller_arn: Option<&'a str>,
     /// Policies that are to count beside those that there are.
     pub documents: &'a [Document],
     /// A boundary in the place of the present one.
@@ -81,11 +83,29 @@ impl<'s> Rights<'s> {
             .split(':')
             .nth(4)
             .filter(|account| account.len() == 12);
+        let role = self.identity.user.filter(|row| row.kind() == IamKind::Role);
+        let session = role.map(|role| {
+            format!(
+                "arn:aws:sts::{}:assumed-role/{}/simulated",
+                role.account, role.name
+            )
+        });
+        let (arn, kind) = match (asked.caller_arn.filter(|arn| *arn != self.arn), &session) {
+            (Some(another), _) => (another, CallerKind::User { id: "" }),
+            (None, Some(session)) => (
+                session.as_str(),
+                CallerKind::Session {
+                    role_arn: &self.arn,
+                    role_id: id,
+                },
+            ),
+            (None, None) => (self.arn.as_str(), CallerKind::User { id }),
+        };
         let request = Request {
             caller: Caller {
                 account: &self.account,
-                arn: &self.arn,
-                kind: CallerKind::User { id },
+                arn,
+                kind,
             },
             action: asked.action,
             resource: asked.resource,

@@ -19,7 +19,7 @@ NEEDED_ALL_THE_SAME = {
     "RetireGrant": {"GrantToken"},
 }
 
-# Members of inputs that name AWS's own services, of which there are none: the service does not know them.
+# Members of inputs that name AWS's own services, of which there are none: the service refuses them.
 OF_SERVICES = {"GranteeServicePrincipal", "RetiringServicePrincipal"}
 
 _NO_RECIPIENT = "a Recipient is refused until supported"

@@ -123,6 +123,7 @@ impl Create {
         let constraints = GrantConstraints {
             encryption_context_subset: parse::encryption_context(&self.context_subset)?,
             encryption_context_equals: parse::encryption_context(&self.context_equals)?,
+            source_arn: None,
         };
         let request = CreateGrantRequest {
             key_id: self.key.clone(),
@@ -150,7 +151,7 @@ async fn list(session: &Session, key: &str, grantee: Option<&String>, page: &Pag
                 grantee_principal: grantee.cloned(),
                 limit,
                 marker,
-                grant_id: None,
+                ..Default::default()
             };
             let send = async |channel, request| KmsClient::new(channel).list_grants(request).await;
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
@@ -166,6 +167,7 @@ async fn retirable(session: &Session, principal: &str, page: &Page) -> Result<()
     let answer = page
         .fetch("Grants", async |limit, marker| {
             let request = ListRetirableGrantsRequest {
+                retiring_service_principal: None,
                 retiring_principal: principal.to_owned(),
                 limit,
                 marker,

@@ -8,7 +8,7 @@ use crate::http::Forwarded;
 use crate::service::authorization::Asked;
 use crate::service::change::Decided;
 use crate::service::{Call, Service, sessions};
-use kms_authz::{Action, Authorized, Caller, Session, Via};
+use kms_authz::{Action, Authorized, Caller, Context, Session, Via};
 use kms_crypto::{KeyMaterial, SecretBytes};
 use kms_domain::command::{CreateKey, CreateServiceKey, NewMaterial};
 use kms_domain::identity::IdentityId;
@@ -76,6 +76,12 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
             ends: caller.ends.min(Timestamp(until)),
             ..caller
         };
+        // Nobody is vouched for who is blocked or gone.
+        let as_caller = Context {
+            caller: Caller::Session(session.clone().into()),
+            ..call.context.clone()
+        };
+        asked.under(&as_caller).caller().map_err(|_| unproven())?;
         let account = session.principal.account();
         let answer = Answer::one("Credentials", shown(service, state, &session)?)
             .with("CallerArn", session.principal.to_string())
@@ -83,7 +89,7 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         Ok((answer, name, account))
     };
     let (answer, name, account) = service.look(call, begin).await?;
-    if form.get("WithKey") == Some("true") {
+    if form.flag("WithKey")? {
         make_key(service, call, &name, account).await?;
     }
     Ok(answer)

@@ -51,11 +51,19 @@ pub(super) async fn detach(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
 }
 
 pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+    let prefix = iam.form.get("PathPrefix").unwrap_or("/");
+    let is_under = |(name, arn): &(String, String)| {
+        let path = arn
+            .split_once(":policy")
+            .and_then(|(_, rest)| rest.strip_suffix(name));
+        path.is_some_and(|path| path.starts_with(prefix))
+    };
     iam.look_at(iam.target(kind)?, |state, row| {
         let mut attached: Vec<_> = row
             .attached_policies
             .iter()
             .filter_map(|id| name_and_arn(state, id))
+            .filter(is_under)
             .collect();
         attached.sort();
         let entry = |(name, arn): (String, String)| Answer::one("PolicyName", name).with("PolicyArn", arn);

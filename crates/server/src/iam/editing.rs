@@ -5,7 +5,7 @@ use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
 use crate::service::change::{Changed, Decided};
-use kms_authz::{Action, Authorized};
+use kms_authz::{Action, Authorized, Parameter, Parameters};
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
@@ -89,6 +89,11 @@ impl Iam {
         if let Some(arn) = row.as_ref().and_then(|row| self.arn_to_be(row)) {
             asked.iam(account, |_| arn)?;
         }
+        if let Some(as_kept) = row.as_ref().and_then(|row| self.tags_spelt_otherwise(row)) {
+            asked
+                .with_parameters(&as_kept)
+                .iam(account, |state| named(state).map_or_else(absent, |row| row.arn()))?;
+        }
         Ok(Found { allowed, row })
     }
 
@@ -105,12 +110,29 @@ impl Iam {
         (is_new && !tags.is_empty()).then_some(Action::Iam(tag))
     }
 
+    /// Tags are replaced and removed in any case, and conditions compare `aws:TagKeys` exactly: they are shown the keys as they are kept, too.
+    fn tags_spelt_otherwise(&self, row: &IamResource) -> Option<Parameters> {
+        let mut named = self.form.list("TagKeys");
+        named.extend(self.form.structures("Tags").filter_map(|tag| tag.get("Key")));
+        let is_meant = |kept: &&String| {
+            named
+                .iter()
+                .any(|name| name != kept && name.to_lowercase() == kept.to_lowercase())
+        };
+        let kept: Vec<String> = row.tags.keys().filter(is_meant).cloned().collect();
+        (!kept.is_empty()).then(|| {
+            let mut parameters = Parameters::default();
+            parameters.add("aws:tagkeys", Parameter::Many(kept));
+            parameters
+        })
+    }
+
     /// The ARN that a resource would have if the request gave it another name or path.
     fn arn_to_be(&self, row: &IamResource) -> Option<String> {
-        let name = self
-            .form
-            .get("NewUserName")
-            .or_else(|| self.form.get("NewGroupName"));
+        let name = self.form.get(match row.kind() {
+            IamKind::Group => "NewGroupName",
+            _ => "NewUserName",
+        });
         let path = self.form.get("NewPath");
         (name.is_some() || path.is_some()).then(|| {
             let (kind, path) = (row.kind().as_str(), path.unwrap_or(&row.path));

@@ -72,6 +72,20 @@ const PARAMETERS: &[&str] = &[
     "WithKey",
 ];
 
+/// Those that are lists of texts, and of structures.
+const LISTS: &[&str] = &[
+    "ActionNames",
+    "ClientIDList",
+    "Filter",
+    "PermissionsBoundaryPolicyInputList",
+    "PolicyInputList",
+    "ResourceArns",
+    "TagKeys",
+    "ThumbprintList",
+    "TransitiveTagKeys",
+];
+const STRUCTURES: &[&str] = &["ContextEntries", "PolicyArns", "Tags"];
+
 const REPEATED_TAG: &str = "Duplicate tag keys found. Please note that Tag keys are case insensitive.";
 
 /// Parameters by name.
@@ -101,6 +115,42 @@ impl Form {
             let name: String = name.chars().take(64).collect();
             Err(KmsError::Validation(format!("{name} is no parameter of IAM")).into())
         })
+    }
+
+    /// Refuses a list of which something would not be read: a session would be without its policy, a tag would stay.
+    ///
+    /// # Errors
+    /// With the name of the first, and how it is written.
+    pub(super) fn check_lists(&self) -> Result<(), OperationError> {
+        let texts = LISTS.iter().map(|list| (*list, self.list(list).len(), ""));
+        let structures = STRUCTURES
+            .iter()
+            .map(|list| (*list, self.structures(list).count(), ".NAME"));
+        for (list, length, within) in texts.chain(structures) {
+            let is_read = |(name, value): (&String, &String)| match name.splitn(4, '.').collect::<Vec<_>>()[..]
+            {
+                [other, ..] if other != list => true,
+                // As SDKs send an empty one.
+                [_] => value.is_empty(),
+                [_, "member", place, ref rest @ ..] => {
+                    place.parse().is_ok_and(|place| (1..=length).contains(&place))
+                        && rest.is_empty() == within.is_empty()
+                }
+                _ => false,
+            };
+            if !self
+                .0
+                .iter()
+                .filter(|(name, _)| name.starts_with(list))
+                .all(is_read)
+            {
+                let text = format!(
+                    "{list} is a list: {list}.member.1{within}, {list}.member.2{within}, at most {MEMBERS_MAX}"
+                );
+                return Err(KmsError::Validation(text).into());
+            }
+        }
+        Ok(())
     }
 
     /// All of them, in order: what tells a request from another.
@@ -172,6 +222,14 @@ impl Form {
         found
             .map(Some)
             .ok_or_else(|| KmsError::Validation(format!("{name} is one of {}", known.join(", "))).into())
+    }
+
+    /// A boolean; false where it is left out.
+    pub(super) fn flag(&self, name: &str) -> Result<bool, OperationError> {
+        let given = self
+            .get(name)
+            .map_or(Ok(false), |text| text.to_lowercase().parse());
+        given.map_err(|_| KmsError::Validation(format!("{name} is true or false")).into())
     }
 
     /// The texts of a list.
@@ -286,6 +344,31 @@ mod tests {
         let form = form(&[("Tags.member.1.Key", "Team"), ("Tags.member.2.Key", "team")]);
         let text = form.tags().unwrap_err().to_string();
         assert!(text.starts_with("Duplicate tag keys found."), "{text}");
+    }
+
+    #[test]
+    fn lists_and_booleans_are_read_whole_or_refused() {
+        for read in [
+            ("TagKeys", ""),
+            ("TagKeys.member.1", "a"),
+            ("PolicyArns.member.1.arn", "a"),
+        ] {
+            assert_eq!(form(&[read]).check_lists(), Ok(()));
+        }
+        for name in [
+            "TagKeys",
+            "TagKeys.1",
+            "TagKeys.member.2",
+            "PolicyArns.member.1",
+            "PolicyArns.member.0.arn",
+        ] {
+            assert!(form(&[(name, "a")]).check_lists().is_err(), "{name}");
+        }
+        let flag = |text| form(&[("SetAsDefault", text)]).flag("SetAsDefault").ok();
+        assert_eq!(
+            ["True", "false", "yes"].map(flag),
+            [Some(true), Some(false), None]
+        );
     }
 
     #[test]

@@ -183,7 +183,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, usage) = (iam.account(), Usage::wanted(&iam.form)?);
     let scope = iam.form.one_of("Scope", &["All", "AWS", "Local"])?;
     let prefix = iam.form.get("PathPrefix").unwrap_or("/");
-    let only_attached = iam.form.get("OnlyAttached") == Some("true");
+    let only_attached = iam.form.flag("OnlyAttached")?;
     let list = |asked: &Asked<'_, IamOperation>| {
         let allowed = asked.iam(account, |_| format!("arn:aws:iam::{account}:policy{prefix}"))?;
         let state = allowed.state();
@@ -240,7 +240,7 @@ pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
 pub(super) async fn create_version(iam: &Iam) -> Result<Answer, OperationError> {
     let target = iam.target(IamKind::Policy)?;
     let document = iam.policy_document(MANAGED_POLICY_CHARS_MAX)?;
-    let is_default = iam.form.get("SetAsDefault") == Some("true");
+    let is_default = iam.form.flag("SetAsDefault")?;
     let edit = |_: &State, row: &mut IamResource| {
         row.last_version += 1;
         let version = PolicyVersion {

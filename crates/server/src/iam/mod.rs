@@ -90,6 +90,7 @@ macro_rules! operations {
                 call: Arc<Call<IamOperation>>,
                 form: Form,
             ) -> Result<Answer, OperationError> {
+                form.check_lists()?;
                 let parameters = form.parameters_of(call.action.name);
                 let iam = Self { service, call, form, parameters };
                 match iam.call.action.name {

@@ -58,6 +58,7 @@ pub(crate) async fn begin_session(
     call: &Call<StsOperation>,
     form: &Form,
 ) -> Result<Answer, OperationError> {
+    form.check_lists()?;
     match (call.action.0, &call.context.caller) {
         (ACT_FOR_CALLER, _) => act_for_caller(service, call, form).await,
         ("GetSessionToken", _) => get_session_token(service, call, form).await,

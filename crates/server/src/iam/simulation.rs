@@ -17,6 +17,7 @@ struct Questions<'f> {
     resources: Vec<&'f str>,
     context: BTreeMap<String, Vec<String>>,
     resource_policy: Option<Document>,
+    caller_arn: Option<&'f str>,
     documents: Vec<Document>,
     boundaries: Vec<Document>,
 }
@@ -66,6 +67,7 @@ impl Iam {
             resource_policy: resource_policy
                 .map(|text| read_policy(text, Kind::Key))
                 .transpose()?,
+            caller_arn: self.form.get("CallerArn"),
             documents: self.documents("PolicyInputList")?,
             boundaries: self.documents("PermissionsBoundaryPolicyInputList")?,
         })
@@ -151,6 +153,7 @@ fn answered(questions: &Questions<'_>, rights: &Rights<'_>) -> Result<Answer, Op
                 resource,
                 context: &questions.context,
                 resource_policy: questions.resource_policy.as_ref(),
+                caller_arn: questions.caller_arn,
                 documents: &questions.documents,
                 boundary: questions.boundaries.first(),
             });

@@ -195,6 +195,16 @@ pub fn no_recipient(recipient: Option<&v1::RecipientInfo>) -> Result<(), KmsErro
     }
 }
 
+/// There are no grants for services. Without such a member a grant, or a list of them, would be wider than its caller wants.
+pub fn not_for_services(member: &str, given: Option<&String>) -> Result<(), KmsError> {
+    match given {
+        None => Ok(()),
+        Some(_) => Err(KmsError::UnsupportedOperation(format!(
+            "{member} is not supported by this service."
+        ))),
+    }
+}
+
 /// Tags in the caller's order, within the lengths of the service model; their other rules are the state machine's.
 pub fn tags(tags: Vec<v1::Tag>) -> Result<Vec<(String, String)>, KmsError> {
     for (position, tag) in tags.iter().enumerate() {

@@ -66,11 +66,13 @@ impl Service {
             call,
             |asked| {
                 let (member, id) = ("destinationKeyId", &request.destination_key_id);
-                let source = open
-                    .key_id
-                    .map(str::to_owned)
-                    .or_else(|| key_of_ciphertext(open.ciphertext));
-                let is_one = source.is_some_and(|source| names_one_key(asked, &source, id));
+                let source = match open.key_id {
+                    Some(named) => named.parse().ok(),
+                    None => key_of_ciphertext(asked, open.ciphertext),
+                };
+                let is_one = source
+                    .zip(id.parse().ok())
+                    .is_some_and(|(from, to)| asked.is_one_key(&from, &to));
                 let (of_source, of_destination) = (parameters(from, is_one), parameters(to, is_one));
                 let destination = asked
                     .to(Action::ReEncryptTo)

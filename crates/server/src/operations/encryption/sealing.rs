@@ -11,7 +11,9 @@ use kms_crypto::{CryptoError, KeyMaterial, MaterialName, SecretBytes, rsa_oaep, 
 use kms_domain::KmsError;
 use kms_domain::key::{KeyName, Material};
 use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
-use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext, KeyId, KeyUsage, MaterialId};
+use kms_domain::vocabulary::{
+    EncryptionAlgorithm, EncryptionContext, KeyId, KeyReference, KeyUsage, MaterialId,
+};
 use std::sync::Arc;
 
 const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key that does not exist, does not exist in this \
@@ -239,10 +241,10 @@ fn oaep_refusal(key: &EncryptionKey, error: CryptoError) -> OperationError {
     }
 }
 
-/// The id of the key that a ciphertext of a symmetric key names.
-pub(super) fn key_of_ciphertext(ciphertext: &[u8]) -> Option<String> {
+/// The key that a ciphertext of a symmetric key names.
+pub(super) fn key_of_ciphertext(asked: &Asked<'_>, ciphertext: &[u8]) -> Option<KeyReference> {
     let header = symmetric::CiphertextHeader::parse(ciphertext).ok()?;
-    Some(header.key_id.to_string())
+    Some(asked.key_with_id(header.key_id).0)
 }
 
 /// The key that a ciphertext names by its id, whoever owns it. If it is gone, or another account's that does not let the caller in, its

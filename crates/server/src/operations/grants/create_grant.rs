@@ -2,7 +2,9 @@
 
 use super::shown::token_of;
 use crate::errors::OperationError;
-use crate::service::validation::{constraint, grant_tokens, one_of, text_within, unless_dry_run};
+use crate::service::validation::{
+    constraint, grant_tokens, not_for_services, one_of, text_within, unless_dry_run,
+};
 use crate::service::{Call, Service};
 use kms_authz::Parameter;
 use kms_authz::key_policy::principal_named;
@@ -23,6 +25,14 @@ impl Service {
         call: &Call,
         request: v1::CreateGrantRequest,
     ) -> Result<v1::CreateGrantResponse, OperationError> {
+        not_for_services(
+            "GranteeServicePrincipal",
+            request.grantee_service_principal.as_ref(),
+        )?;
+        not_for_services(
+            "RetiringServicePrincipal",
+            request.retiring_service_principal.as_ref(),
+        )?;
         grant_tokens(&request.grant_tokens)?;
         let operations = operations(&request.operations)?;
         let limits = constraint_of(request.constraints.as_ref())?;
@@ -100,6 +110,7 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
     let Some(given) = given else {
         return Ok(None);
     };
+    not_for_services("SourceArn", given.source_arn.as_ref())?;
     let (equals, subset) = (&given.encryption_context_equals, &given.encryption_context_subset);
     let (is_subset, context) = match (equals.is_empty(), subset.is_empty()) {
         (true, true) => return Ok(None),

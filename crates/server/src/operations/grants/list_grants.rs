@@ -4,7 +4,7 @@ use super::shown::entry;
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
 use crate::service::page::Listing;
-use crate::service::validation::KeyForms;
+use crate::service::validation::{KeyForms, not_for_services};
 use crate::service::{Call, Service};
 use kms_domain::grant::Grant;
 use kms_domain::vocabulary::GrantId;
@@ -18,6 +18,10 @@ impl Service {
         call: &Call,
         request: v1::ListGrantsRequest,
     ) -> Result<v1::ListGrantsResponse, OperationError> {
+        not_for_services(
+            "GranteeServicePrincipal",
+            request.grantee_service_principal.as_ref(),
+        )?;
         let listing = Listing::new("ListGrants", call.account(), request.limit, 50, 1_000)?;
         let after: Option<GrantId> = self.position(&listing, request.marker.as_deref())?;
         let wanted = request.grant_id.as_deref().map(grant_id).transpose()?;

@@ -4,7 +4,7 @@ use super::shown::entry;
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
 use crate::service::page::Listing;
-use crate::service::validation::text_within;
+use crate::service::validation::{not_for_services, text_within};
 use crate::service::{Call, Service};
 use kms_authz::key_policy::principal_named;
 use kms_domain::grant::Grant;
@@ -18,6 +18,10 @@ impl Service {
         call: &Call,
         request: v1::ListRetirableGrantsRequest,
     ) -> Result<v1::ListGrantsResponse, OperationError> {
+        not_for_services(
+            "RetiringServicePrincipal",
+            request.retiring_service_principal.as_ref(),
+        )?;
         let arn = &request.retiring_principal;
         text_within("retiringPrincipal", arn, 1, 256)?;
         let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;

@@ -28,6 +28,7 @@ pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::Gr
         v1::GrantConstraints {
             encryption_context_subset: subset,
             encryption_context_equals: equals,
+            source_arn: None,
         }
     });
     v1::GrantListEntry {
