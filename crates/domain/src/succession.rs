@@ -13,8 +13,11 @@
 use crate::council::{CouncilMember, Resolution};
 use crate::identity::IdentityId;
 use crate::key::{Key, KeyName};
-use crate::multi_region::{Homed, MultiRegion, RecordId, Role, is_held_where_needed, to_be_asked};
+use crate::multi_region::{
+    Homed, LEARN_FIRST, MultiRegion, RecordId, Role, is_held_where_needed, to_be_asked,
+};
 use crate::planted::{Fault, is_planted};
+use crate::rows::Refusal;
 use crate::vocabulary::{Epoch, Incarnation, KeyArn, RegionName, Timestamp, first_counter};
 use crate::{KmsError, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +31,12 @@ const YIELDS_LAST_LEVEL: u32 = 5;
 
 /// How often the heir may refuse an account or access key of this region before nobody waits for that any more.
 const REFUSALS_WAITED_FOR: u32 = 8;
+
+/// The same where the heir holds the row as a lost home's, and would take it a second time: some two hours.
+const LEARNING_WAITED_FOR: u32 = 32;
+
+/// From this feature level on a user counts as taken over with the access key from which it was made.
+const USERS_TAKEN_LEVEL: u32 = 9;
 
 /// A region that the council has named lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -219,9 +228,24 @@ impl State {
         match self.has_lost_home(row.home(), row.revision()) {
             true => self.heir_of(row) == Some(own),
             false => {
-                self.is_unfenced() && row.home() == own && row.revision() < first_counter(self.generation())
+                let is_older = row.home() == own && row.revision() < first_counter(self.generation());
+                is_older && (self.is_unfenced() || self.may_be_made_twice(row))
             }
         }
+    }
+
+    /// Whether a row is a user that was made here for an access key which a lost region had: that one may have made it, too, and gives way
+    /// only to a revision that says "taken over".
+    fn may_be_made_twice(&self, row: &dyn Homed) -> bool {
+        let IdentityId::IamResource(user) = row.id() else {
+            return false;
+        };
+        let generation = |revision: u64| revision / first_counter(1);
+        let key = user.access_key().filter(|_| self.has_level(USERS_TAKEN_LEVEL));
+        let key = key.and_then(|id| self.access_key(&id));
+        key.is_some_and(|key| {
+            key.home == *row.home() && generation(key.revision) > generation(row.revision())
+        })
     }
 
     /// Whether a region is the heir of lost homes, some of which it has not taken yet.
@@ -244,7 +268,11 @@ impl State {
             .into_iter()
             .flat_map(|heir| self.outbox_of(heir, None));
         // One that has been refused for minutes is no matter of this loss.
-        let due = due.filter(|row| row.refusal.as_ref().is_none_or(|r| r.count < REFUSALS_WAITED_FOR));
+        let is_waited_for = |refusal: &Refusal| match refusal.reason.ends_with(LEARN_FIRST) {
+            true => refusal.count < LEARNING_WAITED_FOR,
+            false => refusal.count < REFUSALS_WAITED_FOR,
+        };
+        let due = due.filter(|row| row.refusal.as_ref().is_none_or(is_waited_for));
         let mut due = due.filter_map(|row| match row.record {
             RecordId::Identity(id) => self.home_row(id),
             RecordId::Key(_) => None,

@@ -13,6 +13,9 @@ use crate::vocabulary::{AccountId, RegionName, first_counter};
 use crate::{Changes, KmsError, State};
 use std::sync::Arc;
 
+/// Said to a new home that is followed as soon as it has heard a report.
+pub(crate) const LEARN_FIRST: &str = "is to learn first what is known here";
+
 /// A row with a home, of whatever kind.
 pub(crate) trait Homed {
     /// Which row.
@@ -75,10 +78,7 @@ pub(super) fn examine_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), 
         check_home(offered.home(), held.home())?;
     } else if offered.home() != held.home() && state.outbox_row(offered.home(), &held.id().into()).is_some() {
         // It may take a right away.
-        return Err(refused(format!(
-            "{} is to learn first what is known here",
-            offered.home()
-        )));
+        return Err(refused(format!("{} {LEARN_FIRST}", offered.home())));
     }
     check_revision(&held.without_secret(), offered)?;
     if is_lost && replaces(state, offered, held) {

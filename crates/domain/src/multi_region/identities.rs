@@ -6,7 +6,7 @@
 
 use super::examine::address_problem;
 use super::home_row::{
-    HomeRow, Homed, check_home, examine_row, is_reported, is_to_learn, note_report, refused,
+    HomeRow, Homed, LEARN_FIRST, check_home, examine_row, is_reported, is_to_learn, note_report, refused,
 };
 use super::identity_record::{
     AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
@@ -404,7 +404,7 @@ pub(crate) fn adopt_identity(
     };
     if is_to_learn {
         tell_only(state, changes, home, shipment.record.id());
-        return refused(format!("{home} is to learn first what is known here"));
+        return refused(format!("{home} {LEARN_FIRST}"));
     }
     // What was to be told is out of date.
     let id = shipment.record.id().into();

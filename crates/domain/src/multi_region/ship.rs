@@ -309,9 +309,13 @@ fn known(material: &Material) -> KnownMaterial {
 /// Materials for one shipment in the order in which they were made, and whether they are all that the peer lacks. The
 /// current and the prepared one are among them before any other, because the record cannot be adopted without them.
 fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<&'a Arc<Material>>, bool) {
+    // Who gets the role takes it that its giver has all. One that was lost may have imported material of its own from that time.
+    let replica = key.multi_region.as_ref().and_then(|copy| copy.replicas.get(peer));
+    let is_unsure =
+        key.origin == KeyOrigin::External && replica.is_some_and(|replica| replica.acknowledged.is_none());
     let missing: Vec<&Arc<Material>> = state
         .materials_of(key.name, 0)
-        .filter(|material| !material.held_by.contains(peer))
+        .filter(|material| is_unsure || !material.held_by.contains(peer))
         .collect();
     if missing.len() <= MATERIALS_PER_SHIPMENT_MAX {
         return (missing, true);

@@ -68,6 +68,12 @@ impl IamId {
         Self::of(IamKind::User, digits)
     }
 
+    /// The access key that would have brought this user.
+    pub(crate) fn access_key(&self) -> Option<AccessKeyId> {
+        let id = format!("AKIA{}", self.as_str().get(PREFIX_CHARS..Self::CHARS - 1)?);
+        id.parse().ok().filter(|id| Self::of_access_key(id) == *self)
+    }
+
     fn of(kind: IamKind, digits: [u8; Self::CHARS - PREFIX_CHARS]) -> Self {
         let mut id = [0; Self::CHARS];
         let (prefix, rest) = id.split_at_mut(PREFIX_CHARS);

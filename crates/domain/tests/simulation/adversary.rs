@@ -277,6 +277,14 @@ impl World {
         else {
             return;
         };
+        // Lives that are not known yet look alike: that would be its word on its own replica.
+        if copy
+            .replicas
+            .get(&name)
+            .is_some_and(|own| own.incarnation == life)
+        {
+            return;
+        }
         let materials_held = self.regions[victim]
             .state
             .materials_of(key.name, 0)

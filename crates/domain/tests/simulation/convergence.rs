@@ -2,13 +2,16 @@
 
 use super::network::Weather;
 use super::region::SimRegion;
+use super::restoring::LEVEL;
 use super::world::World;
-use kms_domain::State;
+use kms_domain::command::RaiseFeatureLevel;
 use kms_domain::commands::IAM_LEVEL;
+use kms_domain::identity::IdentityId;
 use kms_domain::key::{Key, KeyName};
 use kms_domain::multi_region::{RecordId, Role, SharedRecord, shared_record};
 use kms_domain::rows::AccessKeyStatus;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
+use kms_domain::{Command, State};
 use std::collections::BTreeSet;
 
 /// Rounds within which everything must have settled.
@@ -32,12 +35,29 @@ impl World {
             if self.round() {
                 return round;
             }
+            if round == ROUNDS_MAX / 2 {
+                self.upgrade_where_users_are_refused();
+            }
         }
         panic!(
             "seed {}: not settled after {ROUNDS_MAX} rounds:\n{}",
             self.seed,
             self.what_is_due()
         );
+    }
+
+    /// At feature levels 7 and 8 a user that a lost region and its heir have both made stays in dispute.
+    fn upgrade_where_users_are_refused(&mut self) {
+        for here in 0..self.regions.len() {
+            let state = self.regions[here].state.clone();
+            let mut due = state.peers().flat_map(|peer| state.outbox_of(&peer.name, None));
+            if due.any(|row| {
+                matches!(row.record, RecordId::Identity(IdentityId::IamResource(_))) && row.refusal.is_some()
+            }) {
+                let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: LEVEL });
+                self.propose_now(here, raise).unwrap();
+            }
+        }
     }
 
     /// One round: a Pulse everywhere, every due shipment once, and all that follows. True when nothing was due.

@@ -25,6 +25,14 @@ fn no_seed_breaks_a_safety_property_and_every_one_converges() {
     }
 }
 
+/// Their recipes are in tests/README.md.
+#[test]
+fn rare_histories_that_once_did_not_converge_do() {
+    for seed in [2_814, 3_589, 5_329, 5_994, 7_942] {
+        run(seed, None);
+    }
+}
+
 /// One run; of one that fails, so many of the last steps are shown.
 pub(super) fn run(seed: u64, trace_lines_max: Option<usize>) -> Census {
     let regions = 2 + (seed % 3) as usize;

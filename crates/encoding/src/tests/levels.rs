@@ -59,7 +59,8 @@ fn what_is_new_has_a_level_of_its_own() {
             "{name} is gone: what was written with it must be read"
         );
     }
-    assert_eq!(levels.values().max(), Some(&FEATURE_LEVEL));
+    // A level may bring rules alone.
+    assert!(levels.values().max() <= Some(&FEATURE_LEVEL));
 }
 
 /// The newest level of what a message holds.
