@@ -217,6 +217,7 @@ mod tests {
         "ShortStateHash",
         "SignedBy",
         "SignedUpTo",
+        "UnsignedCalls",
         "SigningKey",
         "SigningKeyFingerprint",
         "SigningKeySha256",

@@ -20,6 +20,9 @@ const SYNCED_BYTES_MAX: usize = 512 << 10;
 /// Blocks that are given at once to whoever reads a trail through.
 const BLOCKS_READ_MAX: usize = 16;
 
+/// What a bad sector is read as.
+const EIO: i32 = 5;
+
 /// A segment that gets no more lines.
 #[derive(Debug, Clone)]
 pub(crate) struct Closed {
@@ -143,7 +146,8 @@ impl Store {
     /// A block that is damaged has no lines, so that `verify` names them, and comes to those behind them.
     fn read_what_is_left(&self, index: &Index, block: usize) -> io::Result<Lines> {
         self.read_block(index, block).or_else(|error| {
-            if error.raw_os_error().is_some() || error.kind() == io::ErrorKind::NotFound {
+            if error.raw_os_error().is_some_and(|code| code != EIO) || error.kind() == io::ErrorKind::NotFound
+            {
                 return Err(error);
             }
             tracing::error!(first = index.first, block, %error, "a file of the audit trail is damaged");

@@ -81,6 +81,8 @@ struct Reading {
     signed_by_another: Option<u64>,
     /// When its node last began again to write.
     resumed_ms: u64,
+    /// No later line but a signature makes up for that.
+    was_overdue: bool,
     overlap: Overlap,
 }
 
@@ -122,6 +124,7 @@ impl Reading {
             self.report.signed = head.sequence;
             let covered = self.unsigned.partition_point(|(call, _)| *call <= head.sequence);
             self.unsigned.drain(..covered);
+            self.was_overdue &= covered == 0;
         }
         self.report.keys.insert(key);
         if is_read {
@@ -129,12 +132,17 @@ impl Reading {
         }
     }
 
+    fn is_overdue(&self) -> bool {
+        let since = self.unsigned.front().map(|(_, ms)| self.resumed_ms.max(*ms));
+        since.is_some_and(|ms| self.report.last_ms.saturating_sub(ms) > UNSIGNED_MS_MAX)
+    }
+
     /// From where on the trusted key does not vouch for it, although it should.
     fn unvouched(&self) -> Option<(u64, &'static str)> {
-        let is_overdue = |(_, ms): &&(u64, u64)| {
-            self.report.last_ms.saturating_sub(self.resumed_ms.max(*ms)) > UNSIGNED_MS_MAX
-        };
-        let overdue = self.unsigned.front().filter(is_overdue);
+        let overdue = self
+            .unsigned
+            .front()
+            .filter(|_| self.was_overdue || self.is_overdue());
         let foreign = self
             .signed_by_another
             .map(|at| (at, "it is signed with another key than the region's"));
@@ -226,6 +234,7 @@ impl Verifier {
             }
             None => {}
         }
+        reading.was_overdue |= reading.is_overdue();
         let expected = reading.report.last.saturating_add(1);
         let mut problem = None;
         if is_first {

@@ -50,7 +50,14 @@ async fn one_true_signature_vouches_for_nothing_behind_it() {
     assert_eq!(found(), "");
     assert_eq!(verified(&lines(&trail)).trails[&(REGION.into(), 1)].unsigned, 2);
     now.fetch_add(120_000, Ordering::Relaxed);
+    let started = Note::NodeStarted {
+        version: String::new(),
+    };
+    trail.note(&started).await.unwrap();
+    assert_eq!(found(), "", "it was down meanwhile");
+    now.fetch_add(120_000, Ordering::Relaxed);
     write(&trail, 8, 9).await;
+    trail.note(&started).await.unwrap();
     assert_eq!(
         found(),
         format!("us-east-1/1, line {}: from here on nothing is signed", signed + 2)
@@ -147,4 +154,53 @@ async fn a_file_that_was_deleted_by_hand_does_not_let_the_trail_grow_for_ever() 
     fs::remove_file(crate::store::raw_path(folder.path(), 1)).unwrap();
     write(&trail, 51, 400).await;
     until("nothing is removed", || trail.standing().removed_early > 0).await;
+}
+
+#[tokio::test]
+async fn a_flipped_bit_in_any_kind_of_file_is_named_or_changes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::open(options(folder.path())).unwrap();
+    write(&trail, 1, 200).await;
+    until("nothing is compressed", || !packed(folder.path()).is_empty()).await;
+    drop(trail);
+    let read = || {
+        let store = crate::opening::open(&options(folder.path())).unwrap().store;
+        let (mut all, mut from) = (Vec::new(), 0);
+        while let Some((lines, next)) = store.read_from(from).unwrap() {
+            all.extend(lines);
+            from = next;
+        }
+        all
+    };
+    let whole = read();
+    let mut files: Vec<_> = folder
+        .path()
+        .read_dir()
+        .unwrap()
+        .map(|file| file.unwrap().path())
+        .collect();
+    files.sort();
+    for kind in ["jsonl", "lz4", "index"] {
+        let file = files
+            .iter()
+            .find(|file| file.extension().unwrap() == kind)
+            .unwrap();
+        let bytes = fs::read(file).unwrap();
+        for _ in 0..200 {
+            let (mut flipped, bit) = (bytes.clone(), rand::random_range(0..bytes.len() * 8));
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            fs::write(file, flipped).unwrap();
+            let found = read();
+            let lines: Vec<_> = found
+                .trim_ascii_end()
+                .split(|byte| *byte == b'\n')
+                .map(<[u8]>::to_vec)
+                .collect();
+            assert!(
+                found == whole || !verified(&lines).findings.is_empty(),
+                "{kind}, bit {bit}"
+            );
+        }
+        fs::write(file, bytes).unwrap();
+    }
 }

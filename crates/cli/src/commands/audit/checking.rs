@@ -35,16 +35,22 @@ const TRAILS: &[Column] = &[
 #[derive(Args, Debug, Default)]
 pub(crate) struct Sources {
     /// Leave out a node that is down or gone, also one of the witness; may be repeated
-    #[arg(long, value_name = "REGION/NODE")]
-    without: Vec<String>,
+    #[arg(long, value_name = "REGION/NODE", value_parser = node_of_region)]
+    without: Vec<(String, u64)>,
     /// Hold them against what another region has seen of them: that finds it if all disks of this one were put back
     #[arg(long, value_name = "CONTEXT")]
     witness: Option<String>,
 }
 
+fn node_of_region(text: &str) -> Result<(String, u64), &'static str> {
+    let parts = text.split_once('/');
+    let named = parts.and_then(|(region, node)| Some((region.to_owned(), node.parse().ok()?)));
+    named.ok_or("a node is written like us-east-1/2")
+}
+
 impl Sources {
     fn has(&self, region: &str, node: u64) -> bool {
-        !self.without.contains(&format!("{region}/{node}"))
+        !self.without.contains(&(region.to_owned(), node))
     }
 }
 
