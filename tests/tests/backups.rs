@@ -528,14 +528,14 @@ async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow:
         );
     }
     // Those that serve already found the council anew like those that wait.
-    refound(&cluster, &[LOST, OTHER]).await?;
+    refound(&cluster, &[LOST, OTHER], &[]).await?;
     rotate(&cluster, LOST, &shared).await?;
     cluster.passed();
     Ok(())
 }
 
 /// Restored regions are paired anew, and two operators have them found the council; until all of them serve.
-async fn refound(cluster: &Cluster, regions: &[&str]) -> anyhow::Result<()> {
+async fn refound(cluster: &Cluster, regions: &[&str], more: &[&str]) -> anyhow::Result<()> {
     for (place, region) in regions.iter().enumerate() {
         for other in &regions[place + 1..] {
             let pair = ["region", "pair", "--with", other, "--mutual", "--yes"];
@@ -547,8 +547,16 @@ async fn refound(cluster: &Cluster, regions: &[&str]) -> anyhow::Result<()> {
         "the regions to hear each other in their new lives",
         SETTLED,
         || async {
-            let foretold = json(cluster, last, &["council", "refound", "--dry-run"])?;
-            anyhow::ensure!(foretold["Regions"].as_array().map(Vec::len) == Some(regions.len()));
+            let foretold = json(
+                cluster,
+                last,
+                &[&["council", "refound", "--dry-run"], more].concat(),
+            )?;
+            let all = foretold["Regions"].as_array().context("a list")?.iter();
+            anyhow::ensure!(
+                all.filter(|region| region["Restored"] == true).count() == regions.len(),
+                "{foretold}"
+            );
             Ok(())
         },
     )
@@ -556,7 +564,11 @@ async fn refound(cluster: &Cluster, regions: &[&str]) -> anyhow::Result<()> {
     two_operators(
         cluster,
         last,
-        &["council", "refound", "--reason", "INC-4211", "--to", first],
+        &[
+            &["council", "refound", "--reason", "INC-4211", "--to", first],
+            more,
+        ]
+        .concat(),
     )?;
     until("all regions to serve", SETTLED, || async {
         for region in regions {
@@ -605,7 +617,7 @@ async fn regions_that_were_all_restored_found_their_council_anew_and_go_on() -> 
         early.contains("pair them again") || early.contains("was not restored yet"),
         "{early}"
     );
-    refound(&cluster, &THREE_REGIONS).await?;
+    refound(&cluster, &THREE_REGIONS, &[]).await?;
     figure("all of three regions restored", &format!("{:?}", began.elapsed()));
     for (region, ciphertext) in &ciphertexts {
         let opened = decrypt(&mut any_kms(&cluster, region)?, ciphertext).await;
@@ -631,6 +643,32 @@ async fn regions_that_were_all_restored_found_their_council_anew_and_go_on() -> 
             );
         }
     }
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_council_is_founded_anew_without_a_region_that_has_no_backup() -> anyhow::Result<()> {
+    let mut cluster = TestCluster::start("without", &THREE_REGIONS, 1).await?;
+    let (left, gone) = ([LOST, OTHER], THREE_REGIONS[2]);
+    add_operator(&cluster)?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let key = create_key(&mut any_kms(&cluster, gone)?, true).await?;
+    let kept = encrypt(&mut any_kms(&cluster, gone)?, &key, b"kept").await?;
+    let mut files = Vec::new();
+    for region in left {
+        replicate(&cluster, gone, region, &key).await?;
+        files.push(back_up(&cluster, region, &format!("{region}.backup"))?.0);
+    }
+    cluster.kill_all(&cluster.nodes())?;
+    for (region, file) in left.iter().zip(&files) {
+        restore(&mut cluster, region, ["--from", file]).await?;
+    }
+    refound(&cluster, &left, &["--without", gone]).await?;
+    for region in left {
+        assert_eq!(decrypt(&mut any_kms(&cluster, region)?, &kept).await?, b"kept");
+    }
+    rotate(&cluster, LOST, &key).await?;
     cluster.passed();
     Ok(())
 }

@@ -114,10 +114,15 @@ impl Iam {
     fn tags_spelt_otherwise(&self, row: &IamResource) -> Option<Parameters> {
         let mut named = self.form.list("TagKeys");
         named.extend(self.form.structures("Tags").filter_map(|tag| tag.get("Key")));
+        let named: Vec<_> = named
+            .into_iter()
+            .map(|name| (name, name.to_lowercase()))
+            .collect();
         let is_meant = |kept: &&String| {
+            let small = kept.to_lowercase();
             named
                 .iter()
-                .any(|name| name != kept && name.to_lowercase() == kept.to_lowercase())
+                .any(|(name, in_small)| name != kept && *in_small == small)
         };
         let kept: Vec<String> = row.tags.keys().filter(is_meant).cloned().collect();
         (!kept.is_empty()).then(|| {

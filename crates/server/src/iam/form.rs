@@ -86,6 +86,9 @@ const LISTS: &[&str] = &[
 ];
 const STRUCTURES: &[&str] = &["ContextEntries", "PolicyArns", "Tags"];
 
+/// What tags and policies have in such lists.
+const MEMBERS: &[&str] = &["Key", "Value", "arn"];
+
 const REPEATED_TAG: &str = "Duplicate tag keys found. Please note that Tag keys are case insensitive.";
 
 /// Parameters by name.
@@ -133,8 +136,11 @@ impl Form {
                 // As SDKs send an empty one.
                 [_] => value.is_empty(),
                 [_, "member", place, ref rest @ ..] => {
-                    place.parse().is_ok_and(|place| (1..=length).contains(&place))
+                    let is_member = |name: &&str| MEMBERS.contains(name) || name.starts_with("ContextKey");
+                    !place.starts_with(['0', '+'])
+                        && place.parse().is_ok_and(|place: usize| place <= length)
                         && rest.is_empty() == within.is_empty()
+                        && rest.iter().all(is_member)
                 }
                 _ => false,
             };
@@ -361,6 +367,7 @@ mod tests {
             "TagKeys.member.2",
             "PolicyArns.member.1",
             "PolicyArns.member.0.arn",
+            "Tags.member.1.value",
         ] {
             assert!(form(&[(name, "a")]).check_lists().is_err(), "{name}");
         }
