@@ -17,6 +17,9 @@ use crate::frame::Route;
 use crate::key_ring::KeyRing;
 use crate::reseal::{HpkeReseal, life_of_peer, life_of_region};
 
+/// How often a user may be refused before its access keys go without it. The first time may have been just before the peer took its level.
+const USER_REFUSALS_MAX: u32 = 4;
+
 /// A request to send, and what became of the records that are not in it.
 pub(crate) struct Batch {
     pub(crate) request: pb::ShipRequest,
@@ -138,7 +141,7 @@ pub(crate) fn make_batch(
     while shipments.len() < bytes
         && let Some(record) = records.next()
     {
-        if peer_level.is_some_and(|level| level >= IAM_LEVEL) && waits_for_user(state, peer, &record) {
+        if peer_level.is_none_or(|level| level >= IAM_LEVEL) && waits_for_user(state, peer, &record) {
             results.push((record, RecordResult::Stuck(None)));
             continue;
         }
@@ -184,5 +187,10 @@ fn waits_for_user(state: &State, peer: &PeerRegion, record: &RecordId) -> bool {
     let key = key.filter(|key| key.status == AccessKeyStatus::Active && is_here(&key.home));
     let user = key.and_then(|key| key.user).map(IdentityId::IamResource);
     let untold = user.and_then(|user| state.outbox_row(&peer.name, &user.into()));
-    untold.is_some_and(|untold| untold.refusal.is_none())
+    untold.is_some_and(|untold| {
+        untold
+            .refusal
+            .as_ref()
+            .is_none_or(|refusal| refusal.count < USER_REFUSALS_MAX)
+    })
 }

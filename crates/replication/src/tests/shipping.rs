@@ -390,19 +390,13 @@ fn an_active_access_key_waits_for_its_user_and_an_inactive_one_for_nobody() {
     source.create_account(1);
     source.create_access_key(1, 1);
     let (id, peer) = (access_key_id(1), source.pinned(&destination));
-    let shipped = || {
+    let shipped = |level| {
         let records = vec![IdentityId::AccessKey(id).into()];
-        let batch = make_batch(
-            &source.state(),
-            (&peer, Some(IAM_LEVEL)),
-            records,
-            &source.keys,
-            1 << 20,
-        );
+        let batch = make_batch(&source.state(), (&peer, level), records, &source.keys, 1 << 20);
         batch.unwrap().shipped.len()
     };
-    assert_eq!(shipped(), 0);
+    assert_eq!([Some(IAM_LEVEL), None].map(shipped), [0, 0]);
     let disable = SetAccessKeyStatus { id, enabled: false };
     source.apply(Command::SetAccessKeyStatus(disable)).unwrap();
-    assert_eq!(shipped(), 1);
+    assert_eq!([Some(IAM_LEVEL), None].map(shipped), [1, 1]);
 }
