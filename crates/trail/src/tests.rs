@@ -13,6 +13,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 const REGION: &str = "us-east-1";
 const DAY_MS: u64 = 86_400_000;
@@ -63,6 +64,14 @@ fn event(user: &str, key: &str, number: u64) -> Event<'static> {
         }],
         recipient_account_id: "111122223333".into(),
         ..Event::new()
+    }
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let since = Instant::now();
+    while !holds() {
+        assert!(since.elapsed().as_secs() < 60, "{what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -416,11 +425,7 @@ async fn old_lines_are_compressed_found_as_before_and_removed_with_a_word() {
             .filter(|name| name.to_string_lossy().ends_with(kind))
             .count()
     };
-    let since = std::time::Instant::now();
-    while files(".jsonl") > 5 {
-        assert!(since.elapsed().as_secs() < 60, "nothing is compressed");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    until("nothing is compressed", || files(".jsonl") <= 5).await;
     assert!(files(".lz4") > 5);
     assert_eq!(
         trail.search(&wanted(&[Term::Resource("key-7")])).unwrap().len(),
@@ -440,11 +445,10 @@ async fn old_lines_are_compressed_found_as_before_and_removed_with_a_word() {
     );
     now.fetch_add(91 * DAY_MS, Ordering::Relaxed);
     write(&trail, 401, 401).await;
-    let since = std::time::Instant::now();
-    while trail.search(&wanted(&[Term::Resource("key-7")])).unwrap().len() > 20 {
-        assert!(since.elapsed().as_secs() < 60, "nothing is removed");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    until("nothing is removed", || {
+        trail.search(&wanted(&[Term::Resource("key-7")])).unwrap().len() <= 20
+    })
+    .await;
     let report = verified(&lines(&trail));
     assert_eq!(problems(&report), Vec::<String>::new());
     assert!(report.trails[&(REGION.to_owned(), 1)].first > 1);
@@ -535,7 +539,10 @@ static KEEPER_HELD: std::sync::RwLock<()> = std::sync::RwLock::new(());
 #[test]
 fn a_keeper_that_has_fallen_behind_removes_nothing_that_fits_compressed_and_leaves_each_segment_its_index() {
     let folder = tempfile::tempdir().unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap();
     let _inside = runtime.enter();
     let held = KEEPER_HELD.write().unwrap();
     let trail = Trail::open(Options {
@@ -547,11 +554,7 @@ fn a_keeper_that_has_fallen_behind_removes_nothing_that_fits_compressed_and_leav
     runtime.block_on(write(&trail, 1, 1_200));
     assert!(trail.standing().bytes > 650_000, "{:?}", trail.standing());
     drop(held);
-    let since = std::time::Instant::now();
-    while trail.standing().bytes > 600_000 {
-        assert!(since.elapsed().as_secs() < 60, "no room is made");
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    runtime.block_on(until("no room is made", || trail.standing().bytes <= 600_000));
     drop(trail);
     assert!(crate::store::packed_path(folder.path(), 1).exists());
     let files = folder.path().read_dir().unwrap().map(|file| file.unwrap().path());

@@ -176,9 +176,10 @@ impl Form {
         if let Some((key, name)) = read_of_iam(operation) {
             let many: Vec<String> = self.list(name).into_iter().map(str::to_owned).collect();
             // As the operation reads it: the other form may say something else.
-            match self.get(name).filter(|_| name != "TagKeys") {
+            let is_list = LISTS.contains(&name);
+            match self.get(name).filter(|_| !is_list) {
                 Some(value) => parameters.add(key, Parameter::One(value.to_owned().into())),
-                None if name == "TagKeys" && !many.is_empty() => parameters.add(key, Parameter::Many(many)),
+                None if is_list && !many.is_empty() => parameters.add(key, Parameter::Many(many)),
                 None => {}
             }
         }

@@ -168,7 +168,11 @@ fn check_name(parameter: &str, name: &str) -> Result<(), KmsError> {
 /// are added to its own.
 fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<Lasting, KmsError> {
     let refused = |text: &str| KmsError::Validation(text.into());
-    let own = |name: &str| tags.keys().find(|own| own.to_lowercase() == name.to_lowercase());
+    let keys: Vec<_> = tags.keys().map(|own| (own.to_lowercase(), own)).collect();
+    let own = |name: &str| {
+        let small = name.to_lowercase();
+        keys.iter().find(|(own, _)| *own == small).map(|(_, own)| *own)
+    };
     let mut lasting = chained.map(|before| before.lasting.clone()).unwrap_or_default();
     if lasting.tag_keys.iter().any(|name| own(name).is_some()) {
         return Err(refused(

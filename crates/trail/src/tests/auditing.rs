@@ -3,15 +3,6 @@
 use super::*;
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let since = Instant::now();
-    while !holds() {
-        assert!(since.elapsed().as_secs() < 60, "{what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 fn packed(folder: &Path) -> Vec<PathBuf> {
     let files = folder.read_dir().unwrap().map(|file| file.unwrap().path());
