@@ -14,12 +14,14 @@ use kms_crypto::{Fields, KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::multi_region::{HandoverProof, MaterialBinding, Reseal, ResealError, Said, SecretBinding};
 use kms_domain::rows::{HpkeKeyRow, PeerRegion, Region, WrappingKeyRow};
+use kms_domain::vocabulary::RegionName;
 use kms_domain::{Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use kms_raft::{decode_receipt, encode_sealed_shipment};
 use kms_replication::{
-    CallingRegion, KeyRing, KeyRingError, Later, Limits, LocalRegion, Outcome, ReceiverOptions, receiver,
+    CallingRegion, KeyRing, KeyRingError, Later, Limits, LocalRegion, Outcome, ReceiverOptions,
+    ReplicationError, receiver,
 };
 use pb::shipment_answer::Answer;
 use prost::Message;
@@ -142,6 +144,14 @@ impl LocalRegion for Here {
 
     fn applied_index(&self) -> u64 {
         1
+    }
+
+    fn seen_of(&self, _: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
+        Ok(None)
+    }
+
+    fn note_seen<'a>(&'a self, _: &'a RegionName, _: Vec<u8>) -> Later<'a, ()> {
+        Box::pin(async { Ok(()) })
     }
 
     fn leads(&self) -> bool {

@@ -9,6 +9,7 @@ mod handover;
 mod hpke_key;
 mod identity;
 mod possession;
+mod reach;
 mod session;
 mod shipment;
 mod signing;
@@ -19,6 +20,7 @@ pub use handover::handover_fields;
 pub use hpke_key::{HpkeKeyPair, HpkePublicKey, SignedHpkeKey};
 pub use identity::{RegionIdentity, RegionLife};
 pub use possession::possession;
+pub use reach::reach_fields;
 pub use session::{SessionKey, SessionKeyPlace};
 pub use shipment::{
     SHIPMENT_BYTES_MAX, ShipmentHeader, ShipmentPlace, open_commitment, open_material, seal_commitment,

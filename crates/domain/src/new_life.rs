@@ -22,6 +22,9 @@ pub const NEW_LIFE_LEVEL: u32 = 6;
 /// From this feature level on regions reckon with what a copy has done and does not know any more: it was restored since, or destroyed.
 pub(crate) const FORGOTTEN_LEVEL: u32 = 8;
 
+/// From this feature level on a region that is shown its own signature under a longer log needs no second witness.
+pub const OWN_DOUBT_LEVEL: u32 = 10;
+
 /// How often a fenced region may refuse a record before nobody waits for that any more.
 const REFUSALS_WAITED_FOR: u32 = 3;
 

@@ -39,7 +39,7 @@ use wire::{Wire, canonical_message_from, check_canonical, message_from};
 
 /// The newest feature level that this program knows. It rises with the first command, or field or value of one, that programs
 /// of the level before do not read, or apply otherwise: `tests/golden/levels.txt` lists what each level has.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// Longest log entry, in bytes. The longest command, a shipment with 64 materials and everything a replica is
 /// created with, is below half of it.

@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use kms_domain::new_life::NEW_LIFE_LEVEL;
+use kms_crypto::Fields;
+use kms_crypto::region::{RegionVerifyingKey, Signature, reach_fields};
+use kms_domain::new_life::{NEW_LIFE_LEVEL, OWN_DOUBT_LEVEL};
+use kms_domain::rows::Region;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
@@ -11,8 +14,10 @@ use kms_raft::decode_resolution;
 use tokio::time::Instant;
 
 use crate::driver::Clock;
+use crate::key_ring::KeyRing;
 use crate::local_region::LocalRegion;
 use crate::receiver::verify;
+use crate::reseal::life_of_region;
 
 /// Longest wait for this region's log.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -53,10 +58,29 @@ impl Reach {
         };
         self.log_index < known.log_index || is_other_term
     }
+
+    /// As this region tells it to another one. Where it cannot sign it answers all the same: whoever greets is to know that it lives.
+    pub(crate) fn signed(&self, own: &Region, key_ring: &dyn KeyRing) -> pb::LogReach {
+        let key = key_ring.signing_key(own).ok();
+        let signature = key.and_then(|key| key.sign(&self.fields(own)).ok());
+        pb::LogReach {
+            log_index: self.log_index,
+            term: self.term,
+            term_began_at: self.term_began_at,
+            signature: signature
+                .map(|signature| signature.0.to_vec())
+                .unwrap_or_default(),
+        }
+    }
+
+    fn fields(&self, own: &Region) -> Fields {
+        let life = life_of_region(own);
+        reach_fields(&own.cluster, &life, self.log_index, self.term, self.term_began_at)
+    }
 }
 
-impl From<pb::LogReach> for Reach {
-    fn from(told: pb::LogReach) -> Self {
+impl From<&pb::LogReach> for Reach {
+    fn from(told: &pb::LogReach) -> Self {
         Self {
             log_index: told.log_index,
             term: told.term,
@@ -65,14 +89,16 @@ impl From<pb::LogReach> for Reach {
     }
 }
 
-impl From<Reach> for pb::LogReach {
-    fn from(reach: Reach) -> Self {
-        Self {
-            log_index: reach.log_index,
-            term: reach.term,
-            term_began_at: reach.term_began_at,
-        }
-    }
+/// Who says that this region had the log which another one shows it: the region itself, if it has signed that. Otherwise it is the other
+/// one's word, which may be a lie.
+pub(crate) fn witness_of<'a>(state: &'a State, from: &'a RegionName, shown: &pb::LogReach) -> &'a RegionName {
+    let signature = shown.signature.as_slice().try_into().ok().map(Signature);
+    let own = state.region().filter(|_| state.has_level(OWN_DOUBT_LEVEL));
+    let signer = own.zip(signature).filter(|(own, signature)| {
+        let key = RegionVerifyingKey::from_bytes(own.signing_public);
+        key.verify(&Reach::from(shown).fields(own), signature).is_ok()
+    });
+    signer.map_or(from, |(own, _)| &own.name)
 }
 
 /// Who says that this region's place was given to a newer life: the region that tells it, and all that have signed the resolution which

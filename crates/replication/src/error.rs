@@ -15,6 +15,9 @@ pub enum ReplicationError {
     /// The peer region answered something that is no answer to what was sent.
     #[error("the peer region's answer does not fit: {0}")]
     Answer(&'static str),
+    /// What the peer region acknowledges would be gone when its newest disks are put back.
+    #[error("the peer region runs on old copies of its disks: nothing is shipped to it")]
+    OldCopy,
     /// This region did not read or write in time.
     #[error("this region did not answer in time: {0}")]
     Region(String),

@@ -57,7 +57,7 @@ impl Default for Limits {
             look_interval: Duration::from_millis(500),
             back_off: (Duration::from_millis(100), Duration::from_secs(5)),
             sealing_key_interval: Duration::from_secs(600),
-            greeting_interval: (Duration::from_secs(1), Duration::from_secs(10)),
+            greeting_interval: (Duration::from_secs(1), Duration::from_secs(5)),
             greeting_timeout: Duration::from_secs(2),
             requests_at_once_max: 32,
         }

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, Proposal, Reply, State};
 use kms_raft::Node;
 use tokio::time::Instant;
@@ -36,6 +37,15 @@ pub trait LocalRegion: Send + Sync + 'static {
         (0, 0)
     }
 
+    /// What this node has noted last of another region, also before it was started.
+    ///
+    /// # Errors
+    /// When its disk does not tell.
+    fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError>;
+
+    /// Notes something else in its place, on this node's disk.
+    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> Later<'a, ()>;
+
     /// Whether this node leads, as far as it knows.
     fn leads(&self) -> bool;
 
@@ -62,6 +72,20 @@ impl LocalRegion for Node {
         let view = self.view();
         let term = view.applied.map_or(0, |applied| applied.term);
         (term, view.term_began_at.unwrap_or(0))
+    }
+
+    fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
+        match self.disk().seen_of(region.as_str()) {
+            Ok(seen) => Ok(seen.map(Vec::from)),
+            Err(error) => Err(ReplicationError::Region(error.to_string())),
+        }
+    }
+
+    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> Later<'a, ()> {
+        Box::pin(async move {
+            let noted = self.disk().note_seen(region.as_str(), seen.into()).await;
+            noted.map_err(|error| ReplicationError::Region(error.to_string()))
+        })
     }
 
     fn leads(&self) -> bool {

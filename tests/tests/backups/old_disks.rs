@@ -40,9 +40,13 @@ async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() ->
     })
     .await?;
 
-    // One of two others is too few to fence it, and takes nothing from it all the same.
+    // One of the two others is silent, and the last has been down, too.
     links.cut_off(THREE_REGIONS[2]);
     cluster.kill_all(&nodes)?;
+    let witness = NodeName::new(OTHER, 1);
+    cluster.kill(&witness)?;
+    cluster.start(&witness)?;
+    cluster.region_ready(OTHER).await?;
     for node in &nodes {
         std::fs::rename(cluster.node(node).data(), newest_of(node))?;
         std::fs::rename(copy_of(node), cluster.node(node).data())?;
@@ -59,18 +63,6 @@ async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() ->
     };
     let began = Instant::now();
     shows(OTHER, ["region", "peers"]).await?;
-    json(
-        &cluster,
-        LOST,
-        &["accounts", "create", TENANT, "--name", "tenant"],
-    )?;
-    shows(LOST, ["replication", "status"]).await?;
-    assert!(
-        !json(&cluster, OTHER, &["accounts", "list"])?
-            .to_string()
-            .contains(TENANT)
-    );
-    links.mend(THREE_REGIONS[2]);
     until("the region to use no key", SETTLED, || async {
         let refused = encrypt(&mut any_kms(&cluster, LOST)?, &key, b"x").await;
         let refused = refused.err().context("it encrypts")?.to_string();
@@ -83,6 +75,8 @@ async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() ->
         &format!("{:?}", began.elapsed()),
     );
     assert!(began.elapsed() < Duration::from_secs(10));
+    links.mend(THREE_REGIONS[2]);
+    shows(THREE_REGIONS[2], ["region", "peers"]).await?;
 
     // With the newest disks it is what it was, whatever others have said of the copies.
     cluster.kill_all(&nodes)?;

@@ -1,15 +1,18 @@
 //! Another region says that this one is not what it was: its disks are old copies, or its place was given to a newer life.
 
 use super::{Outcome, current_region};
+use crate::new_life::OWN_DOUBT_LEVEL;
 use crate::rows::{Region, Row};
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Notes it. When most of the others say so, the region is fenced. It hears them by calls that it has made itself.
+/// Notes it. When most of the others say so, the region is fenced: one alone may lie. So it is when it doubts itself, because it was shown its own
+/// signature under a log that it does not have.
 pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
     let region = current_region(state)?;
-    if state.peer(by).is_none() {
+    let is_proved = *by == region.name && state.has_level(OWN_DOUBT_LEVEL);
+    if !is_proved && state.peer(by).is_none() {
         return Err(KmsError::RegionNotPaired(by.clone()));
     }
     let mut changes = Changes::none();
@@ -21,7 +24,7 @@ pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
         .filter(|peer| doubted_by.contains(&peer.name))
         .count();
     changes.put(Row::Region(Arc::new(Region {
-        fenced: region.fenced || doubting * 2 > others,
+        fenced: region.fenced || is_proved || doubting * 2 > others,
         doubted_by,
         ..region.clone()
     })));

@@ -11,7 +11,7 @@ use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_domain::{Command, State};
 
 /// The newest feature level.
-pub(crate) const LEVEL: u32 = 9;
+pub(crate) const LEVEL: u32 = 10;
 
 /// Rounds until every region must have been told all.
 const ROUNDS_MAX: usize = 100;

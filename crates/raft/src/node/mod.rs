@@ -213,6 +213,11 @@ impl Node {
         self.inner.core.local.node_id()
     }
 
+    /// This node's disk, for what it remembers by itself.
+    pub fn disk(&self) -> &DataFolder {
+        &self.inner.disk
+    }
+
     /// The id of this node's disk.
     pub fn store_id(&self) -> StoreId {
         self.inner.core.local.store_id()

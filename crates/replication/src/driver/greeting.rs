@@ -16,8 +16,9 @@ use tonic::{Code, Response};
 
 use super::Shared;
 use super::connection::{Connections, answer_within};
+use super::seen::Seen;
 use crate::ReplicationError;
-use crate::doubt::{Reach, note_doubt, witnesses};
+use crate::doubt::{note_doubt, witnesses};
 use crate::limits::GREETING_RESPONSE_BYTES_MAX;
 use crate::measures::Measures;
 
@@ -64,8 +65,6 @@ pub struct GreetingAnswer {
     pub settled_resolution: u64,
     /// Records that it has yet to tell this region, if its version says so.
     pub untold: Option<u64>,
-    /// How far its log went, with terms.
-    reach: Reach,
 }
 
 impl GreetingAnswer {
@@ -153,6 +152,7 @@ struct Greeter {
     known: Contact,
     /// The life of the region that is pinned, of which `known` speaks.
     life: Option<Incarnation>,
+    seen: Seen,
 }
 
 impl Greeter {
@@ -166,6 +166,7 @@ impl Greeter {
             old_copy_of: None,
         };
         Self {
+            seen: Seen::recall(shared.region.as_ref(), &region),
             shared,
             region,
             connections: Connections::default(),
@@ -196,7 +197,7 @@ impl Greeter {
                         note_doubt(region, clock, &state, &witness).await;
                     }
                 }
-                self.note(&own, &peer, answer, leads);
+                self.note(&own, &peer, answer, leads).await;
             }
             tokio::time::sleep(leading).await;
         }
@@ -211,11 +212,11 @@ impl Greeter {
         peer: &PeerRegion,
         own: &Region,
     ) -> Result<Option<pb::GreetResponse>, ReplicationError> {
-        let known = self.known.told.zip(self.life);
+        let known = self.seen.of(peer);
         let request = pb::GreetRequest {
             incarnation: own.incarnation.0.to_vec(),
-            known_life: known.map(|(_, life)| life.0.to_vec()).unwrap_or_default(),
-            known_reach: known.map(|(told, _)| told.reach.into()),
+            known_life: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
+            known_reach: known.cloned(),
         };
         let connection = self.connections.connect(peer, self.shared.dial.as_ref())?;
         let client = connection.client.clone();
@@ -233,7 +234,7 @@ impl Greeter {
         answer
     }
 
-    fn note(
+    async fn note(
         &mut self,
         own: &Region,
         peer: &PeerRegion,
@@ -246,13 +247,18 @@ impl Greeter {
         }
         match answer {
             Ok(answer) => {
-                let before = self.known.told;
                 let silent_s = self.known.since.elapsed().as_secs();
                 self.known.since = Instant::now();
                 self.known.heard_at = Some(now);
                 let problem = answer.as_ref().and_then(|answer| problem_with(answer, own, peer));
-                let same_lives = answer.as_ref().filter(|_| problem.is_none());
-                let doubt = same_lives.and_then(|answer| doubt(answer, peer, before.as_ref()));
+                let doubt = match answer.as_ref().filter(|_| problem.is_none()) {
+                    Some(answer) => self
+                        .seen
+                        .believe(self.shared.region.as_ref(), peer, answer)
+                        .await
+                        .err(),
+                    None => None,
+                };
                 self.known.old_copy_of = doubt.as_ref().map(|_| peer.incarnation);
                 self.known.problem = problem.or(doubt);
                 if let (Some(witness), Some(answer)) = (&self.shared.witness, &answer)
@@ -260,7 +266,6 @@ impl Greeter {
                 {
                     witness.heard(&peer.name, &answer.trail_heads);
                 }
-                // What has fallen is not taken over: it would look right the next time.
                 if self.known.problem.is_none() {
                     self.known.told = answer.map(|answer| told(&answer, now));
                 }
@@ -293,7 +298,6 @@ fn told(answer: &pb::GreetResponse, now: Timestamp) -> GreetingAnswer {
         newest_digest: answer.newest_digest.as_slice().try_into().ok(),
         settled_resolution: answer.settled_resolution,
         untold: answer.untold,
-        reach: reach(answer),
     }
 }
 
@@ -312,26 +316,4 @@ fn problem_with(answer: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> 
             peer.name
         )
     })
-}
-
-fn reach(answer: &pb::GreetResponse) -> Reach {
-    let told = answer.reach.unwrap_or_default();
-    Reach {
-        log_index: answer.log_index,
-        ..told.into()
-    }
-}
-
-/// Why a region seems to run on old copies of its disks.
-fn doubt(answer: &pb::GreetResponse, peer: &PeerRegion, before: Option<&GreetingAnswer>) -> Option<String> {
-    let before = before.filter(|before| reach(answer).is_of_an_old_copy(&before.reach))?;
-    let (shown, had) = (answer.log_index, before.log_index);
-    let log = match shown < had {
-        true => format!("a log of {shown} entries, and had {had}"),
-        false => "another log than it had".to_owned(),
-    };
-    Some(format!(
-        "{} shows {log}: it runs on old copies of its disks",
-        peer.name
-    ))
 }

@@ -13,6 +13,7 @@ mod losses;
 mod peer_task;
 mod schedule;
 mod sealing_key;
+mod seen;
 mod sending;
 
 use std::collections::BTreeMap;

@@ -107,7 +107,11 @@ impl PeerTask {
             if keys.is_empty() {
                 return;
             }
-            let (client, number) = match self.connections.connect(peer, self.shared.dial.as_ref()) {
+            let connected = match self.shared.greetings.is_old_copy(peer) {
+                true => Err(ReplicationError::OldCopy),
+                false => self.connections.connect(peer, self.shared.dial.as_ref()),
+            };
+            let (client, number) = match connected {
                 Ok(connection) => (connection.client.clone(), connection.number),
                 Err(error) => {
                     self.schedule.put_back(keys);

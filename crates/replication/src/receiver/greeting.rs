@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kms_domain::new_life::Awaits;
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::encode_resolution;
 use tokio::time::Instant;
@@ -9,7 +10,7 @@ use tonic::{Request, Status};
 
 use super::Receiver;
 use crate::calling_region::pinned_region;
-use crate::doubt::{Reach, note_doubt};
+use crate::doubt::{Reach, note_doubt, witness_of};
 
 impl Receiver {
     /// Answers when a majority has confirmed the state that the answer rests on. Unlike other calls it is answered to a
@@ -26,11 +27,12 @@ impl Receiver {
         let region = Arc::clone(Self::bootstrapped(&state)?);
         let asked = request.get_ref();
         let reach = Reach::of(self.region.as_ref());
-        let known = asked.known_reach.map(Reach::from);
-        if asked.known_life == region.incarnation.0
-            && known.is_some_and(|known| reach.is_of_an_old_copy(&known))
+        if let Some(known) = &asked.known_reach
+            && asked.known_life == region.incarnation.0
+            && reach.is_of_an_old_copy(&known.into())
         {
-            note_doubt(self.region.as_ref(), &self.clock, &state, &peer.name).await;
+            let witness = witness_of(&state, &peer.name, known);
+            note_doubt(self.region.as_ref(), &self.clock, &state, witness).await;
         }
         let ended_by = state.replaced_by(&peer.name, &asked.incarnation);
         Ok(pb::GreetResponse {
@@ -52,7 +54,8 @@ impl Receiver {
                 .map(|newest| newest.digest.to_vec())
                 .unwrap_or_default(),
             untold: Some(state.untold(&peer.name) as u64),
-            reach: Some(reach.into()),
+            reach: Some(reach.signed(&region, self.key_ring.as_ref())),
+            is_old_copy: state.awaits() == Some(Awaits::NewLife),
             ended_by: ended_by.map(encode_resolution).unwrap_or_default(),
             trail_heads: self
                 .witness

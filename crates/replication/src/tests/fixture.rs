@@ -38,6 +38,7 @@ pub(super) const NOW: Timestamp = Timestamp(1_800_000_000_000);
 pub(super) struct TestRegion {
     pub(super) keys: TestKeys,
     log: Mutex<(State, u64)>,
+    seen: Mutex<BTreeMap<RegionName, Vec<u8>>>,
     leads: AtomicBool,
     reads: AtomicU64,
 }
@@ -115,6 +116,7 @@ impl TestRegion {
         let region = Arc::new(Self {
             keys,
             log: Mutex::new((State::default(), 0)),
+            seen: Mutex::default(),
             leads: AtomicBool::new(true),
             reads: AtomicU64::new(0),
         });
@@ -413,6 +415,15 @@ impl LocalRegion for TestRegion {
 
     fn applied_index(&self) -> u64 {
         self.log.lock().unwrap().1
+    }
+
+    fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
+        Ok(self.seen.lock().unwrap().get(region).cloned())
+    }
+
+    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> Later<'a, ()> {
+        self.seen.lock().unwrap().insert(region.clone(), seen);
+        Box::pin(async { Ok(()) })
     }
 
     fn leads(&self) -> bool {

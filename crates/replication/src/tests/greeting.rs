@@ -3,6 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kms_domain::Command;
+use kms_domain::command::RaiseFeatureLevel;
+use kms_domain::new_life::OWN_DOUBT_LEVEL;
+use kms_proto::internal::replication::v1 as pb;
+use prost::Message;
+
 use super::fixture::{TestDial, TestRegion, clock, eventually};
 use crate::{DialRegion, Greeting, Handle, Limits, LocalRegion, Options, start};
 
@@ -96,5 +102,93 @@ async fn a_region_that_was_made_anew_or_runs_on_old_disks_is_found_out() {
         says(greeting, "an earlier life of this region")
     })
     .await;
+    handle.shutdown().await;
+}
+
+/// A region of three whose third is silent. The other one has seen it with an account more than it has now, and is down.
+async fn put_back_to_old_disks(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Arc<TestDial>) {
+    let (witness, old) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
+    witness.pin(&old, &[LIVE]);
+    old.pin(&witness, &["https://us"]);
+    old.pin(&TestRegion::new("ap-southeast-1"), &["https://ap"]);
+    old.apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
+        .unwrap();
+    let old_disks = old.disks();
+    old.create_account(1);
+    old.create_account(2);
+    let dial = Arc::new(TestDial::default());
+    dial.set(LIVE, old.serve(&witness).await);
+    let handle = greeting(&witness, &dial);
+    greeted(&handle, &old, |greeting| greeting.answer.is_some()).await;
+    handle.shutdown().await;
+    old.run_on(old_disks);
+    (witness, old, dial)
+}
+
+#[tokio::test]
+async fn one_peer_that_was_restarted_has_a_region_on_old_disks_fence_itself_and_ships_it_nothing() {
+    let (witness, old, dial) = put_back_to_old_disks(OWN_DOUBT_LEVEL).await;
+    let handle = greeting(&witness, &dial);
+    greeted(&handle, &old, |greeting| {
+        says(greeting, "old copies of its disks")
+    })
+    .await;
+    assert!(old.row().fenced);
+
+    // It stays what it is when its log has outgrown the true one.
+    (0..10).for_each(|_| drop(old.apply(Command::MarkAllDirty(witness.row().name.clone()))));
+    greeted(&handle, &old, |greeting| says(greeting, "has fenced itself")).await;
+    witness.create_account(3);
+    eventually("shipping is given up", || {
+        let failure = handle.peer(&old.row().name).and_then(|peer| peer.last_failure);
+        failure.is_some_and(|failure| failure.reason.contains("nothing is shipped to it"))
+    })
+    .await;
+    assert_eq!(old.state().accounts().count(), 0);
+    handle.shutdown().await;
+}
+
+#[tokio::test]
+async fn one_peer_of_two_fences_no_region_by_a_log_that_it_has_made_up_or_below_the_level() {
+    for (level, more_entries) in [(OWN_DOUBT_LEVEL, 1), (OWN_DOUBT_LEVEL - 1, 0)] {
+        let (witness, old, dial) = put_back_to_old_disks(level).await;
+        let name = old.row().name.clone();
+        let mut seen = pb::SeenLog::decode(witness.seen_of(&name).unwrap().unwrap().as_slice()).unwrap();
+        seen.reach.as_mut().unwrap().log_index += more_entries;
+        witness.note_seen(&name, seen.encode_to_vec()).await.unwrap();
+        let handle = greeting(&witness, &dial);
+        greeted(&handle, &old, |greeting| {
+            says(greeting, "old copies of its disks")
+        })
+        .await;
+        assert_eq!(old.row().doubted_by, [witness.row().name.clone()].into());
+        assert!(!old.row().fenced);
+        handle.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_has_believed_an_old_copy_does_not_hold_that_against_the_newest_disks() {
+    let (late, region) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
+    late.pin(&region, &[LIVE]);
+    region.pin(&late, &["https://us"]);
+    let level = OWN_DOUBT_LEVEL;
+    region
+        .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
+        .unwrap();
+    let newest_disks = region.disks();
+    // The copy has grown further, and another region finds it out.
+    region.create_account(1);
+    let dial = Arc::new(TestDial::default());
+    dial.set(LIVE, region.serve(&late).await);
+    let handle = greeting(&late, &dial);
+    greeted(&handle, &region, |greeting| greeting.answer.is_some()).await;
+    region
+        .apply(Command::NoteDoubt(region.row().name.clone()))
+        .unwrap();
+    greeted(&handle, &region, |greeting| says(greeting, "has fenced itself")).await;
+    region.run_on(newest_disks);
+    greeted(&handle, &region, |greeting| greeting.problem.is_none()).await;
+    assert!(!region.row().fenced);
     handle.shutdown().await;
 }

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 /// The first level in which regions are named lost.
 const LOSS_LEVEL: u32 = 3;
 
-/// A region that was heard less than this ago, and has not failed to answer since, answers. Nodes that do not lead ask every ten
+/// A region that was heard less than this ago, and has not failed to answer since, answers. Nodes that do not lead ask every five
 /// seconds only.
 pub(super) const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
 

@@ -4,7 +4,7 @@
 //! audit/       the node's audit trail, unless its configuration has another place for it (crate kms-trail)
 //! lock         held while a process uses the folder
 //! reserve      room kept aside for the log
-//! log.redb     log, vote, committed, purge point, snapshot index, identity, boot counts, peers, superseded
+//! log.redb     log, vote, committed, purge point, snapshot index, identity, boot counts, peers, other regions, superseded
 //! snapshots/   snapshot files
 //! image/       the disposable image of the applied state (sled)
 //! ```
@@ -17,6 +17,7 @@ mod boot;
 mod format;
 mod owner;
 mod peers;
+mod regions;
 mod superseded;
 mod surviving;
 mod trail;
