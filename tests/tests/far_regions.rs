@@ -53,7 +53,7 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
     let mut home = first;
     for round in 0..rounds(4, 200) {
         // A change that copies share is answered when another region has it.
-        // A key has one shipment on its way at a time: the first change waits for that of the move before it.
+        // The first one is made while the move before it is being shipped.
         let days = 100 + 2 * i32::try_from(round)?;
         for (days, confirmed) in [(days, &mut after_move), (days + 1, &mut confirmed)] {
             let request = EnableKeyRotationRequest {

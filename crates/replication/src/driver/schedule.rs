@@ -14,6 +14,10 @@ use super::board::Failure;
 /// Keys looked up at a time. The rest is found when these are done.
 const QUEUE_KEYS_MAX: usize = 65_536;
 
+/// Shipments of one key that may be on their way together. Without a second one a change would wait for the answer to the one before it,
+/// and its caller for two round trips; with more, one busy key would take all requests.
+const FLIGHTS_PER_KEY_MAX: usize = 2;
+
 /// Which version of a record was shipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Version {
@@ -41,9 +45,17 @@ pub(crate) enum RecordResult {
 /// Keys of one peer: waiting, on their way, and held back for a while.
 pub(crate) struct Schedule {
     queue: VecDeque<RecordId>,
-    in_flight: BTreeSet<RecordId>,
+    in_flight: BTreeMap<RecordId, Flights>,
     pauses: BTreeMap<RecordId, Pause>,
     back_off: (Duration, Duration),
+}
+
+/// The shipments of one record that have not landed.
+#[derive(Default)]
+struct Flights {
+    count: usize,
+    /// Of the newest, if it is a key's.
+    stamp: Option<RecordStamp>,
 }
 
 /// Why and until when a key is held back.
@@ -58,13 +70,13 @@ impl Schedule {
     pub(crate) fn new(back_off: (Duration, Duration)) -> Self {
         Self {
             queue: VecDeque::new(),
-            in_flight: BTreeSet::new(),
+            in_flight: BTreeMap::new(),
             pauses: BTreeMap::new(),
             back_off,
         }
     }
 
-    /// Up to `keys_max` keys that are due to `peer` and not on their way; they are on their way now.
+    /// Up to `keys_max` keys that are due to `peer` and not on their way as they are in `state`; they are on their way now.
     pub(crate) fn take(
         &mut self,
         state: &State,
@@ -75,10 +87,33 @@ impl Schedule {
         if self.queue.is_empty() {
             self.refill(state, peer, now);
         }
-        let length = self.queue.len().min(keys_max);
-        let taken: Vec<RecordId> = self.queue.drain(..length).collect();
-        self.in_flight.extend(&taken);
+        let mut taken = Vec::new();
+        while taken.len() < keys_max
+            && let Some(key) = self.queue.pop_front()
+        {
+            // What was put back may have been waiting already.
+            if self.is_news(state, &key) {
+                let flights = self.in_flight.entry(key).or_default();
+                flights.count += 1;
+                flights.stamp = stamp_of(state, &key);
+                taken.push(key);
+            }
+        }
         taken
+    }
+
+    /// Whether a shipment would tell more than those on their way, and there is room for it. The order in which they arrive changes nothing.
+    fn is_news(&self, state: &State, key: &RecordId) -> bool {
+        let flights = self.in_flight.get(key);
+        flights
+            .is_none_or(|flights| flights.count < FLIGHTS_PER_KEY_MAX && stamp_of(state, key) > flights.stamp)
+    }
+
+    fn land(&mut self, key: &RecordId) {
+        match self.in_flight.get_mut(key) {
+            Some(flights) if flights.count > 1 => flights.count -= 1,
+            _ => drop(self.in_flight.remove(key)),
+        }
     }
 
     fn refill(&mut self, state: &State, peer: &RegionName, now: Instant) {
@@ -90,7 +125,7 @@ impl Schedule {
             self.pauses.retain(|key, _| still_due.contains(key));
         }
         let may_go = |key: &RecordId| {
-            !self.in_flight.contains(key) && self.pauses.get(key).is_none_or(|pause| pause.until <= now)
+            self.is_news(state, key) && self.pauses.get(key).is_none_or(|pause| pause.until <= now)
         };
         let ready: BTreeSet<RecordId> = due.into_iter().filter(may_go).collect();
         self.queue.extend(ready);
@@ -99,7 +134,7 @@ impl Schedule {
     /// Puts back what was taken, in front, in its order.
     pub(crate) fn put_back(&mut self, keys: Vec<RecordId>) {
         for key in keys.into_iter().rev() {
-            self.in_flight.remove(&key);
+            self.land(&key);
             self.queue.push_front(key);
         }
     }
@@ -113,7 +148,7 @@ impl Schedule {
         at: Timestamp,
         fraction: f64,
     ) {
-        self.in_flight.remove(&key);
+        self.land(&key);
         match result {
             RecordResult::Settled | RecordResult::Progressed => {
                 self.pauses.remove(&key);
@@ -173,5 +208,12 @@ impl Schedule {
         self.pauses
             .iter()
             .filter_map(|(key, pause)| Some((key, pause.failure.as_ref()?)))
+    }
+}
+
+fn stamp_of(state: &State, record: &RecordId) -> Option<RecordStamp> {
+    match record {
+        RecordId::Key(name) => Some(state.key(name)?.multi_region.as_ref()?.stamp()),
+        RecordId::Identity(_) => None,
     }
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kms_domain::Command;
+use kms_domain::command::{EnableKeyRotation, Pulse};
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::{RecordId, RecordStamp};
 use tokio::time::Instant;
@@ -54,6 +56,34 @@ fn a_key_on_its_way_is_not_taken_again_until_it_lands() {
     assert_eq!(schedule.in_flight(), 3);
     schedule.note(key_name(1), RecordResult::Untried, now, NOW, 1.0);
     assert_eq!(schedule.take(&state, &peer, now, 2), [key_name(1)]);
+}
+
+#[test]
+fn a_change_does_not_wait_for_the_answer_to_the_one_before_it_but_a_third_does() {
+    let source = source_with_dirty_keys(1);
+    let (peer, now, key) = (region_name("eu-west-1"), Instant::now(), key_name(0));
+    let mut schedule = Schedule::new(BACK_OFF);
+    let readings = vec![(1, NOW)];
+    source.apply(Command::Pulse(Pulse { readings })).unwrap();
+    let change = |days| {
+        let command = EnableKeyRotation {
+            key: super::fixture::key_name(0),
+            period_days: days,
+        };
+        source.apply(Command::EnableKeyRotation(command)).unwrap();
+    };
+    assert_eq!(schedule.take(&source.state(), &peer, now, 9), [key]);
+    change(100);
+    assert_eq!(schedule.take(&source.state(), &peer, now, 9), [key]);
+    change(101);
+    assert!(schedule.take(&source.state(), &peer, now, 9).is_empty());
+    schedule.note(key, RecordResult::Untried, now, NOW, 1.0);
+    assert_eq!(schedule.take(&source.state(), &peer, now, 9), [key]);
+    // The newest is on its way still.
+    schedule.note(key, RecordResult::Untried, now, NOW, 1.0);
+    assert!(schedule.take(&source.state(), &peer, now, 9).is_empty());
+    schedule.note(key, RecordResult::Untried, now, NOW, 1.0);
+    assert_eq!(schedule.in_flight(), 0);
 }
 
 #[test]
