@@ -202,6 +202,7 @@ mod tests {
             "policy put K f --bypass-policy-lockout-safety-check",
             "policy list K",
             "policy reset K --reason r",
+            "disaster reprieve K --reason r",
             "grants create K --to A --operation Encrypt --operation Decrypt --retiring A --name n --context-equals a=b",
             "grants create K --to A --operation Encrypt --context-subset a=b",
             "grants list K --grantee A",

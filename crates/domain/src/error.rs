@@ -26,6 +26,8 @@ pub enum StateProblem {
     NoImportedMaterialToRotateTo,
     /// New material was imported already, and the key has not been rotated to it.
     ImportedMaterialPending,
+    /// It was destroyed after the backup from which its region was restored.
+    Destroyed,
 }
 
 /// A refusal. Its text names ids and limits, never key material, plaintext or credentials.
@@ -168,6 +170,10 @@ impl StateProblem {
             }
             Self::ImportedMaterialPending => {
                 "has imported key material that is pending rotation; rotate to it or delete it first."
+            }
+            Self::Destroyed => {
+                "was deleted after the backup from which its region was restored. That cannot be cancelled, unless an operator allows it: \
+                 `kmsctl disaster reprieve`."
             }
         };
         format!("{key} {problem}")

@@ -142,6 +142,20 @@ pub struct Deletion {
     pub shown_date: Option<Timestamp>,
     /// When in log time the key is destroyed.
     pub deadline: DeletionDeadline,
+    /// The key was destroyed once already, and is here only because a backup had it: its owner cannot cancel this.
+    pub is_final: bool,
+}
+
+impl Deletion {
+    /// One whose period starts at the next Pulse; `time` is shown as its beginning.
+    pub(crate) fn after_days(pending_window_days: u32, time: Timestamp) -> Self {
+        Self {
+            pending_window_days,
+            shown_date: Some(time.plus_days(pending_window_days)),
+            deadline: DeletionDeadline::StartsAtNextPulse,
+            is_final: false,
+        }
+    }
 }
 
 /// Log time may lag while nothing happens, so a waiting period starts at the first Pulse **after** it was asked for.

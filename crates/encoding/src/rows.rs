@@ -40,7 +40,7 @@ messages! {
         next_material_sequence, multi_region, revisions, import,
     } written by without_default_import read by with_default_import;
     Revisions => Revisions { authz, tags, description, material };
-    Deletion => Deletion { pending_window_days, shown_date, deadline };
+    Deletion => Deletion { pending_window_days, shown_date, deadline, is_final };
     Rotation => Rotation { automatic, period_days, next_date, on_demand_count, pending };
     MultiRegion => MultiRegion {
         role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs, succession,

@@ -81,6 +81,27 @@ async fn go_on(cluster: &Cluster, work: &Work) -> anyhow::Result<(Vec<u8>, (Stri
     Ok((rotated, (made, since)))
 }
 
+/// A replica that was destroyed after the backup is nobody's to use or to have back, but by an operator's leave.
+async fn stays_deleted(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
+    let copy = describe(&mut any_kms(cluster, LOST)?, key).await?;
+    assert_eq!(copy.key_state, "PendingDeletion");
+    let fence = json(cluster, LOST, &["region", "unfence", "--dry-run"])?;
+    assert_eq!(fence["DestroyedKeys"], serde_json::json!([copy.arn]));
+    let cancel = || cluster.kmsctl(&["--context", LOST, "keys", "cancel-deletion", key]);
+    let refused = cancel().unwrap_err().to_string();
+    assert!(refused.contains("was deleted after the backup"), "{refused}");
+    cluster.kmsctl(&[
+        "--context",
+        LOST,
+        "disaster",
+        "reprieve",
+        &copy.arn,
+        "--reason",
+        "INC-4211",
+    ])?;
+    cancel().map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_drill() -> anyhow::Result<()> {
     drill("--from", async |cluster| {
@@ -148,10 +169,7 @@ async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<St
         let primary = copy.and_then(|copy| copy.primary_key).context("a primary")?;
         assert_eq!(primary.region, OTHER);
     }
-    assert_eq!(
-        describe(&mut kms, &work.deleted).await?.key_state,
-        "PendingDeletion"
-    );
+    stays_deleted(&cluster, &work.deleted).await?;
     assert_eq!(status_of_access_key(&cluster, LOST)?["Status"], "Inactive");
     // What was made since lives on elsewhere, and its replica is made again when somebody asks for it.
     assert_eq!(decrypt(&mut any_kms(&cluster, OTHER)?, &since).await?, b"since");

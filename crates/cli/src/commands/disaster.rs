@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::admin::v1::{GetLossesRequest, PromoteAfterLossRequest, PromoteAfterLossResponse};
+use kms_proto::admin::v1::{
+    GetLossesRequest, PromoteAfterLossRequest, PromoteAfterLossResponse, ReprieveKeyRequest,
+};
 use serde_json::{Value, json};
 
 use super::council::to_be_repeated;
@@ -15,7 +17,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
-use crate::session::Session;
+use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
 /// The server waits for a minute at most until the keys have a primary again, and for votes before.
@@ -28,6 +30,14 @@ pub(crate) enum DisasterCommand {
     Promote(Promote),
     /// Take a region back that was restored from a backup, and tell it what it has missed. Pair it anew with every region before
     Readmit(Readmit),
+    /// In a restored region, let the owner of a key cancel its deletion although another region says that it was destroyed after the backup
+    Reprieve {
+        /// Key ARN
+        key: String,
+        /// Why; put on record
+        #[arg(long)]
+        reason: String,
+    },
     /// Show which regions were lost, whether they have returned, and how many keys wait for a primary
     Status,
     /// Give way to another region after one was named lost with --break-glass; run it in the region that gives way
@@ -145,6 +155,7 @@ impl DisasterCommand {
         match self {
             Self::Promote(promote) => promote.run(session).await,
             Self::Readmit(readmit) => readmit.promote().run(session).await,
+            Self::Reprieve { key, reason } => reprieve(session, key, reason).await,
             Self::Drill(drill) => drill.run(session).await,
             Self::Status => status(session).await,
             Self::Settle(settle) => settle.run(session).await,
@@ -154,6 +165,18 @@ impl DisasterCommand {
             Self::GiveBack(give_back) => give_back.run(session).await,
         }
     }
+}
+
+async fn reprieve(session: &Session, key: &str, reason: &str) -> Result<(), Failure> {
+    let request = ReprieveKeyRequest {
+        key_arn: key.to_owned(),
+        reason: reason.to_owned(),
+    };
+    let send = async |channel, request| AdminClient::new(channel).reprieve_key(request).await;
+    session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let told =
+        format!("{key} is still pending deletion: its owner can cancel that now (`keys cancel-deletion`)");
+    output::done(session.format(), &told)
 }
 
 impl Promote {

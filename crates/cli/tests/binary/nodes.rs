@@ -189,6 +189,7 @@ impl Admin for Service {
             regions: vec![admin::LostRegion { region: "us-east-1".to_owned(), resolution: 7, returned: true }],
         },
         link_key: admin::LinkKeyRequest => admin::LinkKeyResponse,
+        reprieve_key: admin::ReprieveKeyRequest => admin::ReprieveKeyResponse,
         reset_key_policy: admin::ResetKeyPolicyRequest => admin::ResetKeyPolicyResponse,
         block_identity: admin::BlockIdentityRequest => admin::BlockIdentityResponse,
         unblock_identity: admin::UnblockIdentityRequest => admin::UnblockIdentityResponse,

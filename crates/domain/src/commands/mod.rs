@@ -228,6 +228,8 @@ macro_rules! every_command {
             8 CreateServiceKey(Box<CreateServiceKey>) { key, alias } by create_service_key::handle(proposal);
             /// An operator links a copy of a multi-Region key, or unlinks it.
             8 LinkKey(LinkKey) { key, links } by link_key::handle();
+            /// An operator lets the owner of a key that came back with a backup cancel its deletion.
+            10 ReprieveKey(KeyName) by cancel_key_deletion::reprieve();
         }
     };
 }

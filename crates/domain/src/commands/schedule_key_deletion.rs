@@ -17,19 +17,11 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
             PENDING_WINDOW_DAYS.end()
         )));
     }
-    let deletion = if key.has_replicas() {
-        Deletion {
-            pending_window_days: days,
-            shown_date: None,
-            deadline: DeletionDeadline::AwaitingReplicas,
-        }
-    } else {
-        Deletion {
-            pending_window_days: days,
-            shown_date: Some(proposal.time.plus_days(days)),
-            deadline: DeletionDeadline::StartsAtNextPulse,
-        }
-    };
+    let mut deletion = Deletion::after_days(days, proposal.time);
+    if key.has_replicas() {
+        deletion.shown_date = None;
+        deletion.deadline = DeletionDeadline::AwaitingReplicas;
+    }
     let mut changes = Changes::none();
     replace_key(&mut changes, key, |key| {
         key.deletion = Some(deletion);

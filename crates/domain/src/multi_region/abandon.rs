@@ -9,7 +9,7 @@ use super::replica_set::{count_authz_change, remove_replica};
 use super::role::{MultiRegion, Role, Tombstone};
 use super::shared_change::{mark_dirty, shared_change};
 use crate::commands::push_back;
-use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
+use crate::key::{Deletion, Key, KeyName};
 use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
 use crate::new_life::FORGOTTEN_LEVEL;
 use crate::rows::{Region, Row, RowKey};
@@ -119,11 +119,7 @@ pub(crate) fn accept_abandonment(
         }
     }
     if held.deletion.is_none() {
-        key.deletion = Some(Deletion {
-            pending_window_days: PENDING_WINDOW_DAYS_DEFAULT,
-            shown_date: Some(time.plus_days(PENDING_WINDOW_DAYS_DEFAULT)),
-            deadline: DeletionDeadline::StartsAtNextPulse,
-        });
+        key.deletion = Some(Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time));
     }
     if key != **held {
         count_authz_change(held, &mut key);

@@ -15,7 +15,7 @@ use crate::commands::{holds_all, note_materials_held, push_back};
 use crate::council::FOUNDING_LEVEL;
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
-use crate::new_life::{FORGOTTEN_LEVEL, NEW_LIFE_LEVEL};
+use crate::new_life::{FINAL_DELETION_LEVEL, FORGOTTEN_LEVEL, NEW_LIFE_LEVEL};
 use crate::planted::{Fault, is_planted};
 use crate::rows::{Region, Row, RowKey};
 use crate::succession::{
@@ -117,8 +117,14 @@ fn go_on(
         let decider = &copy.epoch.region;
         let has_a_say = state.is_member(decider) || state.peer(decider).is_none();
         if has_all && succession.claims && copy.unconfirmed && !state.has_lost_primary(copy) && has_a_say {
-            // Nobody has the key any more.
-            return let_go(state, held, succession, time, changes);
+            // Nobody has the key any more, nor knows what became of this copy.
+            return let_go(
+                state,
+                held,
+                succession,
+                Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time),
+                changes,
+            );
         }
         copy.unconfirmed &= !(has_all && succession.claims);
         copy.succession = Some(succession);
@@ -164,20 +170,16 @@ pub(crate) fn to_be_asked(state: &State, held: &Key, succession: &Succession) ->
         .collect()
 }
 
-/// A copy from a backup that is not wanted any more: its key, or its replica here, was deleted since. It goes as if that were asked for
-/// now, so that there is time to object.
-fn let_go(state: &State, held: &Key, succession: Succession, time: Timestamp, changes: &mut Changes) {
+/// A copy from a backup that is not wanted any more: its key, or its replica here, was deleted since. It goes after a waiting
+/// period, its own if it has one: whoever says so may be wrong.
+fn let_go(state: &State, held: &Key, succession: Succession, deletion: Deletion, changes: &mut Changes) {
     let mut key = held.clone();
     if let Some(copy) = &mut key.multi_region {
         copy.unconfirmed = false;
         copy.handover = None;
         copy.succession = Some(succession);
     }
-    key.deletion.get_or_insert(Deletion {
-        pending_window_days: PENDING_WINDOW_DAYS_DEFAULT,
-        shown_date: Some(time.plus_days(PENDING_WINDOW_DAYS_DEFAULT)),
-        deadline: DeletionDeadline::StartsAtNextPulse,
-    });
+    key.deletion.get_or_insert(deletion).is_final |= deletion.is_final;
     for peer in state.peers() {
         changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
     }
@@ -537,7 +539,11 @@ pub(crate) fn note_claim_answer(
         {
             succession.yielded_to.insert(from.clone());
             if held.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed) {
-                return let_go(state, held, succession, time, changes);
+                let deletion = Deletion {
+                    is_final: state.has_level(FINAL_DELETION_LEVEL),
+                    ..Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time)
+                };
+                return let_go(state, held, succession, deletion, changes);
             }
             push_back(
                 state,

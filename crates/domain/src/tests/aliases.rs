@@ -27,6 +27,7 @@ fn await_deletion(region: &mut TestRegion, name: crate::key::KeyName) {
             pending_window_days: 30,
             shown_date: None,
             deadline: DeletionDeadline::StartsAtNextPulse,
+            is_final: false,
         });
     });
 }

@@ -312,6 +312,7 @@ fn a_description_is_replaced_unless_the_key_awaits_deletion() {
             pending_window_days: 7,
             shown_date: None,
             deadline: crate::key::DeletionDeadline::StartsAtNextPulse,
+            is_final: false,
         });
     });
     assert_eq!(region.refusal(update("x".into())).0, "KMSInvalidStateException");

@@ -92,6 +92,7 @@ fn key_in(state: KeyState) -> (TestRegion, Key) {
         pending_window_days: 7,
         shown_date: None,
         deadline,
+        is_final: false,
     };
     let multi_region = key.multi_region.as_mut().expect("multi-Region");
     match state {

@@ -93,6 +93,7 @@ fn a_key_that_awaits_deletion_keeps_its_tags() {
             pending_window_days: 7,
             shown_date: None,
             deadline: crate::key::DeletionDeadline::StartsAtNextPulse,
+            is_final: false,
         });
     });
     assert_eq!(

@@ -64,8 +64,41 @@ fn the_end_of_a_replica_is_not_told_for_ever_to_a_region_that_has_forgotten_its_
     readmit(&mut world, 1);
     serve(&mut world);
     assert_eq!(world.regions[0].state.tombstone(&key).unwrap().tell, None);
-    // Nobody knows whether the former life has destroyed the key: an operator may object.
+    // Nobody knows whether the former life has destroyed the key: its owner may object.
     assert_eq!(state(&world, 1, &key), KeyState::PendingDeletion);
+    world.propose_now(1, Command::CancelKeyDeletion(key)).unwrap();
+}
+
+#[test]
+fn a_copy_that_was_destroyed_after_the_backup_is_had_back_only_by_an_operator_and_its_owner_together() {
+    // The replica, also one that was waiting for its end when it was backed up; and the whole key.
+    for (was_waiting, destroyed) in [(false, &[2][..]), (true, &[2]), (false, &[2, 1, 0])] {
+        let mut world = world(1, 3);
+        let key = key_of(&mut world, 0);
+        if was_waiting {
+            delete(&mut world, 2, &key);
+        }
+        let backup = world.regions[2].state.clone();
+        if was_waiting {
+            world.propose_now(2, Command::CancelKeyDeletion(key)).unwrap();
+        }
+        for here in destroyed {
+            destroy(&mut world, *here, &key);
+            world.converge();
+        }
+        restore(&mut world, 2, &backup);
+        readmit(&mut world, 2);
+        serve(&mut world);
+        let refused = world.propose_now(2, Command::CancelKeyDeletion(key)).unwrap_err();
+        assert!(
+            refused.to_string().contains("was deleted after the backup"),
+            "{refused}"
+        );
+        world.propose_now(2, Command::ReprieveKey(key)).unwrap();
+        assert_eq!(state(&world, 2, &key), KeyState::PendingDeletion);
+        world.propose_now(2, Command::CancelKeyDeletion(key)).unwrap();
+        assert_eq!(state(&world, 2, &key), KeyState::Disabled);
+    }
 }
 
 #[test]

@@ -371,6 +371,7 @@ fn key_commands() -> Vec<(&'static str, Command)> {
         ),
         ("create-key", Command::CreateKey(Box::new(create))),
         ("link-key", Command::LinkKey(LinkKey { key, links: true })),
+        ("reprieve-key", Command::ReprieveKey(key)),
         ("enable-key", Command::EnableKey(key)),
         ("disable-key", Command::DisableKey(key)),
         (
@@ -487,6 +488,7 @@ fn key_row() -> Key {
         pending_window_days: 30,
         shown_date: Some(NOW),
         deadline: DeletionDeadline::At(NOW),
+        is_final: false,
     };
     let rotation = Rotation {
         automatic: true,
@@ -608,6 +610,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         ("key", Row::Key(Arc::new(key_row()))),
         ("orphan", Row::Key(Arc::new(orphan()))),
         ("linked-key", Row::Key(Arc::new(linked_key()))),
+        ("destroyed-key", Row::Key(Arc::new(destroyed_key()))),
         ("material", Row::Material(Arc::new(material_row()))),
         ("alias", Row::Alias(Arc::new(alias))),
     ];
@@ -617,6 +620,12 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(iam_rows());
     rows.extend(council_rows());
     rows
+}
+
+fn destroyed_key() -> Key {
+    let mut key = key_row();
+    key.deletion.as_mut().unwrap().is_final = true;
+    key
 }
 
 fn linked_key() -> Key {

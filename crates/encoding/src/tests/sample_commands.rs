@@ -180,7 +180,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// How many commands there are.
-pub(super) const COMMAND_KINDS: usize = 62;
+pub(super) const COMMAND_KINDS: usize = 63;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -247,6 +247,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::UnblockIdentity(_) => 59,
         Command::CreateServiceKey(_) => 60,
         Command::LinkKey(_) => 61,
+        Command::ReprieveKey(_) => 62,
     }
 }
 
@@ -314,7 +315,8 @@ impl Sample for Command {
             58 => Self::BlockIdentity(source.draw()),
             59 => Self::UnblockIdentity(source.draw()),
             60 => Self::CreateServiceKey(source.draw()),
-            _ => Self::LinkKey(source.draw()),
+            61 => Self::LinkKey(source.draw()),
+            _ => Self::ReprieveKey(source.draw()),
         }
     }
 }

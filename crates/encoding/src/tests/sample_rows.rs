@@ -39,7 +39,7 @@ sampled! {
         name, incarnation, signing_public, hpke_key, hpke_public, hpke_valid_until, issuing_ca_spki_sha256,
         endpoints,
     }
-    Deletion { pending_window_days, shown_date, deadline }
+    Deletion { pending_window_days, shown_date, deadline, is_final }
     Rotation { automatic, period_days, next_date, on_demand_count, pending }
     Revisions { authz, tags, description, material }
     MultiRegion {
@@ -194,6 +194,7 @@ impl Sample for StateProblem {
             Self::RotationPending,
             Self::NoImportedMaterialToRotateTo,
             Self::ImportedMaterialPending,
+            Self::Destroyed,
         ])
     }
 }

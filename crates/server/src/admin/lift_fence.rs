@@ -12,6 +12,9 @@ use kms_domain::new_life::Awaits;
 use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
 
+/// Keys that are named as destroyed.
+const DESTROYED_KEYS_MAX: usize = 100;
+
 impl Operating {
     /// Ends the fence, if nothing is left to wait for or operators do not want to wait.
     pub(super) async fn lift_fence(
@@ -64,6 +67,10 @@ fn told(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
     let active = state
         .access_keys()
         .filter(|row| row.status == AccessKeyStatus::Active);
+    let destroyed = state
+        .keys()
+        .filter(|key| key.deletion.is_some_and(|deletion| deletion.is_final));
+    let destroyed = destroyed.filter_map(|key| state.key_arn(&key.name));
     v1::LiftFenceResponse {
         fenced: region.is_some_and(|region| region.fenced),
         waits_for,
@@ -71,5 +78,9 @@ fn told(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
         enabled_keys: state.keys().filter(|key| key.enabled).count() as u64,
         active_access_keys: active.count() as u64,
         approval: None,
+        destroyed_keys: destroyed
+            .take(DESTROYED_KEYS_MAX)
+            .map(|arn| arn.to_string())
+            .collect(),
     }
 }

@@ -22,6 +22,7 @@ mod list_wrapping_keys;
 mod many_keys;
 mod membership;
 mod operating;
+mod overruling;
 mod raise_feature_level;
 mod refound_council;
 mod refusal;
@@ -29,7 +30,6 @@ mod region_identity;
 mod region_pairs;
 mod region_status;
 mod remake_replicas;
-mod reset_key_policy;
 mod trigger_snapshot;
 mod undone_changes;
 

@@ -32,6 +32,7 @@ const FENCE: &[Column] = &[
     ("state of", "/AsOf"),
     ("enabled keys", "/EnabledKeys"),
     ("active access keys", "/ActiveAccessKeys"),
+    ("destroyed since", "/DestroyedKeys"),
 ];
 
 impl Unfence {

@@ -59,9 +59,14 @@ fn may_follow(before: Option<Deletion>, after: Option<Deletion>) -> bool {
     before == after || (waited && starts)
 }
 
-/// A copy from a backup that was deleted since is not kept.
+/// A copy from a backup that was deleted since is not kept. One that was to be deleted anyway keeps its period.
 fn is_let_go(before: &Key, after: &Key) -> bool {
-    before.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed) && starts_to_end(before, after)
+    let made_final = before.deletion.map(|deletion| Deletion {
+        is_final: true,
+        ..deletion
+    });
+    before.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed)
+        && (starts_to_end(before, after) || after.deletion == made_final)
 }
 
 fn starts_to_end(before: &Key, after: &Key) -> bool {

@@ -1,0 +1,74 @@
+//! What operators do to one key over its owner's head, each time with a reason that is put on record.
+
+use super::identities::parsed;
+use super::operating::Operating;
+use crate::errors::OperationError;
+use crate::service::change::Decided;
+use kms_authz::Authorized;
+use kms_domain::command::PutKeyPolicy;
+use kms_domain::key::KeyName;
+use kms_domain::limits::REASON_CHARS_MAX;
+use kms_domain::vocabulary::KeyArn;
+use kms_domain::{Command, KmsError};
+use kms_proto::admin::v1;
+use prost::Message;
+
+impl Operating {
+    /// The way back after a key policy has shut everybody out: the key gets the default policy, by which its account decides. Grants on it stay.
+    pub(super) async fn reset_key_policy(
+        &self,
+        request: v1::ResetKeyPolicyRequest,
+    ) -> Result<v1::ResetKeyPolicyResponse, OperationError> {
+        let command = |key| {
+            Command::PutKeyPolicy(PutKeyPolicy {
+                key,
+                policy: String::new(),
+            })
+        };
+        self.overrule(&request, &request.key_arn, &request.reason, command)
+            .await?;
+        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "a key has the default policy again");
+        Ok(v1::ResetKeyPolicyResponse {})
+    }
+
+    /// The way back where another region was wrong in saying that a key from a backup had been destroyed since.
+    pub(super) async fn reprieve_key(
+        &self,
+        request: v1::ReprieveKeyRequest,
+    ) -> Result<v1::ReprieveKeyResponse, OperationError> {
+        self.overrule(&request, &request.key_arn, &request.reason, Command::ReprieveKey)
+            .await?;
+        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "the deletion of a key can be cancelled");
+        Ok(v1::ReprieveKeyResponse {})
+    }
+
+    async fn overrule(
+        &self,
+        request: &impl Message,
+        key_arn: &str,
+        reason: &str,
+        command: impl Fn(KeyName) -> Command,
+    ) -> Result<(), OperationError> {
+        let arn: KeyArn = parsed("key_arn", key_arn)?;
+        let key = KeyName {
+            account: arn.account,
+            key_id: arn.key_id,
+        };
+        if !(1..=REASON_CHARS_MAX).contains(&reason.trim().chars().count()) {
+            let text = format!("reason: it has 1 to {REASON_CHARS_MAX} characters, and is put on record");
+            return Err(KmsError::Validation(text).into());
+        }
+        let decide = |allowed: &Authorized| {
+            let region = allowed.state().region().map(|region| &region.name);
+            if region != Some(&arn.region) {
+                return Err(KmsError::KeyNotFound(arn.clone()).into());
+            }
+            if allowed.state().is_of_service(&key) {
+                let text = "the key is a service's: nobody manages it";
+                return Err(KmsError::UnsupportedOperation(text.into()).into());
+            }
+            Ok(Decided::new(allowed, command(key)))
+        };
+        self.change(request, decide).await.map(drop)
+    }
+}
