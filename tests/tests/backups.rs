@@ -2,6 +2,7 @@
 //! no key; what others know of the time since then holds.
 
 mod drill;
+mod fence;
 mod making;
 mod old_disks;
 mod released;
@@ -153,9 +154,10 @@ async fn is_refused(cluster: &Cluster, region: &str, key: &str) -> anyhow::Resul
 /// The same to callers with an AWS client: by the exception that AWS has for it, with the reason.
 async fn is_refused_over_http(kms: &aws_sdk_kms::Client, key: &str, ciphertext: &[u8]) -> anyhow::Result<()> {
     let (text, ciphertext) = (Blob::new("x"), Blob::new(ciphertext));
-    let (encrypted, decrypted, rotated, made) = tokio::join!(
+    let (encrypted, decrypted, random, rotated, made) = tokio::join!(
         kms.encrypt().key_id(key).plaintext(text).send(),
         kms.decrypt().ciphertext_blob(ciphertext).send(),
+        kms.generate_random().number_of_bytes(32).send(),
         kms.enable_key_rotation().key_id(key).send(),
         kms.create_key().send(),
     );
@@ -163,6 +165,7 @@ async fn is_refused_over_http(kms: &aws_sdk_kms::Client, key: &str, ciphertext: 
     let refusals = [
         encrypted.err().map(|error| meta(&error)),
         decrypted.err().map(|error| meta(&error)),
+        random.err().map(|error| meta(&error)),
         rotated.err().map(|error| meta(&error)),
         made.err().map(|error| meta(&error)),
     ];

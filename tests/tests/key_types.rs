@@ -3,7 +3,7 @@
 //! every spec, and the last use of a key.
 
 mod algorithms;
-mod attempts;
+pub(crate) mod attempts;
 mod creating;
 mod details;
 mod dry_run;

@@ -99,7 +99,11 @@ impl State {
             signing_private_wrapped: Arc::clone(&life.signing_private_wrapped),
             fenced: true,
             doubted_by: Default::default(),
-            as_of: Some(region.log_time),
+            // Its time goes on behind a fence, and what it knows does not.
+            as_of: region
+                .as_of
+                .filter(|_| region.fenced && region.doubted_by.is_empty())
+                .or(Some(region.log_time)),
             ..region.as_ref().clone()
         };
         let is_claim = |record: &RecordId| match record {

@@ -17,9 +17,18 @@ const DATA_KEY: &str = "AES_256";
 /// Made at once.
 const DATA_KEY_PAIR: &str = "ECC_NIST_P256";
 
+/// One spec for each usage, the ones that are made soonest.
+pub(crate) const REPRESENTATIVES: [(&str, &str); 5] = [
+    (SYMMETRIC, ENCRYPT),
+    ("ECC_NIST_P256", SIGN),
+    ("HMAC_256", MAC),
+    ("ECC_NIST_P256", AGREE),
+    ("ML_KEM_512", ENCAPSULATE),
+];
+
 /// A way to use a key. ReEncrypt has two keys, so it stands twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Attempt {
+pub(crate) enum Attempt {
     Encrypt,
     Decrypt,
     ReEncryptFrom,
@@ -38,7 +47,7 @@ pub(super) enum Attempt {
 }
 
 impl Attempt {
-    pub(super) const ALL: &[Self] = &[
+    pub(crate) const ALL: &[Self] = &[
         Self::Encrypt,
         Self::Decrypt,
         Self::ReEncryptFrom,
@@ -77,7 +86,7 @@ impl Attempt {
     }
 
     /// The key usage that the operation needs.
-    pub(super) const fn usage(self) -> &'static str {
+    pub(crate) const fn usage(self) -> &'static str {
         match self {
             Self::Sign | Self::Verify => SIGN,
             Self::GenerateMac | Self::VerifyMac => MAC,
@@ -100,8 +109,8 @@ impl Attempt {
 }
 
 /// A key, and an input for each operation: what the key made where it can, and bytes of the right form where not.
-pub(super) struct Subject {
-    pub(super) key: KeyMetadata,
+pub(crate) struct Subject {
+    pub(crate) key: KeyMetadata,
     pub(super) ciphertext: Vec<u8>,
     pub(super) signature: Vec<u8>,
     pub(super) mac: Vec<u8>,
@@ -128,7 +137,7 @@ pub(super) fn presented(algorithm: &str) -> Presented {
 
 impl Subject {
     /// Uses the key for whatever it can do.
-    pub(super) async fn of(kms: &mut Kms, key: KeyMetadata) -> Result<Self, Status> {
+    pub(crate) async fn of(kms: &mut Kms, key: KeyMetadata) -> Result<Self, Status> {
         let mut subject = Self::unused(key);
         let id = subject.key.key_id.clone();
         match subject.key.key_usage.as_str() {
@@ -166,7 +175,7 @@ impl Subject {
         &self.key.key_spec
     }
 
-    pub(super) fn id(&self) -> &str {
+    pub(crate) fn id(&self) -> &str {
         &self.key.key_id
     }
 
@@ -185,7 +194,7 @@ impl Subject {
 }
 
 /// Calls the operation under the subject's key. ReEncrypt also uses `helper`, a symmetric key.
-pub(super) async fn attempt(
+pub(crate) async fn attempt(
     kms: &mut Kms,
     attempt: Attempt,
     subject: &Subject,

@@ -2,21 +2,12 @@
 //! cryptographic operation meets it over the wire.
 
 use super::Keys;
-use super::attempts::{Attempt, Subject, attempt};
+use super::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
 use crate::calls::{create, external, key_of, public_key, refusal, told};
-use crate::service_model::{AGREE, ENCAPSULATE, ENCRYPT, MAC, SIGN, SYMMETRIC};
+use crate::service_model::{ENCAPSULATE, ENCRYPT, SYMMETRIC};
 use crate::support::CALL;
 use kms_proto::kms::v1::*;
 use kms_tests::ledger::within;
-
-/// One spec for each usage, the ones that are made soonest.
-const REPRESENTATIVES: [(&str, &str); 5] = [
-    (SYMMETRIC, ENCRYPT),
-    ("ECC_NIST_P256", SIGN),
-    ("HMAC_256", MAC),
-    ("ECC_NIST_P256", AGREE),
-    ("ML_KEM_512", ENCAPSULATE),
-];
 
 pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;

@@ -62,6 +62,23 @@ fn no_key_is_destroyed_behind_the_fence_and_each_waits_for_a_whole_period_afterw
 }
 
 #[test]
+fn a_state_that_is_saved_behind_the_fence_is_as_old_as_it_was() {
+    let mut region = TestRegion::new();
+    region.after_days(1);
+    let as_of = |region: &TestRegion| region.state.region().expect("bootstrapped").as_of;
+    let backed_up = region.state.log_time();
+    restore(&mut region);
+    region.after_days(7);
+    restore(&mut region);
+    assert_eq!(as_of(&region), Some(backed_up));
+    region
+        .run(Command::LiftFence(LiftFence { alone: true }))
+        .expect("lifted");
+    restore(&mut region);
+    assert_eq!(as_of(&region), Some(backed_up.plus_days(7)));
+}
+
+#[test]
 fn alone_it_decides_for_its_multi_region_keys_and_beside_others_only_once_they_have_spoken() {
     let mut region = TestRegion::new();
     let key = region.create_with(1, make_multi_region);

@@ -2,12 +2,16 @@
 
 use super::handovers::{begin_move, copy, key_of};
 use super::imported_keys::imported_everywhere;
+use super::model_reseal::wrap;
 use super::network::Weather;
 use super::promotions::{go_on, promote, rotate};
 use super::restored_together::{create_account, delete, destroy, role, serve, world};
 use super::world::World;
+use kms_domain::command::CreateAccessKey;
+use kms_domain::identity::AccessKeyStatus;
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::Role;
+use kms_domain::vocabulary::AccessKeyId;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState, State};
 
@@ -337,6 +341,35 @@ fn readmit(world: &mut World, here: usize) {
     for _ in 0..=world.resolutions.len() {
         (0..3).for_each(|region| world.learn_resolution(region));
     }
+}
+
+#[test]
+fn an_access_key_for_which_no_other_region_vouches_comes_back_inactive() {
+    let mut world = world(1, 3);
+    let account = create_account(&mut world, 0);
+    let [told, untold] = [1, 2].map(|number| {
+        world.converge();
+        let id = AccessKeyId::from_random([number; 10]);
+        let create = CreateAccessKey {
+            id,
+            principal: format!("arn:aws:iam::{account}:user/app{number}")
+                .parse()
+                .unwrap(),
+            secret: wrap(world.regions[0].region(), &[number; 40]),
+            user: None,
+        };
+        world
+            .propose_now(0, Command::CreateAccessKey(Box::new(create)))
+            .unwrap();
+        id
+    });
+    let backup = world.regions[0].state.clone();
+    restore(&mut world, 0, &backup);
+    readmit(&mut world, 0);
+    serve(&mut world);
+    let status = |id| world.regions[0].state.access_key(id).unwrap().status;
+    assert_eq!(status(&told), AccessKeyStatus::Active);
+    assert_eq!(status(&untold), AccessKeyStatus::Inactive);
 }
 
 fn assert_goes_again(world: &mut World, here: usize, key: &KeyName) {

@@ -263,7 +263,9 @@ impl Operating {
     ) -> Result<Option<Motion>, CouncilError> {
         let newest = state.newest_resolution();
         if let Some(newest) = newest.filter(|newest| newest.number > seen) {
-            return match newest.motion.lost == lost {
+            // One that names the region lost and leaves its former life in the council readmits nobody.
+            return match newest.motion.lost == lost && newest.motion.members == members_after(state, request)?
+            {
                 true => Ok(None),
                 false => refuse(format!(
                     "resolution {} has passed meanwhile: look again",

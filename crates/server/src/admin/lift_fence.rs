@@ -34,6 +34,12 @@ impl Operating {
             let reason = waits_for.unwrap_or_default();
             return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
         }
+        // Who asks for an approval does not expect the fence to fall.
+        if !may_wait && request.break_glass.as_deref() == Some("") {
+            let text =
+                "the region waits for no other one, so that one operator is enough: leave --break-glass out";
+            return Err(KmsError::Validation(text.into()).into());
+        }
         if may_wait {
             let glass = self.glass(state, "unfence", request.break_glass.as_deref());
             if let Glass::Approval(approval) = glass.map_err(no_resolution)? {

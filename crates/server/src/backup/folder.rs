@@ -129,7 +129,7 @@ pub(crate) async fn keep_for_ever(running: Arc<Running>) {
     tokio::join!(make_when_due(&running, backup, &found), tell);
 }
 
-/// While this node leads, makes a backup whenever the newest in its folder is older than it may be.
+/// While this node leads a region that is not fenced, makes a backup whenever the newest in its folder is older than it may be.
 async fn make_when_due(running: &Arc<Running>, backup: &Backup, found: &watch::Sender<Option<Timestamp>>) {
     let interval = Duration::from_secs(u64::from(backup.every_h) * 3_600);
     let mut pause = Duration::ZERO;
@@ -144,8 +144,16 @@ async fn make_when_due(running: &Arc<Running>, backup: &Backup, found: &watch::S
             .ok()
             .flatten();
         found.send_replace(newest);
-        let leads = running.raft.is_leader() && running.raft.view().state.region().is_some();
-        if !leads || newest.is_some_and(|newest| now.duration_since(newest).unsigned_abs() < interval) {
+        // What a fenced region has is old: under today's name it would pass for the newest, and push a better one out.
+        let serves = running
+            .raft
+            .view()
+            .state
+            .region()
+            .is_some_and(|region| !region.fenced);
+        if !(serves && running.raft.is_leader())
+            || newest.is_some_and(|newest| now.duration_since(newest).unsigned_abs() < interval)
+        {
             continue;
         }
         let made = match begin(running, Instant::now() + PATIENCE).await {

@@ -69,12 +69,14 @@ pub(crate) struct Credentials {
 /// Makes the credentials of a session.
 ///
 /// # Errors
-/// [`OperationError::SessionTooLarge`] when policies and tags make the token too long.
+/// [`OperationError::SessionTooLarge`] when policies and tags make the token too long. [`KmsError::Fenced`]: the caller's access key or right may
+/// have been taken away since the backup, and the session would outlast the fence.
 pub(crate) fn credentials(
     keyring: &Keyring,
     state: &State,
     session: &Session,
 ) -> Result<Credentials, OperationError> {
+    state.check_fence()?;
     let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
     let secret = String::from_utf8(secret.expose().to_vec());
     let secret = Zeroizing::new(secret.map_err(|_| KmsError::Internal("the secret is no text".into()))?);
@@ -220,6 +222,9 @@ mod tests {
             begun: Timestamp(1),
             ends: Timestamp(10),
         };
+        let fenced = state.in_new_life(&keyring.new_life(&state, Timestamp(1)).ok().unwrap());
+        let refused = credentials(&keyring, &fenced.unwrap(), &session).err().unwrap();
+        assert!(refused.to_string().contains("is fenced"), "{refused}");
         let made = credentials(&keyring, &state, &session).ok().unwrap();
         let opens = |id, token: &str, now| open(&keyring, &state, (id, token), Timestamp(now)).ok();
         let (opened, secret) = opens(session.id, &made.token, 9).unwrap();

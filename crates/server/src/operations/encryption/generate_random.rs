@@ -26,7 +26,7 @@ impl Service {
             .ok_or_else(|| KmsError::Validation("NumberOfBytes is required.".into()))?;
         let length = number_of_random_bytes(number)?;
         self.look(call, |asked| {
-            asked.account()?;
+            asked.account()?.state().check_fence()?;
             let random = self.keyring.with_rng(|rng| generate_random(length, rng));
             Ok(v1::GenerateRandomResponse {
                 plaintext: random.expose().to_vec(),

@@ -23,6 +23,8 @@ impl Service {
                 &request,
                 |asked| asked.key("keyId", &request.key_id, KeyForms::IdOrArn),
                 |key| {
+                    // Behind the fence the caller may have a right that was taken away since, and nothing can be imported again.
+                    key.state().check_fence()?;
                     key.check_state()?;
                     symmetric_only("KeyMaterialId", named.is_some(), key)?;
                     let command = DeleteImportedKeyMaterial {

@@ -2,7 +2,7 @@
 
 use crate::errors::OperationError;
 use crate::service::metadata::timestamp;
-use crate::service::validation::number_within;
+use crate::service::validation::{KeyForms, number_within};
 use crate::service::{Call, Service};
 use kms_domain::command::ScheduleKeyDeletion;
 use kms_domain::limits::{PENDING_WINDOW_DAYS, PENDING_WINDOW_DAYS_DEFAULT};
@@ -24,12 +24,19 @@ impl Service {
             }
         };
         let changed = self
-            .change_key(call, &request, ("keyId", &request.key_id), |key| {
-                Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
-                    key: key.name(),
-                    pending_window_days,
-                })
-            })
+            .change(
+                call,
+                &request,
+                |asked| asked.key("keyId", &request.key_id, KeyForms::IdOrArn),
+                |key| {
+                    // Behind the fence the caller may have a right that was taken away since, and nobody can cancel.
+                    key.state().check_fence()?;
+                    Ok(key.decided(Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
+                        key: key.name(),
+                        pending_window_days,
+                    })))
+                },
+            )
             .await?;
         let deletion_date = match changed.reply {
             Reply::DeletionScheduled { deletion_date } => deletion_date.map(timestamp),
