@@ -2,13 +2,16 @@
 //! under an old name inherits nothing, and shows their ARNs.
 
 use kms_domain::iam::IamResource;
-use kms_domain::vocabulary::{AccountId, IamId, IamKind};
+use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{KmsError, State};
-use kms_policy::{Document, Kind, PrincipalName, with_principals};
+use kms_policy::{Document, Kind, PrincipalName, SessionArn, with_principals};
 use std::sync::Arc;
 
 /// The name of the only policy that a key has.
 pub const POLICY_NAME: &str = "default";
+
+/// From this feature level on a policy keeps a session by the id of its role. Below it that means nobody.
+pub const SESSIONS_BY_ID_LEVEL: u32 = 10;
 
 /// The policy of a key of `account` that has this document, which is empty where nobody gave it one.
 pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String {
@@ -20,10 +23,25 @@ pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String
 
 /// A document with the ARNs of those whom it keeps by their ids; deleted ones stay ids.
 pub fn principals_shown(state: &State, kept: &str) -> String {
-    with_principals(kept, |name| {
-        let row = state.iam_resource(&name.parse().ok()?)?;
-        (!row.deleted).then(|| row.arn())
+    with_principals(kept, |name| match SessionArn::of(name) {
+        Some(session) => Some(session.with_role(&role_of(state, session)?.name).to_string()),
+        None => Some(principal_with_id(state, name)?.arn()),
     })
+}
+
+fn principal_with_id<'s>(state: &'s State, id: &str) -> Option<&'s Arc<IamResource>> {
+    state.iam_resource(&id.parse().ok()?).filter(|row| !row.deleted)
+}
+
+/// The role of a session, by its name or its id.
+fn role_of<'s>(state: &'s State, session: SessionArn<'_>) -> Option<&'s Arc<IamResource>> {
+    let account = session.account.parse().ok()?;
+    match session.has_role_id() {
+        true => principal_with_id(state, session.role).filter(|role| role.account == account),
+        false => state
+            .iam_named(account, IamKind::Role, session.role)
+            .filter(|role| role.name == session.role),
+    }
 }
 
 /// The policy of a key to which nobody gave one, spelled as AWS KMS does.
@@ -53,19 +71,24 @@ pub fn read_policy(text: &str, kind: Kind) -> Result<Document, KmsError> {
     Document::parse(text, kind).map_err(|malformed| KmsError::MalformedPolicyDocument(malformed.to_string()))
 }
 
-/// A document as it is kept: users and roles by their unique ids.
+/// A document as it is kept: users and roles by their unique ids, and with `sessions_by_id` the roles of sessions, too: every region that may get it
+/// has [`SESSIONS_BY_ID_LEVEL`].
 ///
 /// # Errors
 /// [`KmsError::MalformedPolicyDocument`] when it names somebody who is not there, in the words that tools wait for: a user or role may
 /// have been made a moment ago, in another region.
-pub fn policy_kept(state: &State, text: &str, document: &Document) -> Result<String, KmsError> {
+pub fn policy_kept(
+    state: &State,
+    text: &str,
+    document: &Document,
+    sessions_by_id: bool,
+) -> Result<String, KmsError> {
     let is_known = |name: &PrincipalName| match name {
-        PrincipalName::Arn(arn) => !arn.starts_with("arn:aws:iam:") || principal_named(state, arn).is_some(),
-        PrincipalName::Id(id) => {
-            let id: Option<IamId> = id.parse().ok();
-            id.and_then(|id| state.iam_resource(&id))
-                .is_some_and(|row| !row.deleted)
-        }
+        PrincipalName::Arn(arn) => match SessionArn::of(arn) {
+            Some(session) => !sessions_by_id || role_of(state, session).is_some(),
+            None => principal_named(state, arn).is_some(),
+        },
+        PrincipalName::Id(id) => principal_with_id(state, id).is_some(),
         _ => true,
     };
     if !document.principals().all(is_known) {
@@ -74,7 +97,14 @@ pub fn policy_kept(state: &State, text: &str, document: &Document) -> Result<Str
         ));
     }
     Ok(with_principals(text, |name| {
-        principal_named(state, name).map(|row| row.id.to_string())
+        match SessionArn::of(name).filter(|_| sessions_by_id) {
+            Some(session) => Some(
+                session
+                    .with_role(role_of(state, session)?.id.as_str())
+                    .to_string(),
+            ),
+            None => principal_named(state, name).map(|row| row.id.to_string()),
+        }
     }))
 }
 

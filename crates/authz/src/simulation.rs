@@ -84,12 +84,7 @@ impl<'s> Rights<'s> {
             .nth(4)
             .filter(|account| account.len() == 12);
         let role = self.identity.user.filter(|row| row.kind() == IamKind::Role);
-        let session = role.map(|role| {
-            format!(
-                "arn:aws:sts::{}:assumed-role/{}/simulated",
-                role.account, role.name
-            )
-        });
+        let session = role.map(|role| role.session_arn("simulated"));
         let (arn, kind) = match (asked.caller_arn.filter(|arn| *arn != self.arn), &session) {
             (Some(another), _) => (another, CallerKind::User { id: "" }),
             (None, Some(session)) => (

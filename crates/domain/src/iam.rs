@@ -4,6 +4,7 @@
 use crate::policy_text::PolicyText;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{AccountId, IamId, IamKind, RegionName, Timestamp};
+use kms_policy::SessionArn;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A user, a group, a role, a managed policy or a provider of web identities: which one its id tells, and with it which fields say anything. A deleted one stays as a
@@ -139,6 +140,12 @@ impl IamResource {
     pub fn arn(&self) -> String {
         let (account, kind) = (self.account, self.kind().as_str());
         format!("arn:aws:iam::{account}:{kind}{}{}", self.path, self.name)
+    }
+
+    /// The ARN of a role's session with this name.
+    pub fn session_arn(&self, name: &str) -> String {
+        let (account, role) = (self.account.as_str(), self.name.as_str());
+        SessionArn { account, role, name }.to_string()
     }
 
     /// What a managed policy says.

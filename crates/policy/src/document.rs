@@ -8,7 +8,7 @@ use crate::json::Json;
 use crate::malformed::quoted;
 use crate::statement::{Effect, Statement};
 use crate::template::Variables;
-use crate::{Caller, CallerKind, Malformed, PrincipalName};
+use crate::{Caller, CallerKind, Malformed, PrincipalName, SessionArn};
 
 const VERSION_WITH_VARIABLES: &str = "2012-10-17";
 const VERSION_WITHOUT: &str = "2008-10-17";
@@ -104,7 +104,10 @@ impl Document {
                 CallerKind::Root => false,
                 CallerKind::User { id } => names(Id(id.into())),
                 CallerKind::Session { role_arn, role_id } => {
-                    names(Arn(role_arn.into())) || names(Id(role_id.into()))
+                    let by_id = |own: SessionArn<'_>| names(Arn(own.with_role(role_id).to_string()));
+                    names(Arn(role_arn.into()))
+                        || names(Id(role_id.into()))
+                        || SessionArn::of(caller.arn).is_some_and(by_id)
                 }
                 CallerKind::Federated { provider } => names(Federated(provider.into())),
                 CallerKind::Service { name } => names(Service(name.into())),

@@ -1,7 +1,7 @@
 //! Whom a statement of a key's or role's policy means.
 
 use crate::json::Json;
-use crate::{Caller, CallerKind, Malformed, PrincipalName, ResourcePolicy};
+use crate::{Caller, CallerKind, Malformed, PrincipalName, ResourcePolicy, SessionArn};
 
 /// A Principal or NotPrincipal.
 #[derive(Debug)]
@@ -97,8 +97,11 @@ fn standing(name: &PrincipalName, caller: &Caller<'_>, policy: &ResourcePolicy<'
         }
         (PrincipalName::Arn(arn), CallerKind::Session { role_arn, role_id }) => {
             let id = (policy.ids)(arn);
-            if arn.starts_with("arn:aws:sts:") {
-                return own(arn == caller.arn && id.is_none_or(|meant| meant == role_id));
+            if let Some(named) = SessionArn::of(arn) {
+                return own(match named.has_role_id() {
+                    true => SessionArn::of(caller.arn).is_some_and(|own| own.with_role(role_id) == named),
+                    false => arn == caller.arn && id.is_none_or(|meant| meant == role_id),
+                });
             }
             id.map_or(arn == role_arn, |meant| meant == role_id)
                 .then_some(Standing::Role)

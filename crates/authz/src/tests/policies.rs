@@ -6,15 +6,15 @@ mod strangers;
 
 use super::{Identities, access_key_id, account, request, signer};
 use crate::key_policy::{default_policy, policy_kept, policy_shown, principals_shown, read_policy};
-use crate::{Action, Caller, Context, Reason, Resource, Verdict, authorize, evaluate};
+use crate::{Action, Caller, Context, Reason, Resource, Session, Verdict, authorize, evaluate};
 use kms_domain::command::{CreateKey, EndGrant, NewMaterial, PutKeyPolicy, RaiseFeatureLevel};
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
 use kms_domain::key::{KeyName, WrappedMaterial};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
-    EncryptionContext, GrantId, GrantOperation, IamId, IamKind, KeyId, KeyOrigin, KeyReference, KeySpec,
-    KeyUsage, MaterialId, Timestamp,
+    AccessKeyId, EncryptionContext, GrantId, GrantOperation, IamId, IamKind, KeyId, KeyOrigin, KeyReference,
+    KeySpec, KeyUsage, MaterialId, Timestamp,
 };
 use kms_domain::{Command, KmsError, Operation, State};
 use kms_policy::Kind;
@@ -86,7 +86,7 @@ impl Account {
     fn put_key_policy(&mut self, statements: &str) {
         let text = format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#);
         let document = read_policy(&text, Kind::Key).expect("a policy");
-        let policy = policy_kept(self.state(), &text, &document).expect("known principals");
+        let policy = policy_kept(self.state(), &text, &document, true).expect("known principals");
         let key = self.key;
         self.identities
             .run(Command::PutKeyPolicy(PutKeyPolicy { key, policy }));
@@ -279,11 +279,79 @@ fn a_user_made_again_under_an_old_name_inherits_nothing_of_a_key_policy() {
     account.put(old.ended());
     assert!(principals_shown(account.state(), &kept).contains(old.id.as_str()));
     let document = read_policy(&principals_shown(account.state(), &kept), Kind::Key).expect("a policy");
-    let refused = policy_kept(account.state(), &kept, &document).expect_err("nobody has this id");
+    let refused = policy_kept(account.state(), &kept, &document, true).expect_err("nobody has this id");
     assert_eq!(
         refused.to_string(),
         "Policy contains a statement with one or more invalid principals."
     );
+}
+
+fn session_of(role: &IamResource, name: &str) -> Session {
+    Session {
+        id: AccessKeyId::temporary([1; 10]),
+        principal: role.session_arn(name).parse().expect("principal"),
+        of: role.id,
+        name: name.into(),
+        policies: Vec::new(),
+        managed_policies: Vec::new(),
+        lasting: Default::default(),
+        tags: BTreeMap::new(),
+        via: None,
+        begun: Timestamp(1),
+        ends: Timestamp(2),
+    }
+}
+
+impl Account {
+    /// Makes a role without any right.
+    fn make_role(&mut self, name: &str, number: u8) -> IamResource {
+        let id = IamId::from_random(IamKind::Role, [number; 17]);
+        let trust = r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"111122223333"},"Action":"sts:AssumeRole"}}"#;
+        let role = IamResource {
+            trust: Some(trust.into()),
+            session_seconds_max: 3_600,
+            ..IamResource::new(id, self.key.account, name, Timestamp(1), self.user().home)
+        };
+        self.put(role.clone());
+        IamResource::clone(self.state().iam_resource(&id).expect("its row"))
+    }
+
+    fn lets(&self, session: Session) -> bool {
+        self.reasons(&Caller::Session(Arc::new(session)), ENCRYPT, &[])[0].allows()
+    }
+}
+
+#[test]
+fn a_role_made_again_inherits_nothing_of_a_policy_that_names_one_of_its_sessions() {
+    let mut account = Account::new();
+    let old = account.make_role("deploy", 1);
+    let arn = "arn:aws:sts::111122223333:assumed-role/deploy/ci";
+    let statement =
+        format!(r#"{{"Effect":"Allow","Principal":{{"AWS":"{arn}"}},"Action":"kms:*","Resource":"*"}}"#);
+    account.put_key_policy(&statement);
+    let shown = |account: &Account| {
+        principals_shown(
+            account.state(),
+            &account.state().key(&account.key).expect("a key").policy,
+        )
+    };
+    assert!(shown(&account).contains(arn));
+    assert!(account.lets(session_of(&old, "ci")) && !account.lets(session_of(&old, "other")));
+
+    account.put(old.ended());
+    let text = format!(r#"{{"Statement":{statement}}}"#);
+    let document = read_policy(&text, Kind::Key).expect("a policy");
+    policy_kept(account.state(), &text, &document, true).expect_err("there is no such role");
+    assert_eq!(
+        policy_kept(account.state(), &text, &document, false),
+        Ok(text),
+        "for older regions"
+    );
+    for (name, number) in [("deploy", 2), (old.id.as_str(), 3)] {
+        let again = account.make_role(name, number);
+        assert!(!account.lets(session_of(&again, "ci")), "{name}");
+    }
+    assert!(shown(&account).contains(&format!("assumed-role/{}/ci", old.id)));
 }
 
 #[test]

@@ -43,11 +43,12 @@ impl Iam {
             .into());
         }
         check_length(counted_length(text), TRUST_POLICY_CHARS_MAX)?;
-        let kept = policy_kept(state, text, &document).map_err(|_| {
-            KmsError::MalformedPolicyDocument(
-                "Invalid principal in policy: it names a user or role that is not there".into(),
-            )
-        })?;
+        let kept =
+            policy_kept(state, text, &document, self.service.keeps_sessions_by_id()).map_err(|_| {
+                KmsError::MalformedPolicyDocument(
+                    "Invalid principal in policy: it names a user or role that is not there".into(),
+                )
+            })?;
         Ok(kept.into())
     }
 }

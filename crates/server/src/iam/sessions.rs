@@ -126,7 +126,7 @@ async fn assume_role(
             let text = "The requested DurationSeconds exceeds the MaxSessionDuration set for this role.";
             return Err(KmsError::Validation(text.into()).into());
         }
-        let principal = format!("arn:aws:sts::{}:assumed-role/{}/{name}", role.account, role.name);
+        let principal = role.session_arn(name);
         let session = Session {
             id,
             principal: principal

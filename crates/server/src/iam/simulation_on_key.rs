@@ -186,10 +186,7 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
         });
     }
     let arn = match principal.kind() {
-        IamKind::Role => format!(
-            "arn:aws:sts::{}:assumed-role/{}/{SESSION_NAME}",
-            principal.account, principal.name
-        ),
+        IamKind::Role => principal.session_arn(SESSION_NAME),
         _ => principal.arn(),
     };
     Ok(Caller::Session(Arc::new(Session {

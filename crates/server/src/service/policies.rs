@@ -1,10 +1,11 @@
 //! Policies that requests give: read at once, kept as the region's state allows it.
 
+use super::Service;
 use super::authorization::Asked;
 use super::validation::constraint;
 use crate::errors::OperationError;
 use kms_authz::Resource;
-use kms_authz::key_policy::{policy_kept, read_policy};
+use kms_authz::key_policy::{SESSIONS_BY_ID_LEVEL, policy_kept, read_policy};
 use kms_domain::commands::IAM_LEVEL;
 use kms_domain::commands::rules::check_policy;
 use kms_domain::vocabulary::AccountId;
@@ -17,11 +18,24 @@ use serde_json::Value;
 pub(crate) struct GivenPolicy {
     text: String,
     document: Document,
+    sessions_by_id: bool,
+}
+
+impl Service {
+    /// Whether policies keep sessions by the ids of their roles: once every region that they may reach has told this node that it reads that.
+    /// An older one would lose a denial.
+    pub(crate) fn keeps_sessions_by_id(&self) -> bool {
+        let state = &self.node.view().state;
+        let reads = |level: Option<u32>| level.is_some_and(|level| level >= SESSIONS_BY_ID_LEVEL);
+        let mut peers = state.peers();
+        state.has_level(SESSIONS_BY_ID_LEVEL)
+            && peers.all(|peer| reads(self.replication.feature_level(&peer.name)))
+    }
 }
 
 impl GivenPolicy {
     /// Reads a key policy; `None` where none is given.
-    pub(crate) fn read(text: Option<&str>) -> Result<Option<Self>, KmsError> {
+    pub(crate) fn read(text: Option<&str>, sessions_by_id: bool) -> Result<Option<Self>, KmsError> {
         let Some(text) = text else {
             return Ok(None);
         };
@@ -39,6 +53,7 @@ impl GivenPolicy {
         Ok(Some(Self {
             text: text.to_owned(),
             document: read_policy(text, Kind::Key)?,
+            sessions_by_id,
         }))
     }
 
@@ -50,7 +65,7 @@ impl GivenPolicy {
                  this version: older ones would not enforce them."
             )));
         }
-        policy_kept(state, &self.text, &self.document)
+        policy_kept(state, &self.text, &self.document, self.sessions_by_id)
     }
 
     /// Whether it gives the account everything and says nothing else, as the policy of a key does to which nobody gave one.
@@ -165,7 +180,7 @@ mod tests {
 
     #[test]
     fn what_is_no_policy_is_refused_with_its_place() {
-        let refused = |text: &str| GivenPolicy::read(Some(text)).err();
+        let refused = |text: &str| GivenPolicy::read(Some(text), true).err();
         assert!(matches!(refused(""), Some(KmsError::Validation(_))));
         assert!(matches!(refused("{\u{100}}"), Some(KmsError::Validation(_))));
         let Some(KmsError::MalformedPolicyDocument(text)) = refused(r#"{"Statement":[{"Effect":"Permit"}]}"#)
@@ -173,6 +188,6 @@ mod tests {
             panic!("it is taken");
         };
         assert!(text.contains("Statement[0].Effect"), "{text}");
-        assert!(GivenPolicy::read(None).unwrap().is_none());
+        assert!(GivenPolicy::read(None, true).unwrap().is_none());
     }
 }

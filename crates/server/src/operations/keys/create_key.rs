@@ -37,7 +37,7 @@ impl Service {
         request: v1::CreateKeyRequest,
     ) -> Result<v1::CreateKeyResponse, OperationError> {
         let account = call.account();
-        let wanted = parse(&request)?;
+        let wanted = parse(&request, self.keeps_sessions_by_id())?;
         let random = self.keyring.random_bytes::<16>();
         let key_id = if wanted.multi_region {
             KeyId::multi_region(random)
@@ -150,7 +150,7 @@ fn may_create(asked: &Asked<'_>, name: KeyName, wanted: &Wanted) -> Result<Autho
     asked.account()
 }
 
-fn parse(request: &v1::CreateKeyRequest) -> Result<Wanted, OperationError> {
+fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<Wanted, OperationError> {
     if request.key_spec.is_some() && request.customer_master_key_spec.is_some() {
         let text = "You cannot specify KeySpec and CustomerMasterKeySpec in the same request.";
         return Err(KmsError::Validation(text.into()).into());
@@ -197,7 +197,7 @@ fn parse(request: &v1::CreateKeyRequest) -> Result<Wanted, OperationError> {
         usage,
         origin,
         description,
-        policy: GivenPolicy::read(request.policy.as_deref())?,
+        policy: GivenPolicy::read(request.policy.as_deref(), sessions_by_id)?,
         tags: tags_from_list(&tags(request.tags.clone())?)?,
         multi_region: request.multi_region.unwrap_or(false),
     })

@@ -29,7 +29,7 @@ impl Service {
         let region = region_name("replicaRegion", &request.replica_region)?;
         let description = request.description.clone().unwrap_or_default();
         text_within("description", &description, 0, DESCRIPTION_CHARS_MAX)?;
-        let policy = GivenPolicy::read(request.policy.as_deref())?;
+        let policy = GivenPolicy::read(request.policy.as_deref(), self.keeps_sessions_by_id())?;
         self.check_policies_are_known(&region, policy.as_ref(), call)?;
         let kept = |key: &AuthorizedKey| kept_or_default(policy.as_ref(), key.state(), key.name().account);
         let tags = tags_from_list(&tags(request.tags.clone())?)?;
