@@ -174,6 +174,27 @@ def whatever_is_wrong_with_a_token_it_is_refused(shop):
     assert "may not ask" in turned_away("IDPCommunicationError", region, token, elsewhere)
 
 
+def a_key_policy_tells_the_jobs_of_one_role_apart(shop: Shop) -> None:
+    given = assume(shop.region, shop.issuer.token(SUBJECT), shop.role)["Credentials"]
+    job = client(
+        shop.region,
+        "kms",
+        aws_access_key_id=given["AccessKeyId"],
+        aws_secret_access_key=given["SecretAccessKey"],
+        aws_session_token=given["SessionToken"],
+    )
+    account, address = shop.role.split(":")[4], shop.provider.partition("oidc-provider/")[2]
+
+    def key_for(subject: str) -> str:
+        owner = {"Effect": "Allow", "Principal": {"AWS": account}, "Action": "kms:*", "Resource": "*"}
+        asks = {"StringEquals": {f"{address}:sub": subject, "aws:FederatedProvider": shop.provider}}
+        one = {**owner, "Principal": {"AWS": shop.role}, "Action": "kms:Encrypt", "Condition": asks}
+        return shop.kms.create_key(Policy=policy(owner, one))["KeyMetadata"]["Arn"]
+
+    job.encrypt(KeyId=key_for(SUBJECT), Plaintext=SECRET)
+    refused("AccessDeniedException", job.encrypt, KeyId=key_for("another job"), Plaintext=SECRET)
+
+
 def a_session_is_good_in_every_region(shop, other, folder, sealed):
     """Keeps it for when its own region is down."""
     shop.kms.replicate_key(KeyId=shop.key, ReplicaRegion=other)
@@ -234,6 +255,8 @@ def main(step, folder, *rest):
         print("a job without a secret uses its key, and goes on through a change of its provider's keys")
         whatever_is_wrong_with_a_token_it_is_refused(shop)
         print("whatever is wrong with a token it is refused")
+        a_key_policy_tells_the_jobs_of_one_role_apart(shop)
+        print("a key policy tells the jobs of one role apart")
         a_session_is_good_in_every_region(shop, other, folder, sealed)
         print("a session is good in every region")
         assert issuer.asked < 40, f"the provider was asked {issuer.asked} times"

@@ -67,8 +67,8 @@ async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_
     anyhow::ensure!(listed.contains(&role) && listed.contains("INC-4211"), "{listed}");
     blocks(&["remove", &role])?;
     kept += run("home-away", &[other]).await?;
-    anyhow::ensure!(kept == 10, "{kept} promises were kept, not 10");
-    figure(PROMISE, "10 promises kept");
+    anyhow::ensure!(kept == 11, "{kept} promises were kept, not 11");
+    figure(PROMISE, "11 promises kept");
     cluster.passed();
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::any_case::AnyCase;
 use crate::identity::Identity;
 use crate::key_policy::resource_named;
 use crate::parameters::{constraint_type, reads_boundary};
-use crate::{Caller, Request, Resource, Via};
+use crate::{Caller, Parameter, Request, Resource, Via};
 use kms_domain::State;
 use kms_domain::grant::Grant;
 use kms_domain::iam::{BuiltInPolicy, IamResource};
@@ -52,10 +52,13 @@ impl Facts for RequestFacts<'_> {
         if let Some(given) = self.request.parameters.get(key) {
             return given;
         }
-        if let Caller::WebIdentity(identity) = &self.request.context.caller
-            && let Some(claim) = identity.claims.get(key)
-        {
-            return claim.fact();
+        let claimed = match &self.request.context.caller {
+            Caller::WebIdentity(identity) => identity.claims.get(key).map(Parameter::fact),
+            Caller::Session(session) => session.federated.as_ref().and_then(|known| known.fact(key)),
+            _ => None,
+        };
+        if let Some(claimed) = claimed {
+            return claimed;
         }
         match key.split_once(':') {
             Some(("kms", name)) => self.of_kms(name),
@@ -187,6 +190,10 @@ impl<'a> RequestFacts<'a> {
                 None => Fact::One(arn.rsplit('/').next().unwrap_or_default().into()),
             },
             "tokenissuetime" => session.map_or(Fact::Absent, |session| one(iso_8601(session.begun))),
+            // Nobody has a second factor here. AWS says so of temporary credentials, unless a provider vouches for them.
+            "multifactorauthpresent" if session.is_some_and(|session| session.federated.is_none()) => {
+                Fact::One("false".into())
+            }
             "sourceidentity" => {
                 let identity = session.and_then(|session| session.lasting.source_identity.as_deref());
                 identity.map_or(Fact::Absent, |identity| Fact::One(identity.into()))

@@ -41,6 +41,6 @@ pub use decision::{Decision, Reason, Verdict};
 pub use evaluator::{evaluate, would_allow};
 pub use parameters::{Parameter, Parameters, ReadParameter, read_of, read_of_iam};
 pub use request::{Action, Caller, Context, Request, Resource};
-pub use session::{Lasting, Session, Via};
+pub use session::{Federated, Lasting, Session, Via};
 pub use simulation::{Rights, Simulated};
 pub use web_identity::WebIdentity;

@@ -118,10 +118,15 @@ pub(crate) fn reads_boundary(operation: &str) -> bool {
         let (verb, what) = operation.split_once(kind)?;
         Some((verb, what))
     });
-    matches!(
-        rest,
-        Some(("Attach" | "Detach" | "Put" | "Delete", "Policy") | ("Delete", "PermissionsBoundary"))
-    )
+    let is_of_role = matches!(
+        operation,
+        "DeleteRole" | "GetRole" | "UpdateAssumeRolePolicy" | "UpdateRole" | "UpdateRoleDescription"
+    );
+    is_of_role
+        || matches!(
+            rest,
+            Some(("Attach" | "Detach" | "Put" | "Delete", "Policy") | ("Delete", "PermissionsBoundary"))
+        )
 }
 
 const BOUNDARY: &str = "iam:permissionsboundary";

@@ -3,6 +3,7 @@
 use kms_domain::policy_text::PolicyText;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, IamId, Principal, Timestamp};
+use kms_policy::Fact;
 
 /// A service that acts for a caller who has asked it for something.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,6 +14,37 @@ pub struct Via {
     pub source_arn: Option<String>,
     /// Whose that is, where its ARN does not say.
     pub source_account: Option<String>,
+}
+
+/// What a session knows of the web identity that has begun it: the claims that AWS lets every policy read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Federated {
+    /// The provider's ARN.
+    pub provider: String,
+    /// `sub`.
+    pub subject: String,
+    /// `aud`.
+    pub audience: String,
+    /// `amr`: how the provider has made sure.
+    pub methods: Vec<String>,
+}
+
+impl Federated {
+    /// What it says under a condition key in lower case, if that is one of its own.
+    pub(crate) fn fact(&self, key: &str) -> Option<Fact<'_>> {
+        let (_, address) = self.provider.split_once("oidc-provider/")?;
+        let (named, claim) = key.rsplit_once(':')?;
+        match claim {
+            "federatedprovider" if named == "aws" => Some(Fact::One(self.provider.as_str().into())),
+            _ if !named.eq_ignore_ascii_case(address) => None,
+            "sub" => Some(Fact::One(self.subject.as_str().into())),
+            "aud" => Some(Fact::One(self.audience.as_str().into())),
+            "amr" => Some(Fact::Many(
+                self.methods.iter().map(|method| method.as_str().into()).collect(),
+            )),
+            _ => None,
+        }
+    }
 }
 
 /// What a session passes on to those that are begun in it.
@@ -43,6 +75,8 @@ pub struct Session {
     pub tags: Tags,
     /// What it passes on.
     pub lasting: Lasting,
+    /// The web identity that has begun it, if one has.
+    pub federated: Option<Federated>,
     /// The service that acts for the caller, if it is a service's.
     pub via: Option<Via>,
     /// When it began.

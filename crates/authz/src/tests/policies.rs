@@ -6,7 +6,7 @@ mod strangers;
 
 use super::{Identities, access_key_id, account, request, signer};
 use crate::key_policy::{default_policy, policy_kept, policy_shown, principals_shown, read_policy};
-use crate::{Action, Caller, Context, Reason, Resource, Session, Verdict, authorize, evaluate};
+use crate::{Action, Caller, Context, Federated, Reason, Resource, Session, Verdict, authorize, evaluate};
 use kms_domain::command::{CreateKey, EndGrant, NewMaterial, PutKeyPolicy, RaiseFeatureLevel};
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
@@ -296,6 +296,7 @@ fn session_of(role: &IamResource, name: &str) -> Session {
         managed_policies: Vec::new(),
         lasting: Default::default(),
         tags: BTreeMap::new(),
+        federated: None,
         via: None,
         begun: Timestamp(1),
         ends: Timestamp(2),
@@ -352,6 +353,88 @@ fn a_role_made_again_inherits_nothing_of_a_policy_that_names_one_of_its_sessions
         assert!(!account.lets(session_of(&again, "ci")), "{name}");
     }
     assert!(shown(&account).contains(&format!("assumed-role/{}/ci", old.id)));
+}
+
+#[test]
+fn conditions_see_who_vouched_for_a_session_and_that_it_has_no_second_factor() {
+    let mut account = Account::new();
+    let role = account.make_role("job", 1);
+    let provider = "arn:aws:iam::111122223333:oidc-provider/Issuer.example:8443/id";
+    let federated = Session {
+        federated: Some(Federated {
+            provider: provider.into(),
+            subject: "orders".into(),
+            audience: "sts.amazonaws.com".into(),
+            methods: vec!["pwd".into(), "hwk".into()],
+        }),
+        ..session_of(&role, "one")
+    };
+    let equals = |key: &str, value: &str| format!(r#""StringEquals":{{"{key}":"{value}"}}"#);
+    for (condition, plain, vouched) in [
+        (equals("aws:FederatedProvider", provider), false, true),
+        (equals("Issuer.example:8443/id:sub", "orders"), false, true),
+        (
+            equals("issuer.example:8443/id:aud", "sts.amazonaws.com"),
+            false,
+            true,
+        ),
+        (equals("other.example:sub", "orders"), false, false),
+        (
+            r#""ForAnyValue:StringEquals":{"Issuer.example:8443/id:amr":"hwk"}"#.into(),
+            false,
+            true,
+        ),
+        (
+            r#""Bool":{"aws:MultiFactorAuthPresent":"false"}"#.into(),
+            true,
+            false,
+        ),
+    ] {
+        account.put_key_policy(&format!(
+            r#"{{"Effect":"Allow","Principal":"*","Action":"kms:*","Resource":"*","Condition":{{{condition}}}}}"#
+        ));
+        let lets = (
+            account.lets(session_of(&role, "one")),
+            account.lets(federated.clone()),
+        );
+        assert_eq!(lets, (plain, vouched), "{condition}");
+        assert!(!account.may(ENCRYPT, &[]), "an access key: {condition}");
+    }
+}
+
+#[test]
+fn a_denial_by_its_boundary_keeps_a_role_from_getting_another_trust_policy() {
+    let mut account = Account::new();
+    let role = account.make_role("job", 1);
+    let boundary = ADMINISTRATOR_ACCESS.arn();
+    account.put(IamResource {
+        boundary: ADMINISTRATOR_ACCESS.id(),
+        ..role.clone()
+    });
+    account.restrict(&format!(
+        r#"{{"Effect":"Allow","Action":"iam:*","Resource":"*"}},
+        {{"Effect":"Deny","Action":"iam:*","Resource":"*","Condition":{{"StringEquals":{{"iam:PermissionsBoundary":"{boundary}"}}}}}}"#
+    ));
+    let context = super::context(&account.caller());
+    let may = |operation| {
+        let asked = request(
+            &context,
+            Action::Iam(operation),
+            vec![Resource::Iam(role.account, role.arn())],
+        );
+        evaluate(account.state(), &asked).verdict == Verdict::Allow
+    };
+    for operation in [
+        "UpdateAssumeRolePolicy",
+        "UpdateRole",
+        "UpdateRoleDescription",
+        "DeleteRole",
+        "GetRole",
+        "PutRolePolicy",
+    ] {
+        assert!(!may(operation), "{operation}");
+    }
+    assert!(may("ListRoleTags"));
 }
 
 #[test]

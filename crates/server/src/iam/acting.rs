@@ -151,6 +151,7 @@ fn caller_of(
         managed_policies: Vec::new(),
         lasting: Default::default(),
         tags: Default::default(),
+        federated: None,
         via: None,
         begun: now,
         ends: Timestamp(u64::MAX),

@@ -192,6 +192,7 @@ impl Account<'_> {
                 managed_policies: Vec::new(),
                 lasting: Default::default(),
                 tags: BTreeMap::new(),
+                federated: None,
                 via: None,
                 begun: Timestamp(1),
                 ends: Timestamp(u64::MAX),

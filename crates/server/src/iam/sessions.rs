@@ -138,6 +138,10 @@ async fn assume_role(
             managed_policies: managed_policies(state, role, form)?,
             tags: tags.clone(),
             lasting: lasting.clone(),
+            federated: match &call.context.caller {
+                Caller::WebIdentity(identity) => Some(identity.federated()),
+                _ => None,
+            },
             via: None,
             begun: call.context.time,
             ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),
@@ -225,6 +229,7 @@ async fn get_session_token(
             managed_policies: Vec::new(),
             lasting: Default::default(),
             tags: Default::default(),
+            federated: None,
             via: None,
             begun: call.context.time,
             ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),

@@ -198,6 +198,7 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
         managed_policies: Vec::new(),
         lasting: Default::default(),
         tags: Tags::new(),
+        federated: None,
         via: None,
         begun: now,
         ends: now.plus_days(1),

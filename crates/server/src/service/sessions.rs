@@ -5,7 +5,7 @@ use crate::errors::OperationError;
 use crate::keyring::Keyring;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kms_authz::{Lasting, Session, Via};
+use kms_authz::{Federated, Lasting, Session, Via};
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::generate_access_key_secret;
 use kms_domain::iam::BuiltInPolicy;
@@ -48,6 +48,9 @@ struct Sealed {
     source_identity: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     transitive: Vec<String>,
+    /// Provider, subject, audience and methods of the web identity that has begun it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    federated: Option<(String, String, String, Vec<String>)>,
     begun: u64,
     ends: u64,
     /// The digest of the rest of its token; earlier programs have given none.
@@ -103,6 +106,10 @@ pub(crate) fn credentials(
         source_account: session.via.as_ref().and_then(|via| via.source_account.clone()),
         source_identity: session.lasting.source_identity.clone(),
         transitive: session.lasting.tag_keys.clone(),
+        federated: session
+            .federated
+            .clone()
+            .map(|known| (known.provider, known.subject, known.audience, known.methods)),
         begun: session.begun.0,
         ends: session.ends.0,
         rest: None,
@@ -168,6 +175,15 @@ pub(crate) fn open(
             tag_keys: std::mem::take(&mut sealed.transitive),
             source_identity: sealed.source_identity.take(),
         },
+        federated: sealed
+            .federated
+            .take()
+            .map(|(provider, subject, audience, methods)| Federated {
+                provider,
+                subject,
+                audience,
+                methods,
+            }),
         begun: Timestamp(sealed.begun),
         ends: Timestamp(sealed.ends),
     };
@@ -218,6 +234,12 @@ mod tests {
             managed_policies: Vec::new(),
             lasting: Default::default(),
             tags: BTreeMap::from([("a".into(), "b".into())]),
+            federated: Some(Federated {
+                provider: "arn:aws:iam::111122223333:oidc-provider/issuer.example".into(),
+                subject: "job".into(),
+                audience: "sts".into(),
+                methods: vec!["pwd".into()],
+            }),
             via: None,
             begun: Timestamp(1),
             ends: Timestamp(10),

@@ -273,6 +273,7 @@ fn sessions_do_what_their_role_may_within_their_own_policy() {
             managed_policies: Vec::new(),
             lasting: Default::default(),
             tags: BTreeMap::new(),
+            federated: None,
             via: None,
             begun: Timestamp(1),
             ends: Timestamp(2),

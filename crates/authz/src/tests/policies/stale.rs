@@ -261,6 +261,7 @@ fn keto_1085_a_change_is_decided_on_old_data_of_a_role() {
         managed_policies: Vec::new(),
         lasting: Default::default(),
         tags: BTreeMap::new(),
+        federated: None,
         via: None,
         begun: Timestamp(1),
         ends: Timestamp(9),
