@@ -105,7 +105,7 @@ impl Statement {
                 .conditions
                 .iter()
                 .filter_map(|condition| condition.key().strip_prefix(&claims));
-            !asked.any(|claim| claim != "aud")
+            !asked.any(|claim| !matches!(claim, "aud" | "oaud"))
         })
     }
 

@@ -5,6 +5,7 @@
 
 mod fetch;
 mod refused;
+mod signature;
 mod token;
 mod turns;
 

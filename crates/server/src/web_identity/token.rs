@@ -1,9 +1,8 @@
-//! JSON Web Tokens (RFC 7519): what one claims, and whether a provider's key signed it. The library checks signatures; times and audiences are
-//! checked here, by the region's time.
+//! JSON Web Tokens (RFC 7519): what one claims, and whom that proves, by the region's time.
 
 use super::TokenRefused;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, JwkSet, KeyAlgorithm, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use super::signature::Unproven;
+use jsonwebtoken::jwk::{AlgorithmParameters, JwkSet, PublicKeyUse};
 use kms_authz::{Parameter, WebIdentity};
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::Timestamp;
@@ -15,17 +14,9 @@ use std::collections::BTreeMap;
 const TOKEN_CHARS_MAX: usize = 20_000;
 /// How far a provider's clock may be ahead, in milliseconds.
 const AHEAD_MS_MAX: u64 = 300_000;
-/// Signatures that anybody can check and only the provider can make.
-const ALGORITHMS: [Algorithm; 8] = [
-    Algorithm::RS256,
-    Algorithm::RS384,
-    Algorithm::RS512,
-    Algorithm::PS256,
-    Algorithm::PS384,
-    Algorithm::PS512,
-    Algorithm::ES256,
-    Algorithm::ES384,
-];
+/// The claim that holds a session's tags; where a provider cannot nest claims, each is one of its own behind [`ONE_TAG`].
+const TAGS: &str = "https://aws.amazon.com/tags";
+const ONE_TAG: &str = "https://aws.amazon.com/tags/principal_tags/";
 
 /// What a token says of its origin, before anybody knows whether that is true.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,29 +30,23 @@ pub(super) struct Claimed {
 /// # Errors
 /// When it is none, or nobody could check its signature.
 pub(super) fn claimed(token: &str) -> Result<Claimed, TokenRefused> {
-    #[derive(Deserialize)]
-    struct Issued {
-        iss: String,
-    }
-    let none = |_| {
-        TokenRefused::invalid(
-            "Couldn't retrieve verification key from your identity provider: the token is no JSON Web Token signed with an accepted algorithm",
-        )
-    };
     if token.len() > TOKEN_CHARS_MAX {
         let text = format!("The web identity token has more than {TOKEN_CHARS_MAX} characters");
         return Err(TokenRefused::Invalid(text));
     }
-    let header = decode_header(token).map_err(none)?;
-    if !ALGORITHMS.contains(&header.alg) {
-        let text = format!("Tokens signed with {:?} prove nothing here", header.alg);
-        return Err(TokenRefused::Invalid(text));
-    }
-    let issued: Issued = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(none)?;
+    let unproven = Unproven::read(token)?;
+    let issuer = unproven
+        .claimed_issuer()
+        .ok_or_else(|| missing("iss"))?
+        .to_owned();
     Ok(Claimed {
-        issuer: issued.iss,
-        key_id: header.kid,
+        issuer,
+        key_id: unproven.key_id().map(str::to_owned),
     })
+}
+
+fn missing(claim: &str) -> TokenRefused {
+    TokenRefused::Invalid(format!("Missing a required claim: {claim}"))
 }
 
 /// Whom a token proves, if one of these keys signed it and it is meant for a client of the provider, now.
@@ -74,9 +59,8 @@ pub(super) fn proven(
     provider: &IamResource,
     now: Timestamp,
 ) -> Result<WebIdentity, TokenRefused> {
-    let claims = signed_claims(token, keys)?;
+    let claims = Unproven::read(token)?.claims_signed_by(keys)?;
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
-    let missing = |name: &str| TokenRefused::Invalid(format!("Missing a required claim: {name}"));
     let issuer = format!("https://{}", provider.name);
     if text("iss") != Some(&issuer) {
         return Err(TokenRefused::invalid("The token is of another issuer"));
@@ -101,8 +85,10 @@ pub(super) fn proven(
         Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
         _ => return Err(missing("aud")),
     };
-    let meant = audience
+    // The client that has asked for the token goes first, as at AWS: Keycloak names it there alone.
+    let meant = text("azp")
         .into_iter()
+        .chain(audience)
         .find(|one| client_ids.is_some_and(|ids| ids.contains(*one)));
     let meant = meant
         .ok_or_else(|| TokenRefused::invalid("Incorrect token audience"))?
@@ -113,7 +99,9 @@ pub(super) fn proven(
         .filter_map(|(name, value)| Some((format!("{address}:{}", name.to_lowercase()), parameter(value)?)))
         .collect();
     // Whatever else the token is meant for, conditions see the client of this provider.
-    known.insert(format!("{address}:aud"), Parameter::One(meant.clone().into()));
+    if let Some(original) = known.insert(format!("{address}:aud"), Parameter::One(meant.clone().into())) {
+        known.insert(format!("{address}:oaud"), original);
+    }
     Ok(WebIdentity {
         provider: provider
             .arn()
@@ -133,37 +121,25 @@ fn session_tags(claims: &Map<String, Value>) -> Result<BTreeMap<String, String>,
     struct Given {
         principal_tags: BTreeMap<String, Vec<String>>,
     }
-    let Some(given) = claims.get("https://aws.amazon.com/tags") else {
-        return Ok(BTreeMap::new());
-    };
-    let given =
-        Given::deserialize(given).map_err(|_| TokenRefused::invalid("The token's tags cannot be read"))?;
-    let tags = given.principal_tags.into_iter();
-    Ok(tags
-        .map(|(name, values)| (name, values.into_iter().next().unwrap_or_default()))
-        .collect())
-}
-
-/// What a token claims, if one of these keys signed it.
-fn signed_claims(token: &str, keys: &JwkSet) -> Result<Map<String, Value>, TokenRefused> {
-    let header = decode_header(token).map_err(|_| TokenRefused::invalid("The token is none"))?;
-    let mut validation = Validation::new(header.alg);
-    validation.required_spec_claims.clear();
-    (validation.validate_exp, validation.validate_aud) = (false, false);
-    let fits = |key: &&Jwk| {
-        let is_named = header.kid.is_none() || header.kid == key.common.key_id;
-        let algorithm = KeyAlgorithm::from(header.alg);
-        is_named && key.common.key_algorithm.is_none_or(|of_key| of_key == algorithm)
-    };
-    for key in keys.keys.iter().filter(fits) {
-        let signed = DecodingKey::from_jwk(key).and_then(|key| decode(token, &key, &validation));
-        if let Ok(signed) = signed {
-            return Ok(signed.claims);
+    let unreadable = || TokenRefused::invalid("The token's tags cannot be read");
+    let mut tags = BTreeMap::new();
+    if let Some(given) = claims.get(TAGS) {
+        let given = Given::deserialize(given)
+            .map_err(|_| unreadable())?
+            .principal_tags;
+        tags.extend(
+            given
+                .into_iter()
+                .map(|(name, values)| (name, values.into_iter().next().unwrap_or_default())),
+        );
+    }
+    for (name, value) in claims {
+        if let Some(name) = name.strip_prefix(ONE_TAG) {
+            let value = value.get(0).unwrap_or(value).as_str().ok_or_else(unreadable)?;
+            tags.insert(name.to_owned(), value.to_owned());
         }
     }
-    Err(TokenRefused::invalid(
-        "The token's signature is of no key of its provider",
-    ))
+    Ok(tags)
 }
 
 /// What conditions can read of a claim: a text, or a list of texts.
@@ -215,10 +191,12 @@ pub(crate) fn usable_keys(key_set: &str) -> Option<String> {
 mod tests {
     use super::*;
     use aws_lc_rs::rand::SystemRandom;
-    use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+    use aws_lc_rs::signature::{
+        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair,
+    };
     use base64::Engine;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-    use jsonwebtoken::{EncodingKey, Header, encode};
+    use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
     use kms_domain::iam::Provider;
     use kms_domain::vocabulary::{IamId, IamKind};
     use serde_json::json;
@@ -241,7 +219,11 @@ mod tests {
     }
 
     fn signed(pair: &EcdsaKeyPair, id: &str, claims: &Value) -> String {
-        let message = format!("{}.{}", part(&json!({"alg": "ES256", "kid": id})), part(claims));
+        signed_with(pair, &json!({"alg": "ES256", "kid": id}), claims)
+    }
+
+    fn signed_with(pair: &EcdsaKeyPair, header: &Value, claims: &Value) -> String {
+        let message = format!("{}.{}", part(header), part(claims));
         let signature = pair.sign(&SystemRandom::new(), message.as_bytes()).unwrap();
         format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
@@ -293,6 +275,54 @@ mod tests {
             Parameter::Many(_)
         ));
         assert!(!identity.claims.contains_key("issuer.example:email_verified"));
+    }
+
+    #[test]
+    fn the_client_that_asked_for_a_token_is_its_audience_and_tags_are_read_in_both_forms() {
+        let (pair, keys) = key_pair("k1");
+        let mut claims = claims();
+        claims["aud"] = json!("account");
+        claims["azp"] = json!("sts.amazonaws.com");
+        claims[TAGS] = json!({"principal_tags": {"team": ["shop"]}});
+        claims[format!("{ONE_TAG}stage")] = json!("test");
+        let identity = prove(&signed(&pair, "k1", &claims), &keys).unwrap();
+        assert_eq!(identity.audience, "sts.amazonaws.com");
+        assert_eq!(
+            identity.claims["issuer.example:oaud"],
+            Parameter::One("account".into())
+        );
+        assert_eq!(json!(identity.tags), json!({"team": "shop", "stage": "test"}));
+        claims[format!("{ONE_TAG}stage")] = json!(7);
+        assert!(prove(&signed(&pair, "k1", &claims), &keys).is_err());
+    }
+
+    #[test]
+    fn a_token_signed_with_es512_is_held_to_the_same() {
+        let [pair, other] =
+            [(); 2].map(|()| EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap());
+        let (x, y) = pair.public_key().as_ref()[1..].split_at(66);
+        let [x, y] = [x, y].map(|part| URL_SAFE_NO_PAD.encode(part));
+        let keys =
+            json!({"keys": [{"kty": "EC", "crv": "P-521", "alg": "ES512", "kid": "k1", "x": x, "y": y}]})
+                .to_string();
+        let header = json!({"alg": "ES512", "kid": "k1"});
+        assert_eq!(
+            prove(&signed_with(&pair, &header, &claims()), &keys)
+                .unwrap()
+                .subject,
+            "job"
+        );
+        assert!(prove(&signed_with(&other, &header, &claims()), &keys).is_err());
+        for header in [
+            json!({"alg": "ES512", "kid": "k2"}),
+            json!({"alg": "ES256", "kid": "k1"}),
+            json!({"alg": "ES512", "kid": "k1", "crit": ["exp"]}),
+        ] {
+            assert!(
+                prove(&signed_with(&pair, &header, &claims()), &keys).is_err(),
+                "{header}"
+            );
+        }
     }
 
     #[test]
