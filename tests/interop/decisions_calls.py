@@ -86,3 +86,4 @@ for table, number in shown.items():
 reasons = ", ".join(f"{number} {reason}" for reason, number in skipped.most_common())
 print(f"{shown.total()} of {shown.total() + skipped.total()} decisions were shown; not those {reasons}")
 assert not wrong, f"{len(wrong)} differ:\n" + "\n".join(wrong)
+assert shown.total() >= 300, "too few decisions can be shown on a cluster"

@@ -217,6 +217,21 @@ fn scratchstack_aspen_an_account_in_a_key_policy_delegates_nothing() {
 }
 
 #[test]
+fn scratchstack_aspen_a_pattern_is_a_regular_expression() {
+    let allow = r#""Effect":"Allow","Action":"*","Resource":"*","Condition":{"StringLike":{"aws:useragent":"(a.b|c)+*"}}"#;
+    let allows = |agent| {
+        Ask::from(user())
+            .key(&delegating())
+            .identity(allow)
+            .fact("aws:useragent", agent)
+            .decide()
+            .allowed
+    };
+    assert!(allows("(a.b|c)+\nanything"));
+    assert!(!allows("(axb|c)+") && !allows("c"));
+}
+
+#[test]
 fn a_deny_that_stands_twice_or_under_a_wrong_name_is_never_lost() {
     for text in [
         r#"{"Statement":[{"Effect":"Deny","Effect":"Allow","Action":"*","Resource":"*"}]}"#,

@@ -96,7 +96,7 @@ mod tests {
         let rates = Rates::new(Configured {
             uses_per_account: Some(30),
             uses_per_caller: Some(20),
-            others_per_account: None,
+            others_per_account: Some(7),
             others_per_caller: Some(5),
         });
         let answered = |name: &str, operation| {
@@ -109,6 +109,7 @@ mod tests {
         assert!((20..25).contains(&answered("runaway", Operation::Encrypt)));
         assert!((10..15).contains(&answered("orders", Operation::Decrypt)));
         assert!((5..8).contains(&answered("runaway", Operation::ListKeys)));
+        assert!((2..5).contains(&answered("orders", Operation::ListKeys)));
         let once = call_as("arn:aws:iam::444455556666:user/a", Operation::Encrypt);
         assert!((0..100).all(|_| rates.count(&once).is_ok()), "a call counts once");
     }
