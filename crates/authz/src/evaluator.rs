@@ -275,7 +275,7 @@ impl Asked<'_> {
             _ => (CallerKind::User { id }, Grantee::User),
         };
         let grant = key.and_then(|key| {
-            let root = format!("arn:aws:iam::{account}:root");
+            let root = ["arn:aws:iam::", account.as_str(), ":root"].concat();
             let named = granted_to(state, request, key.name, &[id, principal.arn(), &root])?;
             Some(if named == root { Grantee::Account } else { grantee })
         });

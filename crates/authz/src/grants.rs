@@ -34,11 +34,10 @@ pub(crate) fn granted_to<'a>(
                 .any(|named| named.key() == *grantee)
         });
     }
-    if state.grant_count_on(&key) == 0 {
+    if operation == GrantOperation::CreateGrant && request.grant.is_none() {
         return None;
     }
-    let sought = match (operation, request.grant, request.encryption_context) {
-        (GrantOperation::CreateGrant, None, _) => return None,
+    let sought = || match (operation, request.grant, request.encryption_context) {
         (GrantOperation::CreateGrant, Some(new), _) => {
             let is_exact = new
                 .constraint
@@ -50,7 +49,7 @@ pub(crate) fn granted_to<'a>(
         (_, _, None) => Sought::new(once(operation)),
     };
     let allows = |grant: &Grant| grant.operations.contains(&operation) && fits(grant, operation, request);
-    known.find(|grantee| state.has_grant(grantee, key, &sought, allows))
+    known.find(|grantee| state.has_grant(grantee, key, sought, allows))
 }
 
 /// A constraint is about the encryption context, and looked at where an operation has one. Of what a grant allows, its grantee passes on no

@@ -102,6 +102,9 @@ impl<'s> Identity<'s> {
 
     /// The policies of a user, role or group.
     fn add(&mut self, state: &'s State, of: &'s IamResource, guard: &mut Guard) {
+        self.documents
+            .reserve(of.inline_policies.len() + of.attached_policies.len());
+        guard.iam.reserve(of.attached_policies.len());
         let own = of
             .inline_policies
             .values()

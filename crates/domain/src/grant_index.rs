@@ -11,9 +11,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// Pairs of a request by which grants are looked up; with more, all outlines are gone through.
 const PAIRS_LOOKED_UP_MAX: usize = 8;
 
-/// Outlines by whom their grants are for and on which key, and then by the sum of their marks.
+/// Outlines by the key that their grants are on and whom they are for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct GrantIndex(OrdMap<(String, KeyName), OrdMap<(u64, GrantId), Outline>>);
+pub(crate) struct GrantIndex(OrdMap<KeyName, OrdMap<String, Outlines>>);
+
+/// By the sum of their marks.
+type Outlines = OrdMap<(u64, GrantId), Outline>;
 
 /// Enough of a grant to pass it over without fetching it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,37 +92,42 @@ impl Outline {
 
 impl GrantIndex {
     pub(crate) fn insert(&mut self, grant: &Grant) {
-        let (whose, outline) = ((grant.grantee.key().to_owned(), grant.key), Outline::of(grant));
-        self.0
-            .entry(whose)
-            .or_default()
-            .insert((outline.sum(), grant.id), outline);
+        let (grantees, outline) = (self.0.entry(grant.key).or_default(), Outline::of(grant));
+        let outlines = grantees.entry(grant.grantee.key().to_owned()).or_default();
+        outlines.insert((outline.sum(), grant.id), outline);
     }
 
     pub(crate) fn remove(&mut self, grant: &Grant) {
-        let whose = (grant.grantee.key().to_owned(), grant.key);
-        if let Some(outlines) = self.0.get_mut(&whose) {
+        let Some(grantees) = self.0.get_mut(&grant.key) else {
+            return;
+        };
+        if let Some(outlines) = grantees.get_mut(grant.grantee.key()) {
             outlines.remove(&(Outline::of(grant).sum(), grant.id));
             if outlines.is_empty() {
-                self.0.remove(&whose);
+                grantees.remove(grant.grantee.key());
             }
+        }
+        if grantees.is_empty() {
+            self.0.remove(&grant.key);
         }
     }
 }
 
 impl State {
     /// Whether a grant on a key for one grantee, who is named as [`crate::grant::GrantPrincipal::key`] has it, `allows` something. Those
-    /// that cannot be what is sought are not asked.
+    /// that cannot be what is sought are not asked, and most callers have none: nor is it worked out then what is sought.
     pub fn has_grant(
         &self,
         grantee: &str,
         key: KeyName,
-        sought: &Sought,
+        sought: impl FnOnce() -> Sought,
         allows: impl Fn(&Grant) -> bool,
     ) -> bool {
-        let Some(outlines) = self.derived.grants_by_grantee.0.get(&(grantee.to_owned(), key)) else {
+        let grantees = self.derived.grants_by_grantee.0.get(&key);
+        let Some(outlines) = grantees.and_then(|grantees| grantees.get(grantee)) else {
             return false;
         };
+        let sought = sought();
         let is_it = |((_, id), outline): (&(u64, GrantId), &Outline)| {
             sought.may_be(outline) && self.grant(&key, id).is_some_and(|grant| allows(grant))
         };

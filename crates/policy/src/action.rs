@@ -31,16 +31,13 @@ impl Action {
 
 /// An action as a policy names it: `*` or `kms:Describe*`.
 #[derive(Debug)]
-pub(crate) enum ActionPattern {
-    Everything,
-    Of { service: String, operation: Pattern },
-}
+pub(crate) struct ActionPattern(Pattern);
 
 impl ActionPattern {
     /// Reads one. The service is named without wildcards.
     pub(crate) fn parse(text: &str) -> Result<Self, Malformed> {
         if text == "*" || text == "*:*" {
-            return Ok(Self::Everything);
+            return Ok(Self(Pattern::with_wildcards("*")));
         }
         let refused = |why| Err(Malformed::new(format!("{} {why}", quoted(text))));
         let Some((service, operation)) = text.split_once(':') else {
@@ -56,19 +53,11 @@ impl ActionPattern {
         if operation.is_empty() || !operation.chars().all(is_operation) {
             return refused("is no action: an action's name has ASCII letters, digits, * and ?");
         }
-        Ok(Self::Of {
-            service: service.to_ascii_lowercase(),
-            operation: Pattern::with_wildcards(&operation.to_ascii_lowercase()),
-        })
+        Ok(Self(Pattern::with_wildcards(&text.to_ascii_lowercase())))
     }
 
     pub(crate) fn matches(&self, action: &Action, context: &mut Context<'_>) -> Result<bool, Spent> {
-        match self {
-            Self::Everything => Ok(true),
-            Self::Of { service, operation } => {
-                Ok(service == action.service() && operation.matches(action.operation(), context)?)
-            }
-        }
+        self.0.matches(&action.lower, context)
     }
 }
 

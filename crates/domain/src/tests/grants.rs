@@ -47,8 +47,8 @@ fn of_many_grants_to_one_grantee_the_one_that_fits_is_found_without_the_others()
             grant.constraint.iter().all(|wants| wants.fits(&context))
         };
         let has = |operation| {
-            let sought = Sought::new([operation].into_iter()).with_pairs(context.pairs(), true);
-            state.has_grant("volumes", KeyName::FIRST, &sought, fits)
+            let sought = || Sought::new([operation].into_iter()).with_pairs(context.pairs(), true);
+            state.has_grant("volumes", KeyName::FIRST, sought, fits)
         };
         assert_eq!(has(GrantOperation::Decrypt), volume < 200);
         assert!(!has(GrantOperation::Encrypt));

@@ -2,12 +2,27 @@
 
 use super::base32::{BASE32, PREFIX_CHARS, parsed, spelled_in_base32};
 use super::{AccessKeyId, Malformed, malformed};
+use std::cmp::Ordering;
 use std::str::FromStr;
 
 /// A unique id as AWS IAM spells it: four letters that say of what, and 17 characters of `A-Z` and `2-7`. It is never given
 /// twice, so that whoever is made again under an old name inherits nothing.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct IamId([u8; IamId::CHARS]);
+
+impl Ord for IamId {
+    /// In the order of their bytes. A decision looks up dozens, and the first eight nearly always tell without a call of `memcmp`.
+    fn cmp(&self, other: &Self) -> Ordering {
+        let head = |id: &Self| id.0.first_chunk().copied().map(u64::from_be_bytes);
+        head(self).cmp(&head(other)).then_with(|| self.0.cmp(&other.0))
+    }
+}
+
+impl PartialOrd for IamId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// What a unique id is of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
