@@ -143,6 +143,7 @@ impl<'a> Conductor<'a> {
             FaultKind::RestartRolling => self.restart_rolling(step).await?,
             FaultKind::Churn => self.churn(step).await?,
             FaultKind::PromoteNeedlessly => self.promote_needlessly(step).await?,
+            FaultKind::PromoteCutOff => self.promote_cut_off(step).await?,
         };
         let trouble = self.ready(std::slice::from_ref(region)).await;
         Ok(done(step, detail, None, &trouble))

@@ -60,6 +60,8 @@ pub enum FaultKind {
     Churn,
     /// A region that lives is named lost.
     PromoteNeedlessly,
+    /// A region is cut off, named lost, and goes on serving its callers until the links are mended.
+    PromoteCutOff,
 }
 
 impl FaultKind {
@@ -91,6 +93,7 @@ impl fmt::Display for FaultKind {
             Self::RestartRolling => "version changed",
             Self::Churn => "members changed",
             Self::PromoteNeedlessly => "needless promotion",
+            Self::PromoteCutOff => "cut off and named lost",
         })
     }
 }
@@ -139,7 +142,11 @@ pub struct Plan {
 impl Plan {
     /// The short form: each fault, in about a minute.
     pub fn short(seed: u64, regions: &[String]) -> Self {
-        let count = |kind| if kind == FaultKind::KillLeader { 3 } else { 1 };
+        let count = |kind| match kind {
+            FaultKind::KillLeader => 3,
+            FaultKind::PromoteCutOff => 2,
+            _ => 1,
+        };
         Self::new(seed, regions, count, 1, 300..1_500)
     }
 
@@ -149,6 +156,7 @@ impl Plan {
             FaultKind::KillFollower | FaultKind::WipeAndReplace => 6,
             FaultKind::StopRegion => 5,
             FaultKind::KillAll => 10,
+            FaultKind::PromoteCutOff => 50,
             _ => 20,
         };
         Self::new(seed, regions, count, 5, 300..3_000)

@@ -65,27 +65,45 @@ impl Conductor<'_> {
 
     /// Names the region lost while its callers go on, and waits until it has found its place again.
     pub(super) async fn promote_needlessly(&self, step: &Step) -> anyhow::Result<String> {
+        let promoted = self.promote(&step.fault.region).await?;
+        self.await_return(&step.fault.region).await?;
+        Ok(promoted)
+    }
+
+    /// The same where it cannot hear of that: callers on both sides of the cut change the same keys for a while.
+    pub(super) async fn promote_cut_off(&self, step: &Step) -> anyhow::Result<String> {
         let lost = &step.fault.region;
-        let heir = self.cluster.regions().iter().find(|region| *region != lost);
-        let heir = heir.context("there is another region")?;
-        let disaster = |arguments: &[&str]| -> anyhow::Result<Value> {
-            let command = [&["--context", heir, "--output", "json", "disaster"], arguments].concat();
-            let answer = tokio::task::block_in_place(|| self.cluster.kmsctl(&command))?;
-            Ok(serde_json::from_str(&answer)?)
-        };
+        self.links_in_use(step).await?;
+        self.links.cut_off(lost);
+        tokio::time::sleep(step.held).await;
+        let promoted = self.promote(lost).await?;
+        tokio::time::sleep(step.held + NOTICED_AFTER).await;
+        self.links.mend(lost);
+        self.await_return(lost).await?;
+        Ok(promoted)
+    }
+
+    async fn promote(&self, lost: &str) -> anyhow::Result<String> {
         let promote = [
             "promote",
             "--lost",
             lost,
             "--to",
-            heir,
+            self.heir_of(lost)?,
             "--although-it-answers",
             "--yes",
         ];
         // Refused while the third region has not been heard since the fault before.
-        let promoted = until("the promotion", WORKING_WITHIN, || async { disaster(&promote) }).await?;
+        let promoted = until("the promotion", WORKING_WITHIN, || async {
+            self.disaster(lost, &promote)
+        })
+        .await?;
+        Ok(format!("resolution {}", promoted["Resolution"]))
+    }
+
+    async fn await_return(&self, lost: &str) -> anyhow::Result<()> {
         until("the region to return", WORKING_WITHIN, || async {
-            let losses = &disaster(&["status"])?["Losses"];
+            let losses = &self.disaster(lost, &["status"])?["Losses"];
             let regions = losses["Regions"].as_array().context("a list")?;
             anyhow::ensure!(
                 regions.iter().all(|region| region["Returned"] == true),
@@ -93,7 +111,22 @@ impl Conductor<'_> {
             );
             Ok(())
         })
-        .await?;
-        Ok(format!("resolution {}", promoted["Resolution"]))
+        .await
+    }
+
+    fn heir_of(&self, lost: &str) -> anyhow::Result<&str> {
+        let heir = self.cluster.regions().iter().find(|region| *region != lost);
+        Ok(heir.context("there is another region")?)
+    }
+
+    /// Runs `kmsctl disaster` in the region that takes over.
+    fn disaster(&self, lost: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+        let command = [
+            &["--context", self.heir_of(lost)?, "--output", "json", "disaster"],
+            arguments,
+        ]
+        .concat();
+        let answer = tokio::task::block_in_place(|| self.cluster.kmsctl(&command))?;
+        Ok(serde_json::from_str(&answer)?)
     }
 }
