@@ -5,6 +5,7 @@ use crate::disaster::{HEIR, LOST, THIRD, disaster, kill_and_promote, primary};
 use crate::imports::{NEW, import_as, import_material, materials, rotate_now};
 use crate::logging::gauge;
 use crate::support::{SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use kms_crypto::symmetric::CiphertextHeader;
 use kms_proto::kms::v1::{CreateKeyRequest, ReplicateKeyRequest, UpdatePrimaryRegionRequest};
 use kms_tests::client::{Kms, exception};
 use kms_tests::fault_proxy::FaultProxy;
@@ -119,6 +120,16 @@ impl Scene {
         self.encrypt_in(region).await
     }
 
+    /// The exception by which a region refuses to decrypt.
+    async fn refusal(&self, region: &str, ciphertext: &[u8]) -> String {
+        let refused = decrypt(&mut self.kms(region), ciphertext).await.unwrap_err();
+        refused
+            .downcast_ref()
+            .map(exception)
+            .unwrap_or_default()
+            .to_owned()
+    }
+
     async fn lose(&self) -> anyhow::Result<()> {
         kill_and_promote(&self.cluster)?;
         self.all_is_well_in(HEIR).await
@@ -195,17 +206,57 @@ async fn a_promotion_of_an_excluded_replica_brings_it_what_it_has_missed() -> an
         .kmsctl(&["--context", LOST, "replication", "exclude", HEIR])?;
     let prepared = scene.newest_material(LOST).await?;
     scene.encrypts_with(LOST, &prepared).await?;
+    // While it hears the primary's region, and when it does not.
+    assert_eq!(
+        scene.refusal(HEIR, &scene.ciphertexts[1]).await,
+        "KeyUnavailableException"
+    );
     scene.cut(HEIR, LOST);
-    until("the replica to say that it may be behind", SETTLED, || async {
-        let refused = decrypt(&mut scene.kms(HEIR), &scene.ciphertexts[1])
-            .await
-            .unwrap_err();
-        let told = refused.downcast_ref().map(exception).unwrap_or_default();
-        anyhow::ensure!(told == "KeyUnavailableException", "{refused}");
-        Ok(())
-    })
-    .await?;
+    assert_eq!(
+        scene.refusal(HEIR, &scene.ciphertexts[1]).await,
+        "KeyUnavailableException"
+    );
     scene.lose().await?;
+    scene.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_primary_that_does_not_know_of_its_loss_calls_no_ciphertext_of_its_heir_invalid()
+-> anyhow::Result<()> {
+    let mut scene = Scene::new("unaware", LOST, &[HEIR, THIRD]).await?;
+    // What names a material that nobody has is invalid everywhere, as long as all can say so.
+    let mut damaged = scene.ciphertexts[0].clone();
+    let header = CiphertextHeader::parse(&damaged).unwrap();
+    let place = damaged
+        .windows(32)
+        .position(|bytes| bytes == header.material_id.0);
+    damaged[place.unwrap()] ^= 1;
+    for region in THREE_REGIONS {
+        until("all regions to be heard", SETTLED, || async {
+            let told = scene.refusal(region, &damaged).await;
+            anyhow::ensure!(told == "InvalidCiphertextException", "{told}");
+            Ok(())
+        })
+        .await?;
+    }
+    scene.links.cut_off(LOST);
+    let promote = [
+        "promote",
+        "--lost",
+        LOST,
+        "--to",
+        HEIR,
+        "--although-it-answers",
+        "--yes",
+    ];
+    disaster(&scene.cluster, HEIR, &promote)?;
+    rotate_now(&mut scene.kms(HEIR), &scene.key).await?;
+    let rotated = scene.newest_material(HEIR).await?;
+    scene.encrypts_with(HEIR, &rotated).await?;
+    assert_eq!(
+        scene.refusal(LOST, &scene.ciphertexts[1]).await,
+        "KeyUnavailableException"
+    );
     scene.end().await
 }
 

@@ -259,6 +259,8 @@ struct Records {
     rotated: Vec<Rotated>,
     claims: BTreeMap<Claim, Moment>,
     findings: Vec<Finding>,
+    /// Until when regions may lack material that others encrypt with.
+    behind: BTreeMap<String, Moment>,
 }
 
 /// Everything that was written down in one run.
@@ -286,6 +288,20 @@ impl History {
     /// Writes down a call.
     pub fn event(&self, event: Event) {
         self.records().events.push(event);
+    }
+
+    /// Writes down that keys may rotate without a region, which has so long to catch up.
+    pub fn left_behind(&self, region: &str, time: Duration) {
+        let until = self.now().saturating_add(micros(time));
+        self.records().behind.insert(region.to_owned(), until);
+    }
+
+    /// Whether it may not have caught up yet.
+    pub fn is_behind(&self, region: &str) -> bool {
+        self.records()
+            .behind
+            .get(region)
+            .is_some_and(|until| self.now() < *until)
     }
 
     /// Writes down a ciphertext.

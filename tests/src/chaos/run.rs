@@ -2,7 +2,7 @@
 
 use crate::chaos::faults::Conductor;
 use crate::chaos::history::{Finding, History};
-use crate::chaos::plan::Plan;
+use crate::chaos::plan::{FaultKind, Plan};
 use crate::chaos::report::{Checks, FAIL_OVER_MAX, Report};
 use crate::chaos::roster::{Roster, roster};
 use crate::chaos::settle::{decrypt_all, enable_all, heal, observe};
@@ -16,6 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const CONVERGED_WITHIN: Duration = Duration::from_secs(90);
+
+/// After its return a region that was named lost opens all that others have encrypted.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(30);
 
 /// Runs a plan on a cluster that is up.
 ///
@@ -35,7 +38,18 @@ pub async fn run(
     let watch = Watch::start(plan.seed, &history, &keys, &roster);
     let (mut done, mut not_done) = (Vec::new(), Vec::new());
     for (number, step) in (1..).zip(&plan.steps) {
-        match conductor.carry_out(step).await {
+        let is_named_lost = matches!(
+            step.fault.kind,
+            FaultKind::PromoteNeedlessly | FaultKind::PromoteCutOff
+        );
+        if is_named_lost {
+            history.left_behind(&step.fault.region, Duration::MAX);
+        }
+        let carried_out = conductor.carry_out(step).await;
+        if is_named_lost {
+            history.left_behind(&step.fault.region, CAUGHT_UP_WITHIN);
+        }
+        match carried_out {
             Ok(result) => {
                 writeln!(
                     out,

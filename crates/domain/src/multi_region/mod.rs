@@ -67,7 +67,7 @@ pub(crate) use replica_set::{
 pub use reseal::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
 pub use role::{Handover, MultiRegion, Replica, ReplicaPhase, Role, Tombstone};
 pub(crate) use rotation::{complete_rotation_if_held, is_held_where_needed, material_after};
-pub use rotation::{is_protected, rotation_blocked_by};
+pub use rotation::{is_protected, may_hold_more, rotation_blocked_by};
 pub(crate) use shared_change::{mark_dirty, shared_change};
 pub(crate) use ship::waits_for_account;
 pub use ship::{due, shared_record, ship};

@@ -5,8 +5,10 @@ use crate::key::{Key, KeyName, Material};
 use crate::planted::{Fault, is_planted};
 use crate::rotation::complete_pending;
 use crate::rows::{Row, RowKey};
+use crate::succession::last_holders;
 use crate::vocabulary::{KeyOrigin, MaterialId, RegionName, Timestamp};
 use crate::{Changes, State};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Makes the prepared material of `key` current if every replica, those still Creating included, holds it. Says
@@ -48,6 +50,17 @@ pub(crate) fn is_held_where_needed(state: &State, copy: &MultiRegion, material: 
 
 fn is_not_waited_for(state: &State, region: &RegionName, replica: &Replica) -> bool {
     replica.excluded || state.is_away(region)
+}
+
+/// The regions that may hold material of a key which never came here: rotations go on without a copy that is excluded or named lost, and it
+/// may not know that yet. Only a primary that no council can replace is sure to have all.
+pub fn may_hold_more<'a>(state: &'a State, key: &'a Key) -> BTreeSet<&'a RegionName> {
+    let copy = key
+        .multi_region
+        .iter()
+        .filter(|_| !state.has_role(key) || state.is_council_member());
+    let others = copy.flat_map(|copy| last_holders(copy).chain(copy.replicas.keys()));
+    others.filter(|region| state.peer(region).is_some()).collect()
 }
 
 /// A material as it will be once `changes` are written.

@@ -9,9 +9,11 @@ use kms_domain::State;
 use kms_domain::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_proto::internal::replication::v1 as pb;
+use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 use tonic::{Code, Response};
 
 use super::Shared;
@@ -23,7 +25,7 @@ use crate::limits::GREETING_RESPONSE_BYTES_MAX;
 use crate::measures::Measures;
 
 /// After this long without an answer a region is called silent in the log.
-pub(super) const SILENT_AFTER: Duration = Duration::from_secs(10);
+const SILENT_AFTER: Duration = Duration::from_secs(10);
 
 /// How a pinned region has answered this node's greetings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,6 +89,8 @@ struct Contact {
     silent: bool,
     /// The life of which it was an old copy when it last answered.
     old_copy_of: Option<Incarnation>,
+    /// By which it has answered its last greeting, if nothing was wrong with that.
+    client: Option<ReplicationInternalClient<Channel>>,
 }
 
 /// What is known of all regions that this node greets.
@@ -111,6 +115,11 @@ impl Greetings {
         regions
             .get(&peer.name)
             .is_some_and(|known| known.old_copy_of == Some(peer.incarnation))
+    }
+
+    pub(super) fn client_of(&self, region: &RegionName) -> Option<ReplicationInternalClient<Channel>> {
+        let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
+        regions.get(region)?.client.clone()
     }
 
     fn set(&self, region: &RegionName, known: Contact) {
@@ -164,6 +173,7 @@ impl Greeter {
             told: None,
             silent: false,
             old_copy_of: None,
+            client: None,
         };
         Self {
             seen: Seen::recall(shared.region.as_ref(), &region),
@@ -217,6 +227,7 @@ impl Greeter {
             incarnation: own.incarnation.0.to_vec(),
             known_life: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
             known_reach: known.cloned(),
+            ..Default::default()
         };
         let connection = self.connections.connect(peer, self.shared.dial.as_ref())?;
         let client = connection.client.clone();
@@ -282,6 +293,11 @@ impl Greeter {
                 self.known.problem = Some(error.to_string());
             }
         }
+        let connection = self
+            .connections
+            .current()
+            .filter(|_| self.known.problem.is_none());
+        self.known.client = connection.map(|connection| connection.client.clone());
         let offset_ms = self.known.told.map(|told| told.clock_offset_ms);
         Measures::of(&self.region).greeted(self.known.since.elapsed(), offset_ms);
         self.shared.greetings.set(&self.region, self.known.clone());

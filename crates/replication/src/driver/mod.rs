@@ -15,6 +15,7 @@ mod schedule;
 mod sealing_key;
 mod seen;
 mod sending;
+mod unknown_material;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,7 +24,7 @@ use std::time::Duration;
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::RecordId;
 use kms_domain::vocabulary::{RegionName, Timestamp};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -47,7 +48,7 @@ use crate::limits::Limits;
 use crate::local_region::LocalRegion;
 use crate::witness::Witness;
 use board::Board;
-use greeting::{Greetings, SILENT_AFTER};
+use greeting::Greetings;
 use peer_task::PeerTask;
 
 /// How soon a change of leader or of the pinned regions is noticed.
@@ -82,6 +83,7 @@ pub(crate) struct Shared {
     witness: Option<Arc<dyn Witness>>,
     board: Board,
     greetings: Greetings,
+    inquiries: Semaphore,
     /// Told when something is dirty for a peer; only of peers that have a task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
 }
@@ -113,6 +115,7 @@ pub fn start(options: Options) -> Handle {
         witness,
         board: Board::default(),
         greetings: Greetings::default(),
+        inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
         wakes: Mutex::default(),
     });
     let cancel = CancellationToken::new();
@@ -173,12 +176,6 @@ impl Handle {
     /// The feature level of a pinned region, once it has answered this node.
     pub fn feature_level(&self, region: &RegionName) -> Option<u32> {
         self.greeting(region)?.feature_level()
-    }
-
-    /// Whether a pinned region has not answered for so long that what it has done meanwhile may not be known here.
-    pub fn is_silent(&self, region: &RegionName) -> bool {
-        let greeting = self.greeting(region);
-        greeting.is_some_and(|greeting| greeting.problem.is_some() && greeting.silent_for >= SILENT_AFTER)
     }
 
     /// The last failure to ship one key. Refusals by the peer are in the state instead.

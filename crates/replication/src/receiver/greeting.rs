@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kms_domain::new_life::Awaits;
+use kms_domain::vocabulary::MaterialId;
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::encode_resolution;
 use tokio::time::Instant;
@@ -11,6 +12,7 @@ use tonic::{Request, Status};
 use super::Receiver;
 use crate::calling_region::pinned_region;
 use crate::doubt::{Reach, note_doubt, witness_of};
+use crate::driver::key_of;
 
 impl Receiver {
     /// Answers when a majority has confirmed the state that the answer rests on. Unlike other calls it is answered to a
@@ -35,7 +37,9 @@ impl Receiver {
             note_doubt(self.region.as_ref(), &self.clock, &state, witness).await;
         }
         let ended_by = state.replaced_by(&peer.name, &asked.incarnation);
+        let sought = key_of(asked.key.as_ref()).zip(asked.material_id.as_slice().try_into().ok());
         Ok(pb::GreetResponse {
+            lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),
             life: Some(pb::RegionLife {
                 region: region.name.to_string(),
                 incarnation: region.incarnation.0.to_vec(),

@@ -341,16 +341,6 @@ impl Service {
         self.material(key, &current)?.ok_or_else(unavailable)
     }
 
-    /// Why a ciphertext is refused whose material is not here. What was made where the key rotates may not have arrived, if that
-    /// region is not heard: then the caller is to try again.
-    pub(crate) fn unknown_material(&self, key: &KeyToUse) -> KmsError {
-        let copy = key.row().multi_region.as_ref();
-        match copy.filter(|copy| self.replication.is_silent(&copy.epoch.region)) {
-            Some(_) => KmsError::KeyUnavailable(key.arn().clone()),
-            None => KmsError::InvalidCiphertext,
-        }
-    }
-
     /// A material of a key: its row, and the material opened. Imported material that has expired by log time or
     /// by this node's clock is gone already, although no Pulse has removed it yet.
     pub(crate) fn material<'k>(

@@ -229,6 +229,10 @@ impl Calls<'_> {
             Ok(answer) => (Outcome::Acknowledged, Some(answer.plaintext.as_slice())),
             Err(outcome) => (outcome.clone(), None),
         };
+        let when = match when {
+            When::Running if self.history.is_behind(self.region) => When::Behind,
+            other => other,
+        };
         if let Some(finding) = judge(ciphertext, self.region, &outcome, opened, when) {
             self.history.finding(finding);
         }

@@ -9,6 +9,8 @@ const PROMISE: &str = "every answered ciphertext decrypts";
 pub enum When {
     /// While keys are switched off and nodes die: a disabled key or a missing answer is no finding.
     Running,
+    /// The same in a region that was named lost, and has not caught up: it may ask its caller to try again.
+    Behind,
     /// At the end, with every node up and every key enabled: nothing but the plaintext will do.
     AtTheEnd,
 }
@@ -29,9 +31,14 @@ pub fn judge(
     match (outcome, opened) {
         (Outcome::Acknowledged, Some(opened)) if opened == ciphertext.plaintext => None,
         (Outcome::Acknowledged, _) => finding("opened to something else".to_owned()),
-        (Outcome::Unknown, _) if when == When::Running => None,
+        (Outcome::Unknown, _) if when != When::AtTheEnd => None,
         (Outcome::Unknown, _) => finding("not answered".to_owned()),
-        (Outcome::Refused(exception), _) if when == When::Running && excused(exception) => None,
+        (Outcome::Refused(exception), _) if when != When::AtTheEnd && excused(exception) => None,
+        (Outcome::Refused(exception), _)
+            if when == When::Behind && exception == "KeyUnavailableException" =>
+        {
+            None
+        }
         (Outcome::Refused(exception), _) => finding(format!("refused with {exception}")),
     }
 }

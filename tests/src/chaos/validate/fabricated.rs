@@ -293,6 +293,9 @@ fn a_ciphertext_that_does_not_open_is_found() {
     assert!(!found(Outcome::Acknowledged, Some(&[2]), When::Running));
     assert!(found(Outcome::Acknowledged, Some(&[3]), When::Running));
     assert!(found(no("InvalidCiphertextException"), None, When::Running));
+    assert!(found(no("InvalidCiphertextException"), None, When::Behind));
+    assert!(found(no("KeyUnavailableException"), None, When::Running));
+    assert!(!found(no("KeyUnavailableException"), None, When::Behind));
     assert!(found(no("NotFoundException"), None, When::Running));
     assert!(!found(no("DisabledException"), None, When::Running));
     assert!(!found(Outcome::Unknown, None, When::Running));

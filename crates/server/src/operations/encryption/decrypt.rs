@@ -39,9 +39,10 @@ impl Service {
         let opened = self.look_and_work(
             call,
             |asked| self.opening_key(asked, &open),
-            |key| {
+            |opening| {
                 let open = &open;
                 async move {
+                    let key = self.found(call, opening).await?;
                     let plaintext = self.open(call, &key, open).await?;
                     unless_dry_run(request.dry_run)?;
                     Ok((key, plaintext))

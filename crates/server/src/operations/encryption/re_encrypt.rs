@@ -87,6 +87,7 @@ impl Service {
             |(opening, sealing)| {
                 let (open, context) = (&open, &destination_context);
                 async move {
+                    let opening = self.found(call, opening).await?;
                     let plaintext = self.open(call, &opening, open).await?;
                     let sealed = self.seal(&sealing, context, plaintext.expose())?;
                     unless_dry_run(request.dry_run)?;

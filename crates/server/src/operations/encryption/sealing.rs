@@ -11,10 +11,12 @@ use kms_crypto::{CryptoError, KeyMaterial, MaterialName, SecretBytes, rsa_oaep, 
 use kms_domain::KmsError;
 use kms_domain::key::{KeyName, Material};
 use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
+use kms_domain::multi_region::may_hold_more;
 use kms_domain::vocabulary::{
-    EncryptionAlgorithm, EncryptionContext, KeyId, KeyReference, KeyUsage, MaterialId,
+    EncryptionAlgorithm, EncryptionContext, KeyId, KeyReference, KeyUsage, MaterialId, RegionName,
 };
 use std::sync::Arc;
+use tokio::time::Instant;
 
 const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key that does not exist, does not exist in this \
                                   region, or you are not allowed to access.";
@@ -61,6 +63,15 @@ impl EncryptionKey {
     pub(super) fn material_id(&self) -> Option<MaterialId> {
         (self.algorithm == EncryptionAlgorithm::SymmetricDefault).then_some(self.name.material_id)
     }
+}
+
+/// The key for a ciphertext, unless its material is not here.
+pub(super) type Opening = Result<EncryptionKey, Box<UnknownMaterial>>;
+
+/// A material that a ciphertext names, of a key that the caller may use.
+pub(super) struct UnknownMaterial {
+    key: KeyToUse,
+    id: MaterialId,
 }
 
 /// A ciphertext to open, with what its caller says about it.
@@ -146,12 +157,12 @@ impl Service {
         &self,
         asked: &Asked<'_>,
         request: &OpenRequest<'_>,
-    ) -> Result<EncryptionKey, OperationError> {
+    ) -> Result<Opening, OperationError> {
         let asked = asked.with_context(request.context);
         match request.algorithm {
             EncryptionAlgorithm::SymmetricDefault => self.symmetric_opening_key(&asked, request),
             EncryptionAlgorithm::RsaesOaepSha1 | EncryptionAlgorithm::RsaesOaepSha256 => {
-                self.rsa_opening_key(&asked, request)
+                self.rsa_opening_key(&asked, request).map(Ok)
             }
         }
     }
@@ -160,7 +171,7 @@ impl Service {
         &self,
         asked: &Asked<'_>,
         request: &OpenRequest<'_>,
-    ) -> Result<EncryptionKey, OperationError> {
+    ) -> Result<Opening, OperationError> {
         let named = request
             .key_id
             .map(|text| asked.key(request.key_member, text, KeyForms::Any))
@@ -182,8 +193,35 @@ impl Service {
         let key = key.into_use_with(request.algorithm)?;
         let header = header.ok_or(KmsError::InvalidCiphertext)?;
         let found = self.material(&key, &header.material_id)?;
-        let (row, material) = found.ok_or_else(|| self.unknown_material(&key))?;
-        Ok(EncryptionKey::new(&key, request.algorithm, row, material))
+        Ok(match found {
+            Some((row, material)) => Ok(EncryptionKey::new(&key, request.algorithm, row, material)),
+            None => Err(Box::new(UnknownMaterial {
+                key,
+                id: header.material_id,
+            })),
+        })
+    }
+
+    /// The key that opens a ciphertext, or why there is none. It is invalid only if no other copy of the key has its material either; if one
+    /// has, or does not say, the caller is to try again.
+    pub(super) async fn found(&self, call: &Call, opening: Opening) -> Result<EncryptionKey, OperationError> {
+        let UnknownMaterial { key, id } = match opening {
+            Ok(found) => return Ok(found),
+            Err(unknown) => *unknown,
+        };
+        let others: Vec<RegionName> = may_hold_more(key.state(), key.row())
+            .into_iter()
+            .cloned()
+            .collect();
+        // The caller is to hear of it in time.
+        let patience = call.deadline.saturating_duration_since(Instant::now()) / 2;
+        // On the heap: every call that opens something would carry this future.
+        match others.is_empty()
+            || Box::pin(self.replication.all_lack(&others, &key.name(), &id, patience)).await
+        {
+            true => Err(KmsError::InvalidCiphertext.into()),
+            false => Err(KmsError::KeyUnavailable(key.arn().clone()).into()),
+        }
     }
 
     /// RSA ciphertexts name no key, so the caller must.
