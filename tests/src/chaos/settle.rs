@@ -151,11 +151,19 @@ async fn read_key(
         limit: Some(PAGE),
         marker: None,
     };
-    let rotations = kms
+    let mut rotations = kms
         .list_key_rotations(within(request, CALL_WITHIN))
         .await?
         .into_inner()
         .rotations;
+    // What a lost primary had prepared, and nobody has used, stands where it came in. Of the rest the order counts.
+    let later = rotations.get_mut(1..).unwrap_or_default();
+    later.sort_by_key(|entry| {
+        entry
+            .key_material_id
+            .clone()
+            .filter(|_| entry.rotation_date.is_none())
+    });
     let material = |entry: kms_proto::kms::v1::RotationsListEntry| {
         (
             entry.key_material_id.unwrap_or_default(),
