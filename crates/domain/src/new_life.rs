@@ -25,8 +25,8 @@ pub(crate) const FORGOTTEN_LEVEL: u32 = 8;
 /// From this feature level on a region that is shown its own signature under a longer log needs no second witness.
 pub const OWN_DOUBT_LEVEL: u32 = 10;
 
-/// From this feature level on the owner of a copy that was destroyed after the backup cannot have it back.
-pub(crate) const FINAL_DELETION_LEVEL: u32 = 10;
+/// From this feature level on regions tell more surely which copies from a backup were destroyed since, and their owners cannot have those back.
+pub(crate) const KNOWN_ENDS_LEVEL: u32 = 10;
 
 /// How often a fenced region may refuse a record before nobody waits for that any more.
 const REFUSALS_WAITED_FOR: u32 = 3;

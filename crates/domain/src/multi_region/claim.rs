@@ -15,7 +15,7 @@ use crate::commands::{holds_all, note_materials_held, push_back};
 use crate::council::FOUNDING_LEVEL;
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
-use crate::new_life::{FINAL_DELETION_LEVEL, FORGOTTEN_LEVEL, NEW_LIFE_LEVEL};
+use crate::new_life::{FORGOTTEN_LEVEL, KNOWN_ENDS_LEVEL, NEW_LIFE_LEVEL};
 use crate::planted::{Fault, is_planted};
 use crate::rows::{Region, Row, RowKey};
 use crate::succession::{
@@ -540,7 +540,7 @@ pub(crate) fn note_claim_answer(
             succession.yielded_to.insert(from.clone());
             if held.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed) {
                 let deletion = Deletion {
-                    is_final: state.has_level(FINAL_DELETION_LEVEL),
+                    is_final: state.has_level(KNOWN_ENDS_LEVEL),
                     ..Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time)
                 };
                 return let_go(state, held, succession, deletion, changes);

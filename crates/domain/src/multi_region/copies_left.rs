@@ -4,6 +4,7 @@ use super::record::RecordStamp;
 use super::role::MultiRegion;
 use crate::State;
 use crate::council::FOUNDING_LEVEL;
+use crate::new_life::KNOWN_ENDS_LEVEL;
 use crate::succession::{Succession, last_holders};
 use crate::vocabulary::{Incarnation, RegionName};
 use std::collections::BTreeMap;
@@ -39,6 +40,14 @@ pub(super) fn copies_left(
 /// Whether a copy from a backup has a record of a lost primary that was not known here when the role was taken. Then it is no proof that it
 /// was deleted that this region does not count it.
 pub(super) fn knows_more(state: &State, copy: &MultiRegion, held: &RecordStamp) -> bool {
-    let is_before = |known: &RecordStamp| known.epoch == held.epoch && known < held;
+    // The role may have been moved since, to that copy, before the loss.
+    let is_before_loss = |known: &RecordStamp| {
+        let loss = state
+            .ended_by(&known.epoch)
+            .filter(|_| state.has_level(KNOWN_ENDS_LEVEL));
+        loss.is_some_and(|loss| held.epoch.generation() < loss) && state.ended_by(&held.epoch).is_some()
+    };
+    let is_before =
+        |known: &RecordStamp| known < held && (known.epoch == held.epoch || is_before_loss(known));
     state.has_level(FOUNDING_LEVEL) && copy.taken.iter().any(|taken| is_before(&taken.stamp))
 }

@@ -104,6 +104,38 @@ fn a_replica_restored_last_brings_the_material_that_no_other_backup_has() {
 }
 
 #[test]
+fn a_copy_that_had_got_the_role_is_kept_though_no_founder_knows_of_it() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let Command::CreateKey(create) = world.create_key(0) else {
+            unreachable!("create_key makes CreateKey");
+        };
+        let key = create.name;
+        world.propose_now(0, Command::CreateKey(create)).unwrap();
+        let before = backups(&world);
+        let replicate = world.replicate_key(key, world.regions[2].name.clone());
+        world.propose_now(0, replicate).unwrap();
+        world.converge();
+        begin_move(&mut world, &key, 0, 2);
+        world.converge();
+        let material = world.material(2);
+        let id = material.material_id;
+        let rotate = RotateKey { key, material };
+        world.propose_now(2, Command::RotateKeyOnDemand(rotate)).unwrap();
+        world.converge();
+        let after = backups(&world);
+        restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
+        serve(&mut world);
+        for here in [0, 2] {
+            let state = &world.regions[here].state;
+            assert_eq!(state.key(&key).unwrap().deletion, None, "seed {seed}");
+            assert!(state.material(&key, &id).is_some(), "seed {seed}");
+        }
+        world.assert_converged();
+    }
+}
+
+#[test]
 fn copies_of_three_different_times_follow_a_move_of_which_nobody_keeps_proofs() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
