@@ -87,6 +87,11 @@ impl FromStr for KeyName {
 }
 
 impl Key {
+    /// Whether it is here only because a backup had it ([`Deletion::is_final`]).
+    pub fn was_destroyed(&self) -> bool {
+        self.deletion.is_some_and(|deletion| deletion.is_final)
+    }
+
     /// Makes decisions that read this key stale.
     pub fn raise_authz_revision(&mut self) {
         self.revisions.authz = self.revisions.authz.saturating_add(1);

@@ -9,7 +9,7 @@
 use crate::commands::{IAM_LEVEL, give_access_keys_users};
 use crate::council::{FOUNDING_LEVEL, Resolution};
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
-use crate::multi_region::{Homed, RecordId, waits_for_account};
+use crate::multi_region::{Homed, RecordId, RecordStamp, waits_for_account};
 use crate::rows::{HpkeKeyRow, OutboxRow, Region, Row};
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, KmsError, State};
@@ -219,11 +219,22 @@ impl State {
         is_later && self.was_renewed(region) && self.has_level(FORGOTTEN_LEVEL)
     }
 
-    /// Whether a key ended here as a primary, hence everywhere. A copy from an older backup does not bring it back.
-    pub(crate) fn was_destroyed(&self, key: &KeyName) -> bool {
-        let tombstone = self.tombstone(key).zip(self.region());
-        let was_primary = tombstone.is_some_and(|(ended, own)| ended.stamp.epoch.region == own.name);
-        was_primary && self.has_level(FOUNDING_LEVEL)
+    /// Whether a key has ended everywhere: here as a primary, or where it had that role and has said so. A copy from an older backup, which
+    /// holds this record, does not bring it back.
+    pub(crate) fn was_destroyed(&self, key: &KeyName, held: &RecordStamp) -> bool {
+        let Some((ended, own)) = self.tombstone(key).zip(self.region()) else {
+            return false;
+        };
+        let was_primary = ended.stamp.epoch.region == own.name;
+        if !self.has_level(KNOWN_ENDS_LEVEL) {
+            return was_primary && self.has_level(FOUNDING_LEVEL);
+        }
+        // A copy from a backup that was let go still names this region, while the key may live on.
+        let loss = self
+            .ended_by(&ended.stamp.epoch)
+            .and_then(|number| self.resolution(number));
+        let had_role = was_primary && loss.is_none_or(|loss| ended.deleted_at < loss.motion.time);
+        had_role || (ended.incarnation == Incarnation::ALL && *held <= ended.stamp)
     }
 
     /// Keys whose copies here are from a backup, and have not been confirmed by other regions.

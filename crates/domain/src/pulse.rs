@@ -14,9 +14,10 @@ use crate::limits::{
     KEYS_PER_PULSE_MAX, LOG_TIME_LAG_MS_MAX, READINGS_PER_PULSE_MAX,
 };
 use crate::multi_region::{Role, Tombstone, mark_dirty};
+use crate::new_life::KNOWN_ENDS_LEVEL;
 use crate::rows::{Answer, Row, RowKey};
 use crate::state::Deadline;
-use crate::vocabulary::{ImportTokenId, MaterialId, NodeId, RegionName, Timestamp};
+use crate::vocabulary::{ImportTokenId, Incarnation, MaterialId, NodeId, RegionName, Timestamp};
 use crate::{Changes, Effect, KmsError, Reply, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -120,7 +121,17 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
             changes.remove(RowKey::Outbox(peer.name.clone(), name.into()));
         }
     }
-    if let Some(tombstone) = tombstone(key, log_time) {
+    if let Some(mut tombstone) = tombstone(key, log_time) {
+        // The key has ended everywhere. Other members remember that for the day on which this region comes back from a backup.
+        if state.has_role(key) && state.has_level(KNOWN_ENDS_LEVEL) {
+            let others = state.peers().filter(|peer| state.is_member(&peer.name));
+            for peer in others {
+                tombstone
+                    .abandoned
+                    .entry(peer.name.clone())
+                    .or_insert(Incarnation::ALL);
+            }
+        }
         if let Some(peer) = &tombstone.tell {
             changes.effect(Effect::Ship { peer: peer.clone() });
         }
@@ -139,7 +150,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
     });
 }
 
-/// The recorded primary learns of the end of a replica; the end of a primary concerns nobody, its replicas are gone.
+/// The recorded primary learns of the end of a replica; those of a primary are gone, or were given up.
 fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
     let multi_region = key.multi_region.as_ref()?;
     let tell: Option<RegionName> = match multi_region.role {

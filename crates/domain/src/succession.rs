@@ -379,6 +379,8 @@ impl State {
             let held = self.derived.keys_by_holder.range(first..);
             for (_, _, name) in held.take_while(|(holder, ..)| holder == region) {
                 let key = self.key(name).filter(|_| after.is_none_or(|after| *name > after));
+                // One that was destroyed once waits for nobody.
+                let key = key.filter(|key| !key.was_destroyed());
                 let copy = key.and_then(|key| Some((key, key.multi_region.as_ref()?)));
                 if let Some((key, _)) = copy.filter(|(_, copy)| would_be(copy)) {
                     copies.insert((*name, can_take(self, key)));

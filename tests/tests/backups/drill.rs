@@ -7,7 +7,8 @@ struct Work {
     alone: (String, Vec<u8>),
     shared: (String, Vec<u8>),
     moved: String,
-    deleted: String,
+    /// A replica, and a key that has its primary here.
+    deleted: [String; 2],
 }
 
 async fn work(cluster: &Cluster) -> anyhow::Result<Work> {
@@ -30,7 +31,7 @@ async fn work(cluster: &Cluster) -> anyhow::Result<Work> {
         alone: (alone.clone(), encrypt(&mut kms, &alone, b"alone").await?),
         shared: (shared.clone(), encrypt(&mut kms, &shared, b"shared").await?),
         moved,
-        deleted,
+        deleted: [deleted, create_key(&mut kms, true).await?],
     })
 }
 
@@ -52,11 +53,13 @@ async fn go_on(cluster: &Cluster, work: &Work) -> anyhow::Result<(Vec<u8>, (Stri
         "disable",
         id.as_str().context("an id")?,
     ])?;
-    let request = ScheduleKeyDeletionRequest {
-        key_id: work.deleted.clone(),
-        pending_window_in_days: Some(7),
-    };
-    kms.schedule_key_deletion(within(request, CALL)).await?;
+    for key in &work.deleted {
+        let request = ScheduleKeyDeletionRequest {
+            key_id: key.clone(),
+            pending_window_in_days: Some(7),
+        };
+        kms.schedule_key_deletion(within(request, CALL)).await?;
+    }
     let hours = AtomicU64::new(0);
     until("the other region to know of all that", SETTLED, || async {
         // The waiting period begins when the region's clock next ticks: the jump that ends it is one after that.
@@ -69,24 +72,29 @@ async fn go_on(cluster: &Cluster, work: &Work) -> anyhow::Result<(Vec<u8>, (Stri
         }
         let key = status_of_access_key(cluster, OTHER)?;
         anyhow::ensure!(key["Status"] == "Inactive", "{key}");
-        let copies = describe(&mut any_kms(cluster, OTHER)?, &work.deleted).await?;
+        let copies = describe(&mut any_kms(cluster, OTHER)?, &work.deleted[0]).await?;
         let replicas = copies
             .multi_region_configuration
             .context("multi-Region")?
             .replica_keys;
         anyhow::ensure!(replicas.is_empty(), "{replicas:?}");
+        let primary = describe(&mut any_kms(cluster, LOST)?, &work.deleted[1]).await;
+        anyhow::ensure!(primary.is_err(), "the primary is still there");
+        let told = json(cluster, LOST, &["replication", "status"])?;
+        let mut peers = told["Peers"].as_array().context("a list")?.iter();
+        anyhow::ensure!(peers.all(|peer| peer["OutboxDepth"] == 0), "{told}");
         Ok(())
     })
     .await?;
     Ok((rotated, (made, since)))
 }
 
-/// A replica that was destroyed after the backup is nobody's to use or to have back, but by an operator's leave.
+/// A copy that was destroyed after the backup is nobody's to use or to have back, but by an operator's leave.
 async fn stays_deleted(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
     let copy = describe(&mut any_kms(cluster, LOST)?, key).await?;
     assert_eq!(copy.key_state, "PendingDeletion");
     let fence = json(cluster, LOST, &["region", "unfence", "--dry-run"])?;
-    assert_eq!(fence["DestroyedKeys"], serde_json::json!([copy.arn]));
+    assert!(fence["DestroyedKeys"].to_string().contains(&copy.arn), "{fence}");
     let cancel = || cluster.kmsctl(&["--context", LOST, "keys", "cancel-deletion", key]);
     let refused = cancel().unwrap_err().to_string();
     assert!(refused.contains("was deleted after the backup"), "{refused}");
@@ -169,7 +177,9 @@ async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<St
         let primary = copy.and_then(|copy| copy.primary_key).context("a primary")?;
         assert_eq!(primary.region, OTHER);
     }
-    stays_deleted(&cluster, &work.deleted).await?;
+    for key in &work.deleted {
+        stays_deleted(&cluster, key).await?;
+    }
     assert_eq!(status_of_access_key(&cluster, LOST)?["Status"], "Inactive");
     // What was made since lives on elsewhere, and its replica is made again when somebody asks for it.
     assert_eq!(decrypt(&mut any_kms(&cluster, OTHER)?, &since).await?, b"since");

@@ -8,7 +8,7 @@ use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 /// Ends the wait; the key comes back switched off.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::CancelKeyDeletion)?;
-    if usable.key().deletion.is_some_and(|deletion| deletion.is_final) {
+    if usable.key().was_destroyed() {
         return Err(KmsError::InvalidState(
             usable.arn().clone(),
             StateProblem::Destroyed,

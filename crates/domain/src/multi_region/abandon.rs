@@ -177,6 +177,8 @@ pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &
     }
     match &receipt.outcome {
         AcceptOutcome::Gone { .. } => {}
+        // A region that is too old to hear of a key's end has no copy that would live on: it is not pressed.
+        AcceptOutcome::Refused { .. } if receipt.incarnation == Incarnation::ALL => {}
         AcceptOutcome::Refused { reason } => {
             push_back(state, from, &(*name).into(), reason, changes);
             return true;

@@ -118,13 +118,7 @@ fn go_on(
         let has_a_say = state.is_member(decider) || state.peer(decider).is_none();
         if has_all && succession.claims && copy.unconfirmed && !state.has_lost_primary(copy) && has_a_say {
             // Nobody has the key any more, nor knows what became of this copy.
-            return let_go(
-                state,
-                held,
-                succession,
-                Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time),
-                changes,
-            );
+            return let_go(state, held, succession, (time, false), changes);
         }
         copy.unconfirmed &= !(has_all && succession.claims);
         copy.succession = Some(succession);
@@ -172,14 +166,25 @@ pub(crate) fn to_be_asked(state: &State, held: &Key, succession: &Succession) ->
 
 /// A copy from a backup that is not wanted any more: its key, or its replica here, was deleted since. It goes after a waiting
 /// period, its own if it has one: whoever says so may be wrong.
-fn let_go(state: &State, held: &Key, succession: Succession, deletion: Deletion, changes: &mut Changes) {
+fn let_go(
+    state: &State,
+    held: &Key,
+    succession: Succession,
+    (time, is_final): (Timestamp, bool),
+    changes: &mut Changes,
+) {
     let mut key = held.clone();
     if let Some(copy) = &mut key.multi_region {
         copy.unconfirmed = false;
         copy.handover = None;
         copy.succession = Some(succession);
     }
-    key.deletion.get_or_insert(deletion).is_final |= deletion.is_final;
+    let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time);
+    key.deletion.get_or_insert(deletion).is_final |= is_final;
+    if is_final {
+        // A primary that was waiting for its replicas: they are gone.
+        start_waiting_period(&mut key, time);
+    }
     for peer in state.peers() {
         changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
     }
@@ -272,7 +277,7 @@ pub(crate) fn answer_claim(
         signature: Arc::from([]),
     };
     let Some(held) = state.key(name) else {
-        return match claim.unconfirmed && state.was_destroyed(name) {
+        return match claim.unconfirmed && state.was_destroyed(name, &claim.stamp) {
             true => AcceptOutcome::Gone {
                 incarnation: claim.incarnation,
             },
@@ -539,11 +544,8 @@ pub(crate) fn note_claim_answer(
         {
             succession.yielded_to.insert(from.clone());
             if held.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed) {
-                let deletion = Deletion {
-                    is_final: state.has_level(KNOWN_ENDS_LEVEL),
-                    ..Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time)
-                };
-                return let_go(state, held, succession, deletion, changes);
+                let is_final = state.has_level(KNOWN_ENDS_LEVEL);
+                return let_go(state, held, succession, (time, is_final), changes);
             }
             push_back(
                 state,

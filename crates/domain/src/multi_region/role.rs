@@ -109,7 +109,8 @@ pub struct Tombstone {
     pub tell: Option<RegionName>,
     /// Log time of the end.
     pub deleted_at: Timestamp,
-    /// Of a primary: replicas that were given up and have yet to be told, each with its life.
+    /// Of a primary: replicas that were given up and have yet to be told, each with its life; with [`Incarnation::ALL`], other members of the
+    /// council that have yet to hear of the key's end.
     pub abandoned: BTreeMap<RegionName, Incarnation>,
     /// Hand-overs that lead to the epoch in which it ended, for those.
     pub proofs: Vec<HandoverProof>,

@@ -190,6 +190,9 @@ random_id!(
 impl Incarnation {
     /// A life that nobody here has been told yet.
     pub const UNKNOWN: Self = Self([0; 16]);
+
+    /// Stands for every life of every copy where the end of a whole key is told. Programs that do not know it take it for one that they never had.
+    pub const ALL: Self = Self([0xff; 16]);
 }
 random_id!(
     /// The id of one import token and of the wrapping key pair that it belongs to.

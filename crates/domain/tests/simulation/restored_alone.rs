@@ -75,34 +75,61 @@ fn the_end_of_a_replica_is_not_told_for_ever_to_a_region_that_has_forgotten_its_
 
 #[test]
 fn a_copy_that_was_destroyed_after_the_backup_is_had_back_only_by_an_operator_and_its_owner_together() {
-    // The replica, also one that was waiting for its end when it was backed up; and the whole key.
-    for (was_waiting, destroyed) in [(false, &[2][..]), (true, &[2]), (false, &[2, 1, 0])] {
+    // A replica; and the whole key, of which the restored region had a replica, or the primary. Each also if it was waiting for its end.
+    let cases = [(2, &[2][..]), (2, &[2, 1, 0]), (0, &[2, 1, 0])];
+    for ((here, destroyed), was_waiting) in cases.into_iter().flat_map(|case| [(case, false), (case, true)]) {
         let mut world = world(1, 3);
         let key = key_of(&mut world, 0);
         if was_waiting {
-            delete(&mut world, 2, &key);
+            delete(&mut world, here, &key);
         }
-        let backup = world.regions[2].state.clone();
+        let backup = world.regions[here].state.clone();
         if was_waiting {
-            world.propose_now(2, Command::CancelKeyDeletion(key)).unwrap();
+            world.propose_now(here, Command::CancelKeyDeletion(key)).unwrap();
         }
-        for here in destroyed {
-            destroy(&mut world, *here, &key);
+        for there in destroyed {
+            destroy(&mut world, *there, &key);
             world.converge();
         }
-        restore(&mut world, 2, &backup);
-        readmit(&mut world, 2);
+        restore(&mut world, here, &backup);
+        readmit(&mut world, here);
         serve(&mut world);
-        let refused = world.propose_now(2, Command::CancelKeyDeletion(key)).unwrap_err();
+        let refused = world
+            .propose_now(here, Command::CancelKeyDeletion(key))
+            .unwrap_err();
         assert!(
             refused.to_string().contains("was deleted after the backup"),
             "{refused}"
         );
-        world.propose_now(2, Command::ReprieveKey(key)).unwrap();
-        assert_eq!(state(&world, 2, &key), KeyState::PendingDeletion);
-        world.propose_now(2, Command::CancelKeyDeletion(key)).unwrap();
-        assert_eq!(state(&world, 2, &key), KeyState::Disabled);
+        assert_eq!(world.regions[here].state.orphans_without(&[], None).count(), 0);
+        assert_goes_again(&mut world.fork(), here, &key);
+
+        world.propose_now(here, Command::ReprieveKey(key)).unwrap();
+        assert_eq!(state(&world, here, &key), KeyState::PendingDeletion);
+        world.propose_now(here, Command::CancelKeyDeletion(key)).unwrap();
+        assert_eq!(state(&world, here, &key), KeyState::Disabled);
     }
+}
+
+#[test]
+fn a_former_primary_that_was_let_go_says_nothing_of_the_end_of_its_key() {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 0);
+    let backup = world.regions[0].state.clone();
+    hand_over(&mut world, &key, 0, 1);
+    world.converge();
+    destroy(&mut world, 0, &key);
+    world.converge();
+    restore(&mut world, 0, &backup);
+    readmit(&mut world, 0);
+    assert_goes_again(&mut world, 0, &key);
+
+    let backup = world.regions[2].state.clone();
+    restore(&mut world, 2, &backup);
+    readmit(&mut world, 2);
+    world.tell(2, 0);
+    serve(&mut world);
+    assert_eq!(state(&world, 2, &key), KeyState::Enabled);
 }
 
 #[test]

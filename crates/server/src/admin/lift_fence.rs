@@ -73,9 +73,7 @@ fn told(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
     let active = state
         .access_keys()
         .filter(|row| row.status == AccessKeyStatus::Active);
-    let destroyed = state
-        .keys()
-        .filter(|key| key.deletion.is_some_and(|deletion| deletion.is_final));
+    let destroyed = state.keys().filter(|key| key.was_destroyed());
     let destroyed = destroyed.filter_map(|key| state.key_arn(&key.name));
     v1::LiftFenceResponse {
         fenced: region.is_some_and(|region| region.fenced),

@@ -66,7 +66,7 @@ fn is_let_go(before: &Key, after: &Key) -> bool {
         ..deletion
     });
     before.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed)
-        && (starts_to_end(before, after) || after.deletion == made_final)
+        && (starts_to_end(before, after) || may_follow(made_final, after.deletion))
 }
 
 fn starts_to_end(before: &Key, after: &Key) -> bool {
