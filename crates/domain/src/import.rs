@@ -145,7 +145,7 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
         .succession
         .as_ref()
         .is_some_and(|succession| succession.claims);
-    if has_asked && !state.is_orphan(copy) && state.has_level(FORGOTTEN_LEVEL) {
+    if has_asked && (!state.is_orphan(copy) || key.was_destroyed()) && state.has_level(FORGOTTEN_LEVEL) {
         return;
     }
     mark_dirty(state, changes, &copy.epoch.region, key.name.into());

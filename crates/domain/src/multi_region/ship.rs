@@ -198,6 +198,10 @@ fn orphan_body<R: Reseal>(
     {
         // It may have been the primary, which is not among the replicas.
         record.replicas.insert(peer.name.clone(), *life);
+        // Nor is this region in a record of its own former life, though it has followed that as a replica since its restore.
+        if record.stamp.epoch.region == region.name {
+            record.replicas.remove(&region.name);
+        }
         let body = record_for(state, region, peer, key, record, (*life, None), reseal)?;
         return Ok(body.map(|body| with_possession(body, possession)));
     }

@@ -16,7 +16,7 @@ const RESTORED: usize = 0;
 
 #[test]
 fn a_restored_region_is_silent_until_it_is_readmitted_and_follows_then() {
-    for seed in seeds() {
+    for seed in seeds_and(5560) {
         let mut world = council(seed);
         restore_by_chance(&mut world);
         world.serve_again(&[RESTORED]);
@@ -26,7 +26,7 @@ fn a_restored_region_is_silent_until_it_is_readmitted_and_follows_then() {
 /// Few keys that are made by chance get far before the backup.
 #[test]
 fn a_restored_region_follows_where_keys_had_replicas_everywhere_from_the_start() {
-    for seed in seeds() {
+    for seed in seeds_and(6620) {
         let mut world = council(seed);
         for home in 0..world.regions.len() {
             key_of(&mut world, home);
@@ -39,6 +39,11 @@ fn a_restored_region_follows_where_keys_had_replicas_everywhere_from_the_start()
         name_former_primaries_lost(&mut world);
         world.serve_again(&[RESTORED]);
     }
+}
+
+/// With a rare one that once did not settle.
+fn seeds_and(rare: u64) -> impl Iterator<Item = u64> {
+    seeds().into_iter().chain([rare])
 }
 
 fn council(seed: u64) -> World {
