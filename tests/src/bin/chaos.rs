@@ -24,7 +24,7 @@ const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
 #[derive(Parser)]
 #[command(name = "chaos", version)]
 struct Arguments {
-    /// About twenty minutes instead of a minute or two.
+    /// About half an hour instead of a minute or two.
     #[arg(long)]
     long: bool,
     /// Where all choices come from; a new one each time if absent. Processes and clocks are not repeated by it.

@@ -150,7 +150,7 @@ impl Plan {
         Self::new(seed, regions, count, 1, 300..1_500)
     }
 
-    /// The long form: about twenty minutes of faults.
+    /// The long form: about half an hour of faults.
     pub fn long(seed: u64, regions: &[String]) -> Self {
         let count = |kind| match kind {
             FaultKind::KillFollower | FaultKind::WipeAndReplace => 6,
