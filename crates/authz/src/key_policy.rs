@@ -10,9 +10,6 @@ use std::sync::Arc;
 /// The name of the only policy that a key has.
 pub const POLICY_NAME: &str = "default";
 
-/// From this feature level on a policy keeps a session by the id of its role. Below it that means nobody.
-pub const SESSIONS_BY_ID_LEVEL: u32 = 10;
-
 /// The policy of a key of `account` that has this document, which is empty where nobody gave it one.
 pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String {
     match document {
@@ -72,7 +69,7 @@ pub fn read_policy(text: &str, kind: Kind) -> Result<Document, KmsError> {
 }
 
 /// A document as it is kept: users and roles by their unique ids, and with `sessions_by_id` the roles of sessions, too: every region that may get it
-/// has [`SESSIONS_BY_ID_LEVEL`].
+/// has [`kms_domain::feature_level::SESSIONS_BY_ID_LEVEL`].
 ///
 /// # Errors
 /// [`KmsError::MalformedPolicyDocument`] when it names somebody who is not there, in the words that tools wait for: a user or role may

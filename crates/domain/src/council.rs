@@ -11,10 +11,9 @@ mod candidacy;
 mod founding;
 
 pub use candidacy::{Candidacy, Step};
-pub use founding::FOUNDING_LEVEL;
 
+use crate::feature_level::{ENDED_LIVES_LEVEL, NEW_LIFE_LEVEL};
 use crate::limits::{COUNCIL_MEMBERS_MAX, REASON_CHARS_MAX};
-use crate::new_life::NEW_LIFE_LEVEL;
 use crate::rows::Region;
 use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 use crate::{KmsError, State};
@@ -268,9 +267,6 @@ impl State {
         own.any(|member| member.incarnation == region.incarnation)
     }
 }
-
-/// From this feature level on a life that was dismissed while it was lost is not admitted again.
-const ENDED_LIVES_LEVEL: u32 = 4;
 
 /// Why a region is not admitted with its old disks.
 pub fn ended(region: &RegionName) -> String {

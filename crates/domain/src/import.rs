@@ -8,9 +8,9 @@
 //! Bytes never travel between regions. The primary's record names the materials and carries commitments to them; each
 //! region imports by itself, and each replica tells the primary which bytes it has, because a rotation waits for them.
 
+use crate::feature_level::FORGOTTEN_LEVEL;
 use crate::key::{Import, Imported, Key, KeyName, Material, WrappedMaterial};
 use crate::multi_region::{Role, mark_dirty, material_after, shared_change};
-use crate::new_life::FORGOTTEN_LEVEL;
 use crate::rows::{Row, RowKey};
 use crate::vocabulary::{KeyOrigin, MaterialId};
 use crate::{Changes, Effect, KmsError, State};

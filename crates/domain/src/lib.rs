@@ -14,6 +14,7 @@ pub mod confirmation;
 pub mod council;
 pub mod effect;
 pub mod error;
+pub mod feature_level;
 pub mod grant;
 pub mod grant_index;
 pub mod guard;

@@ -6,8 +6,9 @@
 //! was before, and gives its place to the new life. So it is a region that returns from a loss ([`crate::succession`]), but that each
 //! of its copies of multi-Region keys has yet to be confirmed: one that was deleted since the backup is not wanted any more.
 
-use crate::commands::{IAM_LEVEL, give_access_keys_users};
-use crate::council::{FOUNDING_LEVEL, Resolution};
+use crate::commands::give_access_keys_users;
+use crate::council::Resolution;
+use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, IAM_LEVEL, KNOWN_ENDS_LEVEL};
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::multi_region::{Homed, RecordId, RecordStamp, waits_for_account};
 use crate::rows::{HpkeKeyRow, OutboxRow, Region, Row};
@@ -15,18 +16,6 @@ use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, KmsError, State};
 use std::fmt;
 use std::sync::Arc;
-
-/// From this feature level on a region can be readmitted in a new life.
-pub const NEW_LIFE_LEVEL: u32 = 6;
-
-/// From this feature level on regions reckon with what a copy has done and does not know any more: it was restored since, or destroyed.
-pub(crate) const FORGOTTEN_LEVEL: u32 = 8;
-
-/// From this feature level on a region that is shown its own signature under a longer log needs no second witness.
-pub const OWN_DOUBT_LEVEL: u32 = 10;
-
-/// From this feature level on regions tell more surely which copies from a backup were destroyed since, and their owners cannot have those back.
-pub(crate) const KNOWN_ENDS_LEVEL: u32 = 10;
 
 /// How often a fenced region may refuse a record before nobody waits for that any more.
 const REFUSALS_WAITED_FOR: u32 = 3;

@@ -7,6 +7,7 @@
 //!
 //! That the readings are a majority's is the proposer's duty; this module knows no membership.
 
+use crate::feature_level::KNOWN_ENDS_LEVEL;
 use crate::import::delete_materials;
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::limits::{
@@ -14,7 +15,6 @@ use crate::limits::{
     KEYS_PER_PULSE_MAX, LOG_TIME_LAG_MS_MAX, READINGS_PER_PULSE_MAX,
 };
 use crate::multi_region::{Role, Tombstone, mark_dirty};
-use crate::new_life::KNOWN_ENDS_LEVEL;
 use crate::rows::{Answer, Row, RowKey};
 use crate::state::Deadline;
 use crate::vocabulary::{ImportTokenId, Incarnation, MaterialId, NodeId, RegionName, Timestamp};

@@ -11,6 +11,7 @@
 //! them: where another copy has taken the role, that one answers, and ships its record.
 
 use crate::council::{CouncilMember, Resolution};
+use crate::feature_level::{TAKES_LATER_LEVEL, USERS_TAKEN_LEVEL, YIELDS_LAST_LEVEL};
 use crate::identity::IdentityId;
 use crate::key::{Key, KeyName};
 use crate::multi_region::{
@@ -23,20 +24,11 @@ use crate::{KmsError, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// From this feature level on a claim goes on when nobody is missing any more.
-const TAKES_LATER_LEVEL: u32 = 4;
-
-/// From this feature level on what a copy has yielded under one resolution counts under the next.
-const YIELDS_LAST_LEVEL: u32 = 5;
-
 /// How often the heir may refuse an account or access key of this region before nobody waits for that any more.
 const REFUSALS_WAITED_FOR: u32 = 8;
 
 /// The same where the heir holds the row as a lost home's, and would take it a second time: some two hours.
 const LEARNING_WAITED_FOR: u32 = 32;
-
-/// From this feature level on a user counts as taken over with the access key from which it was made.
-const USERS_TAKEN_LEVEL: u32 = 9;
 
 /// A region that the council has named lost.
 #[derive(Debug, Clone, PartialEq, Eq)]

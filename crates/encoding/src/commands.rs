@@ -1,8 +1,10 @@
 //! Commands and what they carry.
 
 use kms_domain::command::{self, NewMaterial, RotateKey, SetAlias};
-use kms_domain::commands::IAM_LEVEL;
 use kms_domain::council::{Motion, Resolution};
+use kms_domain::feature_level::{
+    ABANDONMENT_LEVEL, FOUNDING_LEVEL, GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, NEW_LIFE_LEVEL,
+};
 use kms_domain::identity::IdentityId;
 use kms_domain::multi_region::AcceptOutcome::{MaterialsWanted, Yielded};
 use kms_domain::multi_region::{IdentityRecord, ShipmentBody};
@@ -91,10 +93,12 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
     match body {
         ShipmentBody::Record { record, creation, .. } => {
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
-            record.feature_level().max(if begins_disabled { 5 } else { 0 })
+            record
+                .feature_level()
+                .max(if begins_disabled { LOST_COPIES_LEVEL } else { 0 })
         }
-        ShipmentBody::Claim(claim) if claim.unconfirmed => 6,
-        ShipmentBody::Abandoned(_) => 7,
+        ShipmentBody::Claim(claim) if claim.unconfirmed => NEW_LIFE_LEVEL,
+        ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
         _ => 0,
     }
 }
@@ -123,22 +127,22 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
     let names_lost_regions = |motion: &Motion| !(motion.lost.is_empty() && motion.order.is_empty());
     let found_anew = |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.founds_anew());
     let content = match command {
-        Command::VoteForMotion(vote) if vote.motion.founds_anew() => 7,
-        Command::AdoptResolution(resolution) if resolution.motion.founds_anew() => 7,
-        Command::JoinCouncil(joined) if found_anew(&joined.resolutions) => 7,
-        Command::VoteForMotion(vote) if vote.motion.is_unfenced() => 4,
-        Command::AdoptResolution(resolution) if resolution.motion.is_unfenced() => 4,
-        Command::VoteForMotion(vote) if names_lost_regions(&vote.motion) => 3,
-        Command::AdoptResolution(resolution) if names_lost_regions(&resolution.motion) => 3,
+        Command::VoteForMotion(vote) if vote.motion.founds_anew() => FOUNDING_LEVEL,
+        Command::AdoptResolution(resolution) if resolution.motion.founds_anew() => FOUNDING_LEVEL,
+        Command::JoinCouncil(joined) if found_anew(&joined.resolutions) => FOUNDING_LEVEL,
+        Command::VoteForMotion(vote) if vote.motion.is_unfenced() => GLASS_LEVEL,
+        Command::AdoptResolution(resolution) if resolution.motion.is_unfenced() => GLASS_LEVEL,
+        Command::VoteForMotion(vote) if names_lost_regions(&vote.motion) => LOSS_LEVEL,
+        Command::AdoptResolution(resolution) if names_lost_regions(&resolution.motion) => LOSS_LEVEL,
         Command::AcceptShipment(shipment) if level_of_record(&shipment.body) > 0 => {
             level_of_record(&shipment.body)
         }
-        Command::AcceptShipment(shipment) if speaks_of_loss(&shipment.body) => 3,
-        Command::AcceptIdentity(shipment) if shipment.lost_home.is_some() => 3,
+        Command::AcceptShipment(shipment) if speaks_of_loss(&shipment.body) => LOSS_LEVEL,
+        Command::AcceptIdentity(shipment) if shipment.lost_home.is_some() => LOSS_LEVEL,
         Command::NoteReceipt(receipt)
             if matches!(receipt.outcome, Yielded { .. } | MaterialsWanted { .. }) =>
         {
-            3
+            LOSS_LEVEL
         }
         _ => 0,
     };

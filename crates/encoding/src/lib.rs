@@ -34,12 +34,9 @@ use prost::Message;
 
 pub use commands::feature_level_of;
 pub use error::DecodeError;
+pub use kms_domain::feature_level::FEATURE_LEVEL;
 pub use row_key::encode_row_key;
 use wire::{Wire, canonical_message_from, check_canonical, message_from};
-
-/// The newest feature level that this program knows. It rises with the first command, or field or value of one, that programs
-/// of the level before do not read, or apply otherwise: `tests/golden/levels.txt` lists what each level has.
-pub const FEATURE_LEVEL: u32 = 10;
 
 /// Longest log entry, in bytes. The longest command, a shipment with 64 materials and everything a replica is
 /// created with, is below half of it.

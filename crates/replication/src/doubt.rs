@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, reach_fields};
-use kms_domain::new_life::{NEW_LIFE_LEVEL, OWN_DOUBT_LEVEL};
+use kms_domain::feature_level::{NEW_LIFE_LEVEL, OWN_DOUBT_LEVEL};
 use kms_domain::rows::Region;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, State};

@@ -1,9 +1,10 @@
 //! Keys go on without replicas that will never return.
 
 use super::{Outcome, current_region};
+use crate::feature_level::ABANDONMENT_LEVEL;
 use crate::key::{Key, KeyName};
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
-use crate::multi_region::{ABANDONMENT_LEVEL, Role, abandon_replica};
+use crate::multi_region::{Role, abandon_replica};
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 

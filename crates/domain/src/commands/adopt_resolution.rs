@@ -3,8 +3,8 @@
 
 use super::{Outcome, current_region};
 use crate::council::Resolution;
+use crate::feature_level::NEW_LIFE_LEVEL;
 use crate::multi_region::tell_heirs;
-use crate::new_life::NEW_LIFE_LEVEL;
 use crate::rows::{Row, RowKey};
 use crate::succession::Loss;
 use crate::vocabulary::RegionName;

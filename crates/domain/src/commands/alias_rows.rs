@@ -1,7 +1,7 @@
 //! What the alias commands have in common: who may hold a name, quotas, and revisions that never repeat.
 
-use super::legacy_users::IAM_LEVEL;
 use super::{current_region, replace_key};
+use crate::feature_level::IAM_LEVEL;
 use crate::key::{Key, KeyName};
 use crate::limits::{ALIASES_PER_ACCOUNT_MAX, ALIASES_PER_KEY_MAX};
 use crate::rows::Row;

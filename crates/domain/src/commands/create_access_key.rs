@@ -2,9 +2,10 @@
 
 use super::Outcome;
 use super::identity_rows::{active_home_account, deciding_region};
-use super::legacy_users::{IAM_LEVEL, LegacyUsers};
+use super::legacy_users::LegacyUsers;
 use super::rules::check_user;
 use crate::command::CreateAccessKey;
+use crate::feature_level::IAM_LEVEL;
 use crate::identity::{AccessKey, AccessKeyStatus};
 use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCESS_KEYS_PER_PRINCIPAL_MAX};
 use crate::multi_region::change_home_row;

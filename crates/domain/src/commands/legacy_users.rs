@@ -8,9 +8,6 @@ use crate::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal, Regio
 use crate::{Changes, State};
 use std::collections::BTreeMap;
 
-/// The feature level that brought users, policies and grants.
-pub const IAM_LEVEL: u32 = 7;
-
 /// The users whom access keys prove, those included that are made by the same command.
 pub(super) struct LegacyUsers<'a> {
     state: &'a State,

@@ -68,7 +68,6 @@ mod update_primary_region;
 
 pub(crate) use iam_rules::check_resource;
 pub use iam_rules::{check_name, check_path, name_taken};
-pub use legacy_users::IAM_LEVEL;
 pub(crate) use legacy_users::give_access_keys_users;
 pub(crate) use note_receipt::{holds_all, note_materials_held, push_back};
 

@@ -1,7 +1,7 @@
 //! Another region says that this one is not what it was: its disks are old copies, or its place was given to a newer life.
 
 use super::{Outcome, current_region};
-use crate::new_life::OWN_DOUBT_LEVEL;
+use crate::feature_level::OWN_DOUBT_LEVEL;
 use crate::rows::{Region, Row};
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};

@@ -2,10 +2,11 @@
 //! and moves the state on only as far as what it acknowledges is still what is current.
 
 use super::{Outcome, current_region};
+use crate::feature_level::SUCCESSION_LEVEL;
 use crate::key::{Key, Material};
 use crate::limits::HANDOVER_PROOFS_MAX;
 use crate::multi_region::{
-    AcceptOutcome, Receipt, RecordId, RecordStamp, ReplicaPhase, Role, SUCCESSION_LEVEL, bounded_reason,
+    AcceptOutcome, Receipt, RecordId, RecordStamp, ReplicaPhase, Role, bounded_reason,
     complete_rotation_if_held, count_authz_change, material_after, note_abandonment_told, note_claim_answer,
     remove_replica, resume_as_primary, shared_change,
 };

@@ -1,14 +1,12 @@
 //! A lost region has been heard of again, and knows that it was lost.
 
 use super::Outcome;
+use crate::feature_level::DISMISSED_STAY_LEVEL;
 use crate::rows::Row;
 use crate::succession::Loss;
 use crate::vocabulary::RegionName;
 use crate::{Changes, Reply, State};
 use std::sync::Arc;
-
-/// From this feature level on a region that was dismissed meanwhile stays away.
-const DISMISSED_STAY_LEVEL: u32 = 4;
 
 /// From now on rotations wait for it again. One that was dismissed meanwhile stays away.
 pub(crate) fn handle(state: &State, region: &RegionName) -> Outcome {

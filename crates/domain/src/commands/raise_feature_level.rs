@@ -1,8 +1,9 @@
 //! RaiseFeatureLevel: all nodes support these semantics.
 
-use super::legacy_users::{IAM_LEVEL, give_access_keys_users};
+use super::legacy_users::give_access_keys_users;
 use super::{Outcome, current_region};
 use crate::command::RaiseFeatureLevel;
+use crate::feature_level::IAM_LEVEL;
 use crate::rows::Row;
 use crate::{Changes, Reply, State};
 use std::sync::Arc;

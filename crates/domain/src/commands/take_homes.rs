@@ -1,7 +1,8 @@
 //! Accounts and access keys of lost regions get another home.
 
-use super::legacy_users::{IAM_LEVEL, LegacyUsers, lacks_user};
+use super::legacy_users::{LegacyUsers, lacks_user};
 use super::{Outcome, current_region};
+use crate::feature_level::IAM_LEVEL;
 use crate::identity::IdentityId;
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::multi_region::take_home;

@@ -5,11 +5,9 @@
 //! from the first moment: each is asked what it holds before another one decides for a key, as if it had never been away.
 
 use super::{CouncilMember, Motion, own, refuse};
+use crate::feature_level::FOUNDING_LEVEL;
 use crate::vocabulary::RegionName;
 use crate::{KmsError, State};
-
-/// From this feature level on a council can be founded anew.
-pub const FOUNDING_LEVEL: u32 = 7;
 
 impl Motion {
     /// Whether restored regions found the council anew with it.

@@ -9,16 +9,13 @@ use super::replica_set::{count_authz_change, remove_replica};
 use super::role::{MultiRegion, Role, Tombstone};
 use super::shared_change::{mark_dirty, shared_change};
 use crate::commands::push_back;
+use crate::feature_level::FORGOTTEN_LEVEL;
 use crate::key::{Deletion, Key, KeyName};
 use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
-use crate::new_life::FORGOTTEN_LEVEL;
 use crate::rows::{Region, Row, RowKey};
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::sync::Arc;
-
-/// From this feature level on replicas can be given up.
-pub const ABANDONMENT_LEVEL: u32 = 7;
 
 /// Who decides for a key, or decided last, has given a replica up.
 #[derive(Debug, Clone, PartialEq, Eq)]

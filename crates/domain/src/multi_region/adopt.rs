@@ -11,20 +11,15 @@ use super::role::{MultiRegion, Replica, ReplicaPhase, Role, Tombstone};
 use super::rotation::material_after;
 use super::shared_change::shared_change;
 use crate::commands::rules::check_text_bytes;
-use crate::council::FOUNDING_LEVEL;
+use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, SUCCESSION_LEVEL};
 use crate::import::{remove_material, report_imports};
 use crate::key::{Import, Imported, Key, KeyName, Material, Revisions, Rotation, WrappedMaterial};
-use crate::new_life::FORGOTTEN_LEVEL;
 use crate::planted::{Fault, is_planted};
 use crate::rows::{Region, Row, RowKey};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// From this feature level on a replica keeps the hand-overs that led to its record: it may have to show them. A primary keeps why
-/// one was declined.
-pub(crate) const SUCCESSION_LEVEL: u32 = 3;
 
 /// What travels with a record.
 pub(crate) struct Cargo<'a> {

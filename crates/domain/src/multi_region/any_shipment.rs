@@ -1,7 +1,5 @@
 //! A message about any record, for those who carry it without asking what it is about.
 
-use super::abandon::ABANDONMENT_LEVEL;
-use super::adopt::SUCCESSION_LEVEL;
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::identity_record::{IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment, RecordId};
 use super::links::signer_of;
@@ -9,7 +7,7 @@ use super::receive::{receipt, receive};
 use super::record::{AcceptOutcome, HandoverProof, Receipt, Shipment, ShipmentBody};
 use super::reseal::{Reseal, ResealError};
 use super::ship::ship;
-use crate::commands::IAM_LEVEL;
+use crate::feature_level::{ABANDONMENT_LEVEL, IAM_LEVEL, SUCCESSION_LEVEL};
 use crate::identity::AccessKeyStatus;
 use crate::key::KeyName;
 use crate::rows::PeerRegion;

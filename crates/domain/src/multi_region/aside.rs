@@ -6,15 +6,13 @@
 
 use super::record::{RecordStamp, ReplicaCreation, SharedRecord};
 use super::role::{MultiRegion, Role};
+use crate::feature_level::ASIDE_LEVEL;
 use crate::key::{Key, KeyName};
 use crate::rows::Row;
 use crate::vocabulary::{MaterialId, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// From this feature level on a key says what its role was taken with, and which replicas are excluded.
-pub(crate) const ASIDE_LEVEL: u32 = 4;
 
 /// Takings that a key remembers, the newest.
 pub(super) const TAKEN_MAX: usize = 8;

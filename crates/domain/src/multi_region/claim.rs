@@ -2,7 +2,7 @@
 //! that is safe.
 
 use super::adopt::{known_to_hold, standing_of};
-use super::aside::{ASIDE_LEVEL, note_taking};
+use super::aside::note_taking;
 use super::copies_left::{copies_left, knows_more};
 use super::examine::{refused, refused_as_unlinked};
 use super::links::links;
@@ -12,10 +12,11 @@ use super::role::{MultiRegion, Replica, ReplicaPhase, Role};
 use super::rotation::complete_rotation_if_held;
 use super::shared_change::{mark_dirty, shared_change};
 use crate::commands::{holds_all, note_materials_held, push_back};
-use crate::council::FOUNDING_LEVEL;
+use crate::feature_level::{
+    ASIDE_LEVEL, FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, KNOWN_ENDS_LEVEL, NEW_LIFE_LEVEL,
+};
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
-use crate::new_life::{FORGOTTEN_LEVEL, KNOWN_ENDS_LEVEL, NEW_LIFE_LEVEL};
 use crate::planted::{Fault, is_planted};
 use crate::rows::{Region, Row, RowKey};
 use crate::succession::{
@@ -27,9 +28,6 @@ use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName, Timestam
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// From this feature level on a copy knows when it has taken the role under a resolution that its region has given up.
-pub(super) const GIVEN_UP_LEVEL: u32 = 5;
 
 /// A region wants the primary role of an orphan, or has returned and looks for who has it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,8 +3,7 @@
 use super::record::RecordStamp;
 use super::role::MultiRegion;
 use crate::State;
-use crate::council::FOUNDING_LEVEL;
-use crate::new_life::KNOWN_ENDS_LEVEL;
+use crate::feature_level::{FOUNDING_LEVEL, KNOWN_ENDS_LEVEL};
 use crate::succession::{Succession, last_holders};
 use crate::vocabulary::{Incarnation, RegionName};
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@
 //! A compromised region must not push keys it does not own, old epochs, or a weaker key under a known id.
 
 use super::aside::TAKEN_MAX;
-use super::claim::{GIVEN_UP_LEVEL, lacks_material, takes_materials};
+use super::claim::{lacks_material, takes_materials};
 use super::copies_left::knows_more;
 use super::links::{holder_may_be_at, is_one_step, links};
 use super::record::{
@@ -14,20 +14,16 @@ use super::record::{
 use super::role::{MultiRegion, Role, Tombstone};
 use crate::State;
 use crate::commands::rules::{check_description, check_policy, check_tags};
-use crate::council::FOUNDING_LEVEL;
+use crate::feature_level::{DECLINES_LEVEL, FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
 use crate::key::{Key, KeyName, Material};
 use crate::limits::{
     HANDOVER_PROOFS_MAX, IMPORTED_MATERIALS_PER_KEY_MAX, MATERIALS_PER_SHIPMENT_MAX, REPLICAS_PER_KEY_MAX,
 };
-use crate::new_life::{FORGOTTEN_LEVEL, NEW_LIFE_LEVEL};
 use crate::planted::{Fault, is_planted, keys_per_account};
 use crate::rows::{AccountStatus, Region};
 use crate::succession::{is_known_to_hold, present_succession};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
 use std::sync::Arc;
-
-/// From this feature level on a replica that a region does not want ends there, and its primary takes it out.
-const DECLINES_LEVEL: u32 = 5;
 
 /// How the reason begins why a region does not want a replica. It is taken out soon after.
 pub const NO_REPLICA: &str = "no replica is made: ";

@@ -15,9 +15,6 @@ use crate::{Changes, Command, Effect, KmsError, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// From this feature level on keys can be linked.
-pub(crate) const LINKING_LEVEL: u32 = 8;
-
 /// What a copy has that was linked in its region. While that is in force its policy and tags are the primary's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Link {

@@ -8,7 +8,7 @@
 use super::record::HandoverProof;
 use crate::State;
 use crate::council::{CouncilMember, Resolution};
-use crate::new_life::NEW_LIFE_LEVEL;
+use crate::feature_level::{ALL_EPOCHS_LEVEL, NEW_LIFE_LEVEL};
 use crate::rows::Region;
 use crate::succession::{electors_of, taken_epoch, yielded_epoch};
 use crate::vocabulary::Epoch;
@@ -18,9 +18,6 @@ use std::sync::Arc;
 pub(crate) fn holder_may_be_at(known: &Epoch, next: &Epoch) -> bool {
     known == next || (known.region == next.region && known.counter < next.counter)
 }
-
-/// From this feature level on every epoch is looked at that may have been held.
-const ALL_EPOCHS_LEVEL: u32 = 4;
 
 /// Whether `next` follows from `known` by the holders' own words, by resolutions, and by `proofs`, oldest first. Proofs of moves
 /// before `known` are passed over, and so is one of a move that `next` still only announces.

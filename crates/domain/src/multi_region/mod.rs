@@ -30,11 +30,9 @@ mod rotation;
 mod shared_change;
 mod ship;
 
-pub use abandon::{ABANDONMENT_LEVEL, Abandonment};
+pub use abandon::Abandonment;
 pub(crate) use abandon::{abandon_replica, accept_abandonment, note_abandonment_told, tell_of_ends};
-pub(crate) use adopt::{
-    Cargo, SUCCESSION_LEVEL, add_lost_materials, create_replica, follow_record, take_over,
-};
+pub(crate) use adopt::{Cargo, add_lost_materials, create_replica, follow_record, take_over};
 pub use any_shipment::{
     AnyOutcome, AnyReceipt, AnyShipment, any_outcome, any_receipt, receive_record, ship_record,
 };

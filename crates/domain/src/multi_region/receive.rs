@@ -1,19 +1,19 @@
 //! The receiving leader's part: judge, check signatures, open, and re-wrap, so that what enters the log is this
 //! region's own.
 
-use super::abandon::{ABANDONMENT_LEVEL, Abandonment};
-use super::adopt::SUCCESSION_LEVEL;
+use super::abandon::Abandonment;
 use super::claim::Claim;
 use super::examine::{check_addresses, examine, record_view, refused};
 use super::linking::with_own_arn;
 use super::links::{former_signer_of, signer_of};
 use super::record::{
-    AcceptOutcome, HandoverProof, LOST_COPIES_LEVEL, MaterialInRecord, Possession, Receipt, ReplicaCreation,
-    SharedRecord, Shipment, ShipmentBody,
+    AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
+    Shipment, ShipmentBody,
 };
 use super::reseal::{MaterialBinding, Reseal, Said};
 use super::ship::possession_of;
 use crate::State;
+use crate::feature_level::{ABANDONMENT_LEVEL, LOST_COPIES_LEVEL, SUCCESSION_LEVEL};
 use crate::key::{KeyName, WrappedMaterial};
 use crate::rows::{PeerRegion, Region};
 use std::sync::Arc;

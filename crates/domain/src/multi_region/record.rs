@@ -1,9 +1,10 @@
 //! What regions tell each other about one key.
 
-use super::abandon::{ABANDONMENT_LEVEL, Abandonment};
-use super::aside::{ASIDE_LEVEL, Taken};
+use super::abandon::Abandonment;
+use super::aside::Taken;
 use super::claim::Claim;
-use super::linking::{LINKING_LEVEL, Linked};
+use super::linking::Linked;
+use crate::feature_level::{ABANDONMENT_LEVEL, ASIDE_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL};
 use crate::key::{KeyName, PendingRotation, RotationKind};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{
@@ -11,9 +12,6 @@ use crate::vocabulary::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// From this feature level on a key remembers where its replicas were lost for good.
-pub(crate) const LOST_COPIES_LEVEL: u32 = 5;
 
 /// Orders shared records of one key: by epoch, then by revision within it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

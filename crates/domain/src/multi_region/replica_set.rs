@@ -1,14 +1,14 @@
 //! Changes of a primary's set of replicas, and the way back from a hand-over that did not happen.
 
 use super::mark_dirty;
-use super::record::{LOST_COPIES_LEVEL, ReplicaCreation};
+use super::record::ReplicaCreation;
 use super::role::{MultiRegion, Replica, ReplicaPhase, Role};
 use super::rotation::{complete_rotation_if_held, material_after};
 use super::shared_change::shared_change;
+use crate::feature_level::{LOST_COPIES_LEVEL, NEW_LIFE_LEVEL};
 use crate::import::report_imports;
 use crate::key::{DeletionDeadline, Key, Material};
 use crate::limits::REPLICAS_PER_KEY_MAX;
-use crate::new_life::NEW_LIFE_LEVEL;
 use crate::rows::{Region, Row, RowKey};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName, Timestamp};
 use crate::{Changes, State};

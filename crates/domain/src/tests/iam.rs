@@ -2,7 +2,7 @@
 
 use super::test_region::{START, TestRegion, material};
 use crate::command::{CreateAccessKey, CreateAccount, EndGrant, RaiseFeatureLevel};
-use crate::commands::IAM_LEVEL;
+use crate::feature_level::IAM_LEVEL;
 use crate::grant::{Grant, GrantConstraint, GrantPrincipal};
 use crate::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
 use crate::key::KeyName;

@@ -3,7 +3,8 @@
 use super::replicating::{pair, peer};
 use super::test_region::{START, TestRegion, make_multi_region};
 use crate::command::{LiftFence, PledgeBallot, ScheduleKeyDeletion, VoteForMotion};
-use crate::council::{BallotId, CouncilAnswer, CouncilMember, FOUNDING_LEVEL, Motion};
+use crate::council::{BallotId, CouncilAnswer, CouncilMember, Motion};
+use crate::feature_level::FOUNDING_LEVEL;
 use crate::key::KeyName;
 use crate::new_life::{Awaits, NewLife};
 use crate::rows::HpkeKeyRow;

@@ -5,7 +5,7 @@ use super::region::SimRegion;
 use super::restoring::LEVEL;
 use super::world::World;
 use kms_domain::command::RaiseFeatureLevel;
-use kms_domain::commands::IAM_LEVEL;
+use kms_domain::feature_level::IAM_LEVEL;
 use kms_domain::identity::IdentityId;
 use kms_domain::key::{Key, KeyName};
 use kms_domain::multi_region::{RecordId, Role, SharedRecord, shared_record};

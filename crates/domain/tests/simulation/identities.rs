@@ -6,7 +6,7 @@ use super::region::SimRegion;
 use super::world::World;
 use kms_domain::Command;
 use kms_domain::command::{CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus};
-use kms_domain::commands::IAM_LEVEL;
+use kms_domain::feature_level::IAM_LEVEL;
 use kms_domain::iam::IamResource;
 use kms_domain::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use kms_domain::multi_region::{

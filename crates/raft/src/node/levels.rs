@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kms_domain::feature_level::FIRST_LEVEL;
 use kms_domain::{Proposal, State};
 use kms_proto::internal::raft::v1 as pb;
 use tokio::task::JoinSet;
@@ -113,5 +114,5 @@ impl MemberLevel {
 
 /// The level that the program knows which gave this answer: one that does not tell knows the first.
 pub(super) fn known_by(answer: &pb::IdentifyResponse) -> u32 {
-    answer.feature_level.max(1)
+    answer.feature_level.max(FIRST_LEVEL)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kms_domain::State;
-use kms_domain::commands::IAM_LEVEL;
+use kms_domain::feature_level::IAM_LEVEL;
 use kms_domain::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::multi_region::{AnyReceipt, AnyShipment, RecordId, ShipmentBody, ship_record};
 use kms_domain::rows::PeerRegion;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kms_domain::Command;
 use kms_domain::command::RaiseFeatureLevel;
-use kms_domain::new_life::OWN_DOUBT_LEVEL;
+use kms_domain::feature_level::OWN_DOUBT_LEVEL;
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
 

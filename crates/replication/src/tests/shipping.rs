@@ -6,6 +6,7 @@ use std::time::Duration;
 use kms_crypto::material::KeyMaterial;
 use kms_domain::Command;
 use kms_domain::command::{EnableKeyRotation, Pulse, RaiseFeatureLevel, SetAccessKeyStatus};
+use kms_domain::feature_level::IAM_LEVEL;
 use kms_domain::identity::IdentityId;
 use kms_domain::multi_region::{
     AcceptOutcome, AnyReceipt, AnyShipment, IdentityOutcome, IdentityReceipt, Receipt, ReplicaPhase, receipt,
@@ -22,7 +23,6 @@ use super::fixture::{
 use crate::driver::{Shipped, make_batch};
 use crate::reseal::HpkeReseal;
 use crate::{DialRegion, Handle, Limits, LocalRegion, Options, start};
-use kms_domain::commands::IAM_LEVEL;
 
 struct World {
     source: Arc<TestRegion>,

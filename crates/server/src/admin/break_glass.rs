@@ -5,11 +5,9 @@ use super::operating::Operating;
 use crate::service::marker::Markers;
 use kms_domain::State;
 use kms_domain::council::Motion;
+use kms_domain::feature_level::GLASS_LEVEL;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use kms_replication::CouncilError;
-
-/// The first level in which that is possible.
-const GLASS_LEVEL: u32 = 4;
 
 /// What approvals are sealed as.
 const APPROVAL: &str = "a decision without a majority";

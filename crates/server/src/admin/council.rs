@@ -7,6 +7,7 @@ use super::fold::time;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::council::{CouncilMember, Motion, ended};
+use kms_domain::feature_level::COUNCIL_LEVEL;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;
@@ -15,9 +16,6 @@ use tokio::time::Instant;
 
 /// Longest wait for the votes of other regions.
 pub(super) const VOTES_PATIENCE: Duration = Duration::from_secs(15);
-
-/// The first level in which a region knows the council.
-const COUNCIL_LEVEL: u32 = 2;
 
 impl Operating {
     /// Forms the council.

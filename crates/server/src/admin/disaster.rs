@@ -9,19 +9,15 @@ use super::council::{VOTES_PATIENCE, member, no_resolution, of_this_region, own_
 use super::fold::time;
 use super::operating::Operating;
 use crate::errors::OperationError;
-use kms_domain::commands::IAM_LEVEL;
 use kms_domain::council::{CouncilMember, Motion};
+use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL};
 use kms_domain::key::KeyName;
-use kms_domain::new_life::NEW_LIFE_LEVEL;
 use kms_domain::rows::{Account, AccountStatus};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;
 use kms_replication::{CouncilError, Outlook};
 use tokio::time::Instant;
-
-/// The first level in which regions are named lost.
-const LOSS_LEVEL: u32 = 3;
 
 /// A region that was heard less than this ago, and has not failed to answer since, answers. Nodes that do not lead ask every five
 /// seconds only.

@@ -5,14 +5,11 @@ use super::many_keys::ManyKeys;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::RemakeReplicas;
-use kms_domain::commands::IAM_LEVEL;
+use kms_domain::feature_level::{IAM_LEVEL, REMAKE_LEVEL};
 use kms_domain::key::Key;
 use kms_domain::vocabulary::Incarnation;
 use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
-
-/// The feature level that the other region needs.
-const REMAKE_LEVEL: u32 = 5;
 
 impl Operating {
     /// Asks for them, and says of which keys it did not.

@@ -9,6 +9,7 @@ use kms_crypto::import::ImportKeyPair;
 use kms_crypto::{KeyMaterial, MaterialName};
 use kms_domain::command::{ImportKeyMaterial, NewMaterial};
 use kms_domain::commands::rules::check_material_description;
+use kms_domain::feature_level::LONG_HMAC_LEVEL;
 use kms_domain::key::Key;
 use kms_domain::limits::{CIPHERTEXT_BYTES_MAX, IMPORTED_MATERIAL_VALIDITY_DAYS_MAX};
 use kms_domain::rows::ImportParameters;
@@ -18,9 +19,6 @@ use kms_proto::kms::v1;
 use prost::Message;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
-
-/// From this feature level on HMAC keys may be longer than their digest. Members of the level before open none.
-const LONG_HMAC_LEVEL: u32 = 5;
 
 /// What the caller asked for, parsed.
 struct Wanted {

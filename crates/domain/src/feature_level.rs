@@ -1,0 +1,130 @@
+//! The feature levels, and the level from which each rule applies.
+//!
+//! A region's feature level selects the commands that may enter its log and the rules by which they are
+//! applied. It only rises, and only to a level that every node of the region supports, so nodes of different
+//! releases compute the same state during a rolling upgrade.
+//!
+//! | Level | First release | What it introduced |
+//! |---|---|---|
+//! | 1 | 490e71a | Keys, aliases, tags, rotation, import, multi-Region keys, accounts and access keys |
+//! | 2 | 76a2c35 | The council; the `PutKeyPolicy` command |
+//! | 3 | 76a2c35 | Failover: lost regions, claims for orphans, new home regions for identities |
+//! | 4 | 76a2c35 | Rolled-back changes, excluded replicas, failover without a majority |
+//! | 5 | 76a2c35 | Re-creation of lost replicas, removal of declined replicas, long imported HMAC keys |
+//! | 6 | 76a2c35 | Restore from a backup: fencing, readmission, rollback detection |
+//! | 7 | 76a2c35 | IAM, key policies, grants, deny lists; abandoned replicas; re-forming the council |
+//! | 8 | 76a2c35 | Service keys, linked keys; rules for copies that were restored or destroyed |
+//! | 9 | 76a2c35 | Failover of users that were generated for older access keys |
+//! | 10 | 76a2c35 | Deletion notices to all members, signed rollback detection, sessions by role id |
+//!
+//! Every level stays supported: `kmsctl region raise-feature-level --to N` can leave a region at any of them.
+//! The rules of a released level never change, because stored logs are replayed with them.
+//!
+//! Two other tables refer to these numbers: [`every_command!`](crate::every_command) gives the level of each
+//! command, and `crates/encoding/tests/golden/levels.txt` that of each stored field.
+
+/// The newest feature level that this version supports.
+pub const FEATURE_LEVEL: u32 = 10;
+
+// Level 1
+
+/// The level of the first release. Its nodes do not report a level to their peers.
+pub const FIRST_LEVEL: u32 = 1;
+
+// Level 2
+
+/// Regions can form a council.
+pub const COUNCIL_LEVEL: u32 = 2;
+
+// Level 3
+
+/// The council can declare regions lost, and the other regions claim their primary roles and identities.
+pub const LOSS_LEVEL: u32 = 3;
+
+/// A replica stores the handover proofs that led to its record, because a claim may need them. A primary
+/// stores the reason why a handover was declined. Shipments list the key materials known to the sender.
+pub const SUCCESSION_LEVEL: u32 = 3;
+
+// Level 4
+
+/// A key records its excluded replicas and its shared state at each failover, from which a returning region
+/// computes its rolled-back changes.
+pub const ASIDE_LEVEL: u32 = 4;
+
+/// Two operators can declare regions lost without a majority of the council (`--break-glass`).
+pub const GLASS_LEVEL: u32 = 4;
+
+/// A lost region that was dismissed from the council is not recorded as returned.
+pub const DISMISSED_STAY_LEVEL: u32 = 4;
+
+/// An incarnation that was dismissed while it was lost cannot be admitted to the council again.
+pub const ENDED_LIVES_LEVEL: u32 = 4;
+
+/// Validating a chain of handover proofs considers every epoch that may have been held.
+pub const ALL_EPOCHS_LEVEL: u32 = 4;
+
+/// A waiting claim proceeds once every remaining elector has yielded.
+pub const TAKES_LATER_LEVEL: u32 = 4;
+
+// Level 5
+
+/// A key records the regions in which its replicas were permanently lost, and a replica can be created
+/// disabled.
+pub const LOST_COPIES_LEVEL: u32 = 5;
+
+/// Permanently lost replicas can be created again. The region that receives them needs this level.
+pub const REMAKE_LEVEL: u32 = 5;
+
+/// A copy records that it became primary without a majority, so that it can detect when its region has
+/// abandoned that resolution.
+pub const GIVEN_UP_LEVEL: u32 = 5;
+
+/// A region can decline a new replica for good, and the primary then removes it from the replica set.
+pub const DECLINES_LEVEL: u32 = 5;
+
+/// A copy that yielded under one resolution stays bound by that under later resolutions.
+pub const YIELDS_LAST_LEVEL: u32 = 5;
+
+/// Imported HMAC key material may be longer than its digest. Older nodes cannot unwrap such material.
+pub const LONG_HMAC_LEVEL: u32 = 5;
+
+// Level 6
+
+/// A restored region can be readmitted to the council as a new incarnation.
+pub const NEW_LIFE_LEVEL: u32 = 6;
+
+// Level 7
+
+/// Users, groups, roles, policies and grants exist and are enforced.
+pub const IAM_LEVEL: u32 = 7;
+
+/// Regions that were all restored can re-form the council.
+pub const FOUNDING_LEVEL: u32 = 7;
+
+/// Operators can abandon replicas.
+pub const ABANDONMENT_LEVEL: u32 = 7;
+
+// Level 8
+
+/// Replicas can be linked, so that they follow the primary's aliases, policy, tags and enabled state.
+pub const LINKING_LEVEL: u32 = 8;
+
+/// The protocol allows for actions that a copy no longer remembers because it was restored or destroyed.
+pub const FORGOTTEN_LEVEL: u32 = 8;
+
+// Level 9
+
+/// A user that was generated for an older access key moves to a new home region together with that key.
+pub const USERS_TAKEN_LEVEL: u32 = 9;
+
+// Level 10
+
+/// One peer is enough to fence a rolled-back region, if it shows that region's signature on a longer log.
+pub const OWN_DOUBT_LEVEL: u32 = 10;
+
+/// Every council member is notified when a key is deleted. The owner of a restored copy of a deleted key
+/// cannot cancel that copy's deletion.
+pub const KNOWN_ENDS_LEVEL: u32 = 10;
+
+/// A stored policy identifies a session by the id of its role. At lower levels that form matches no caller.
+pub const SESSIONS_BY_ID_LEVEL: u32 = 10;
