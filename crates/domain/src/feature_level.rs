@@ -16,15 +16,26 @@
 //! | 8 | 76a2c35 | Service keys, linked keys; rules for copies that were restored or destroyed |
 //! | 9 | 76a2c35 | Failover of users that were generated for older access keys |
 //! | 10 | 76a2c35 | Deletion notices to all members, signed rollback detection, sessions by role id |
+//! | 11 | unreleased | Everything added since 76a2c35 |
 //!
 //! Every level stays supported: `kmsctl region raise-feature-level --to N` can leave a region at any of them.
 //! The rules of a released level never change, because stored logs are replayed with them.
+//!
+//! Every new command, stored field and changed rule belongs to the one unreleased level, [`FEATURE_LEVEL`]. Add
+//! a constant for it at the end of this file. That level's rules and golden files may change until it is
+//! released; the release then sets [`NEWEST_RELEASED_LEVEL`] to it.
 //!
 //! Two other tables refer to these numbers: [`every_command!`](crate::every_command) gives the level of each
 //! command, and `crates/encoding/tests/golden/levels.txt` that of each stored field.
 
 /// The newest feature level that this version supports.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
+
+/// The newest feature level that a release supports. The rules and formats up to this level are frozen.
+pub const NEWEST_RELEASED_LEVEL: u32 = 10;
+
+// At most one level is unreleased.
+const _: () = assert!(matches!(FEATURE_LEVEL - NEWEST_RELEASED_LEVEL, 0 | 1));
 
 // Level 1
 

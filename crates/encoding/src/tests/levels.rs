@@ -4,13 +4,18 @@
 use std::collections::BTreeMap;
 
 use kms_domain::Proposal;
+use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL, NEWEST_RELEASED_LEVEL};
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
+use sha2::{Digest, Sha256};
 
 use super::sample::Source;
-use crate::{FEATURE_LEVEL, encode_proposal, feature_level_of};
+use crate::{encode_proposal, feature_level_of};
 
 const PACKAGE: &str = "concord.kms.internal.state.v1.";
 const SAMPLES: u64 = 1_000;
+
+/// Digest of the lines up to `NEWEST_RELEASED_LEVEL`, sorted by name. Only a release may change it.
+const RELEASED_LINES_SHA256: &str = "ea8803fade8ea6d29d6538bc65984963d605f25036ee0a54f66c23cce2aefb3f";
 
 /// What the messages of state.proto have, without the package's name.
 fn declared(pool: &DescriptorPool) -> Vec<String> {
@@ -42,25 +47,45 @@ fn levels() -> BTreeMap<String, u32> {
 }
 
 #[test]
-fn what_is_new_has_a_level_of_its_own() {
+fn every_declared_field_and_value_has_a_level() {
     let (levels, declared) = (levels(), declared(&pool()));
+    let unreleased = NEWEST_RELEASED_LEVEL + 1;
     let missing: Vec<&String> = declared
         .iter()
         .filter(|name| !levels.contains_key(*name))
         .collect();
     assert!(
         missing.is_empty(),
-        "released programs stop at what they do not know. Add these to tests/golden/levels.txt with the level after the \
-         released one, make it FEATURE_LEVEL, and let nothing write them in a region below it: {missing:#?}"
+        "released nodes stop when they read an unknown field or value. Add these to tests/golden/levels.txt \
+         with level {unreleased}, and do not write them in a region below that level: {missing:#?}"
     );
-    for name in levels.keys() {
+    for (name, &level) in &levels {
         assert!(
             declared.contains(name),
-            "{name} is gone: what was written with it must be read"
+            "{name} is in tests/golden/levels.txt but not in state.proto. It may be removed from both only if \
+             its level, {level}, is unreleased"
+        );
+        assert!(
+            (FIRST_LEVEL..=FEATURE_LEVEL).contains(&level),
+            "{name} has level {level}, but FEATURE_LEVEL is {FEATURE_LEVEL}"
         );
     }
-    // A level may bring rules alone.
-    assert!(levels.values().max() <= Some(&FEATURE_LEVEL));
+}
+
+#[test]
+fn fields_and_values_of_released_levels_are_unchanged() {
+    let released: String = levels()
+        .iter()
+        .filter(|(_, level)| **level <= NEWEST_RELEASED_LEVEL)
+        .map(|(name, level)| format!("{level} {name}\n"))
+        .collect();
+    assert_eq!(
+        hex::encode(Sha256::digest(released)),
+        RELEASED_LINES_SHA256,
+        "a line of a released level was added to, changed in or removed from tests/golden/levels.txt. New \
+         fields and values belong to level {}",
+        NEWEST_RELEASED_LEVEL + 1
+    );
 }
 
 /// The newest level of what a message holds.
