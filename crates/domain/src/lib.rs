@@ -29,6 +29,7 @@ pub mod new_life;
 pub mod planted;
 pub mod policy_text;
 pub mod proposal;
+pub mod protocol_text;
 pub mod pulse;
 pub mod reply;
 pub mod resolve;

@@ -5,6 +5,7 @@ pub use crate::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use crate::key::{Alias, Key, KeyName, Material, WrappedMaterial};
 use crate::key_states::Operation;
 use crate::multi_region::{RecordId, Tombstone};
+use crate::protocol_text::StoredReason;
 use crate::reply::Reply;
 use crate::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, Incarnation, MaterialId,
@@ -167,8 +168,8 @@ pub struct OutboxRow {
 /// A peer's refusal: a state with a back-off, not a loss.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// The peer's reason, at most 256 characters.
-    pub reason: String,
+    /// Why the record is shipped again, in at most 256 characters.
+    pub reason: StoredReason,
     /// Refusals in a row.
     pub count: u32,
     /// Log time before which it is not shipped again.

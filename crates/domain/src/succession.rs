@@ -14,9 +14,7 @@ use crate::council::{CouncilMember, Resolution};
 use crate::feature_level::{TAKES_LATER_LEVEL, USERS_TAKEN_LEVEL, YIELDS_LAST_LEVEL};
 use crate::identity::IdentityId;
 use crate::key::{Key, KeyName};
-use crate::multi_region::{
-    Homed, LEARN_FIRST, MultiRegion, RecordId, Role, is_held_where_needed, to_be_asked,
-};
+use crate::multi_region::{Homed, MultiRegion, RecordId, Role, is_held_where_needed, to_be_asked};
 use crate::planted::{Fault, is_planted};
 use crate::rows::Refusal;
 use crate::vocabulary::{Epoch, Incarnation, KeyArn, RegionName, Timestamp, first_counter};
@@ -260,7 +258,7 @@ impl State {
             .into_iter()
             .flat_map(|heir| self.outbox_of(heir, None));
         // One that has been refused for minutes is no matter of this loss.
-        let is_waited_for = |refusal: &Refusal| match refusal.reason.ends_with(LEARN_FIRST) {
+        let is_waited_for = |refusal: &Refusal| match refusal.reason.is_report_pending() {
             true => refusal.count < LEARNING_WAITED_FOR,
             false => refusal.count < REFUSALS_WAITED_FOR,
         };

@@ -164,7 +164,7 @@ impl Wire for (RegionName, Replica) {
             acknowledged: replica.acknowledged.to_field(),
             creation: replica.creation.to_field(),
             imports_revision: replica.imports_revision,
-            declined: replica.declined.clone(),
+            declined: replica.declined.to_field(),
             excluded: replica.excluded,
         }
     }
@@ -176,7 +176,7 @@ impl Wire for (RegionName, Replica) {
             acknowledged: Field::from_field(message.acknowledged, name)?,
             creation: Field::from_field(message.creation, name)?,
             imports_revision: message.imports_revision,
-            declined: message.declined,
+            declined: Field::from_field(message.declined, name)?,
             excluded: message.excluded,
         };
         Ok((Field::from_field(message.region, name)?, replica))

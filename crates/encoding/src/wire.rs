@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use kms_domain::Operation;
 use kms_domain::policy_text::PolicyText;
+use kms_domain::protocol_text::StoredReason;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, GrantOperation, IamId, ImportTokenId, Incarnation, Malformed,
     MaterialId, Principal, RegionName, Timestamp,
@@ -166,6 +167,19 @@ texts!(
 fn parsed<T: FromStr<Err = Malformed> + Display>(text: &str, field: &'static str) -> Result<T, DecodeError> {
     text.parse()
         .map_err(|malformed| DecodeError::Malformed { field, malformed })
+}
+
+impl Wire for StoredReason {
+    type Message = String;
+    scalar_in_message!();
+
+    fn to_message(&self) -> String {
+        self.as_str().to_owned()
+    }
+
+    fn from_message(text: String, _: &'static str) -> Result<Self, DecodeError> {
+        Ok(Self::from_decoded(text))
+    }
 }
 
 impl Wire for PolicyText {

@@ -1,8 +1,9 @@
 //! Code generated from proto/: the public API, the calls between nodes and regions, and the encoding of log
-//! entries, rows and snapshots. No logic lives here, and nothing here knows what a message means.
+//! entries, rows and snapshots. Apart from [`protocol_text`], nothing here knows what a message means.
 
 include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
+pub mod protocol_text;
 mod redacted;
 mod told;
 

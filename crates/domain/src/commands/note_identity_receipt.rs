@@ -4,6 +4,7 @@
 use super::note_receipt::push_back;
 use super::{Outcome, current_region};
 use crate::multi_region::{IdentityOutcome, IdentityReceipt, RecordId};
+use crate::protocol_text::{RetryReason, StoredReason};
 use crate::rows::RowKey;
 use crate::{Changes, Effect, KmsError, Reply, State};
 
@@ -27,10 +28,11 @@ pub(crate) fn handle(state: &State, receipt: &IdentityReceipt) -> Outcome {
                 settled = true;
             }
             IdentityOutcome::Adopted { revision } | IdentityOutcome::Stale { revision } => {
-                let reason = format!("the region holds revision {revision}");
-                push_back(state, &receipt.from, &record, &reason, &mut changes);
+                let reason = RetryReason::OtherRevision(*revision).into();
+                push_back(state, &receipt.from, &record, reason, &mut changes);
             }
-            IdentityOutcome::Refused { reason } => {
+            IdentityOutcome::Refused { .. } => {
+                let reason = StoredReason::from_identity_receipt(receipt);
                 push_back(state, &receipt.from, &record, reason, &mut changes);
             }
         }

@@ -6,11 +6,12 @@ use crate::feature_level::SUCCESSION_LEVEL;
 use crate::key::{Key, Material};
 use crate::limits::HANDOVER_PROOFS_MAX;
 use crate::multi_region::{
-    AcceptOutcome, Receipt, RecordId, RecordStamp, ReplicaPhase, Role, bounded_reason,
-    complete_rotation_if_held, count_authz_change, material_after, note_abandonment_told, note_claim_answer,
-    remove_replica, resume_as_primary, shared_change,
+    AcceptOutcome, Receipt, RecordId, RecordStamp, ReplicaPhase, Role, complete_rotation_if_held,
+    count_authz_change, material_after, note_abandonment_told, note_claim_answer, remove_replica,
+    resume_as_primary, shared_change,
 };
 use crate::planted::{Fault, is_planted};
+use crate::protocol_text::{RetryReason, StoredReason};
 use crate::rows::{OutboxRow, Refusal, Region, Row, RowKey};
 use crate::vocabulary::RegionName;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
@@ -97,12 +98,13 @@ fn note_imports_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
         AcceptOutcome::ImportsNoted { revision } if *revision == key.revisions.material => {
             changes.remove(RowKey::Outbox(receipt.from.clone(), key.name.into()));
         }
-        AcceptOutcome::Refused { reason } => {
+        AcceptOutcome::Refused { .. } => {
+            let reason = StoredReason::from_receipt(receipt);
             push_back(state, &receipt.from, &key.name.into(), reason, changes);
         }
         AcceptOutcome::NotPrimary { primary } => {
-            let reason = format!("{primary} is the primary there");
-            push_back(state, &receipt.from, &key.name.into(), &reason, changes);
+            let reason = RetryReason::OtherPrimary(primary).into();
+            push_back(state, &receipt.from, &key.name.into(), reason, changes);
         }
         _ => {}
     }
@@ -127,13 +129,11 @@ fn note_answer(
         AcceptOutcome::Gone { incarnation } if *incarnation == receipt.incarnation => {
             remove_replica(state, changes, region, key, &receipt.from, proposal.time);
         }
-        AcceptOutcome::HandoverDeclined {
-            epoch_counter,
-            reason,
-        } => {
-            take_back_handover(state, region, receipt, (*epoch_counter, reason), key, changes);
+        AcceptOutcome::HandoverDeclined { epoch_counter, .. } => {
+            take_back_handover(state, region, receipt, *epoch_counter, key, changes);
         }
-        AcceptOutcome::Refused { reason } if is_current => {
+        AcceptOutcome::Refused { .. } if is_current => {
+            let reason = StoredReason::from_receipt(receipt);
             push_back(state, &receipt.from, &key.name.into(), reason, changes);
         }
         AcceptOutcome::Adopted { stamp: held } => {
@@ -175,7 +175,7 @@ fn take_back_handover(
     state: &State,
     region: &Region,
     receipt: &Receipt,
-    (epoch_counter, reason): (u64, &str),
+    epoch_counter: u64,
     held: &Key,
     changes: &mut Changes,
 ) {
@@ -191,7 +191,7 @@ fn take_back_handover(
         if let Some(target) = replicas.and_then(|replicas| replicas.get_mut(&receipt.from))
             && state.has_level(SUCCESSION_LEVEL)
         {
-            target.declined = Some(bounded_reason(reason));
+            target.declined = Some(StoredReason::from_receipt(receipt));
         }
         count_authz_change(held, &mut key);
         shared_change(state, changes, key);
@@ -220,13 +220,8 @@ fn note_holding(
         changes.remove(RowKey::Outbox(receipt.from.clone(), key.name.into()));
         returns = settle(&mut key, &receipt.from);
     } else if is_current && !progressed {
-        push_back(
-            state,
-            &receipt.from,
-            &key.name.into(),
-            "the region holds another record, or lacks material",
-            changes,
-        );
+        let reason = RetryReason::ReplicaNotCurrent.into();
+        push_back(state, &receipt.from, &key.name.into(), reason, changes);
     }
     if complete_rotation_if_held(state, changes, &mut key, proposal.time) || returns {
         shared_change(state, changes, key);
@@ -293,7 +288,7 @@ pub(crate) fn push_back(
     state: &State,
     peer: &RegionName,
     record: &RecordId,
-    reason: &str,
+    reason: StoredReason,
     changes: &mut Changes,
 ) {
     let Some(row) = state.outbox_row(peer, record) else {
@@ -304,7 +299,7 @@ pub(crate) fn push_back(
     let back_off_ms = (BACK_OFF_FIRST_MS << doublings).min(BACK_OFF_MAX_MS);
     changes.put(Row::Outbox(Arc::new(OutboxRow {
         refusal: Some(Refusal {
-            reason: bounded_reason(reason),
+            reason,
             count,
             retry_after: state.log_time().plus_ms(back_off_ms),
         }),

@@ -12,6 +12,7 @@ use crate::commands::push_back;
 use crate::feature_level::FORGOTTEN_LEVEL;
 use crate::key::{Deletion, Key, KeyName};
 use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
+use crate::protocol_text::{RetryReason, StoredReason};
 use crate::rows::{Region, Row, RowKey};
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
@@ -176,12 +177,14 @@ pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &
         AcceptOutcome::Gone { .. } => {}
         // A region that is too old to hear of a key's end has no copy that would live on: it is not pressed.
         AcceptOutcome::Refused { .. } if receipt.incarnation == Incarnation::ALL => {}
-        AcceptOutcome::Refused { reason } => {
+        AcceptOutcome::Refused { .. } => {
+            let reason = StoredReason::from_receipt(receipt);
             push_back(state, from, &(*name).into(), reason, changes);
             return true;
         }
         _ => {
-            push_back(state, from, &(*name).into(), "it knows of newer changes", changes);
+            let reason = RetryReason::AbandonmentNotAccepted.into();
+            push_back(state, from, &(*name).into(), reason, changes);
             return true;
         }
     }

@@ -3,7 +3,7 @@
 
 use super::aside::keep_aside;
 use super::claim::{ask_on, lacks_material};
-use super::examine::{RecordView, bounded_reason, refused};
+use super::examine::{RecordView, refused};
 use super::linking::follow_link;
 use super::record::{AcceptOutcome, KnownMaterial, MaterialInRecord, RecordStamp, SharedRecord};
 use super::replica_set::{count_authz_change, start_waiting_period};
@@ -15,6 +15,7 @@ use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, SUCCESSION_LEVEL};
 use crate::import::{remove_material, report_imports};
 use crate::key::{Import, Imported, Key, KeyName, Material, Revisions, Rotation, WrappedMaterial};
 use crate::planted::{Fault, is_planted};
+use crate::protocol_text::DeclineReason;
 use crate::rows::{Region, Row, RowKey};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName, Timestamp};
 use crate::{Changes, State};
@@ -191,7 +192,7 @@ pub(crate) fn take_over(
     {
         multi_region.epoch_promised = multi_region.epoch_promised.max(epoch.counter);
     }
-    let decline = decline.or(key.awaits_import().then_some("the replica is pending import"));
+    let decline = decline.or(key.awaits_import().then_some(DeclineReason::PendingImport));
     if let Some(reason) = decline {
         count_authz_change(held, &mut key);
         if key != *held {
@@ -199,7 +200,7 @@ pub(crate) fn take_over(
         }
         return AcceptOutcome::HandoverDeclined {
             epoch_counter: epoch.counter,
-            reason: bounded_reason(reason),
+            reason: reason.as_str().to_owned(),
         };
     }
     become_primary(&mut key, view, region, epoch);
@@ -214,24 +215,24 @@ pub(crate) fn take_over(
     }
 }
 
-fn reason_to_decline(region: &Region, key: &Key, held: &MultiRegion, epoch: &Epoch) -> Option<&'static str> {
+fn reason_to_decline(region: &Region, key: &Key, held: &MultiRegion, epoch: &Epoch) -> Option<DeclineReason> {
     if region.fenced {
-        return Some("the region is fenced");
+        return Some(DeclineReason::Fenced);
     }
     if epoch.incarnation != region.incarnation {
-        return Some("the hand-over names an earlier life of this region");
+        return Some(DeclineReason::EarlierIncarnation);
     }
     if epoch.counter <= held.epoch_promised {
-        return Some("the epoch is promised");
+        return Some(DeclineReason::EpochPromised);
     }
     if held.creating {
-        return Some("the replica is creating");
+        return Some(DeclineReason::Creating);
     }
     if key.deletion.is_some() {
-        return Some("the replica is pending deletion");
+        return Some(DeclineReason::PendingDeletion);
     }
     if !key.enabled {
-        return Some("the replica is disabled");
+        return Some(DeclineReason::Disabled);
     }
     None
 }

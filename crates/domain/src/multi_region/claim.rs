@@ -18,6 +18,7 @@ use crate::feature_level::{
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
 use crate::planted::{Fault, is_planted};
+use crate::protocol_text::{RetryReason, StoredReason};
 use crate::rows::{Region, Row, RowKey};
 use crate::succession::{
     Succession, Yield, can_take, electors, electors_of, goes_before, is_known_to_hold, present_succession,
@@ -545,13 +546,8 @@ pub(crate) fn note_claim_answer(
                 let is_final = state.has_level(KNOWN_ENDS_LEVEL);
                 return let_go(state, held, succession, (time, is_final), changes);
             }
-            push_back(
-                state,
-                from,
-                &held.name.into(),
-                "this copy is not known there",
-                changes,
-            );
+            let reason = RetryReason::ClaimantUnknown.into();
+            push_back(state, from, &held.name.into(), reason, changes);
             return go_on(state, region, held, succession, time, changes);
         }
         AcceptOutcome::MaterialsWanted { incarnation } => {
@@ -573,12 +569,13 @@ pub(crate) fn note_claim_answer(
             }
             succession.behind.remove(from);
         }
-        AcceptOutcome::Refused { reason } => {
+        AcceptOutcome::Refused { .. } => {
+            let reason = StoredReason::from_receipt(receipt);
             return push_back(state, from, &held.name.into(), reason, changes);
         }
         AcceptOutcome::Stale { stamp } => {
-            let reason = format!("{} holds the primary role, and will say so", stamp.epoch.region);
-            return push_back(state, from, &held.name.into(), &reason, changes);
+            let reason = RetryReason::RoleAlreadyHeld(&stamp.epoch.region).into();
+            return push_back(state, from, &held.name.into(), reason, changes);
         }
         _ => return,
     }

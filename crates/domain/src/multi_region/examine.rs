@@ -20,16 +20,11 @@ use crate::limits::{
     HANDOVER_PROOFS_MAX, IMPORTED_MATERIALS_PER_KEY_MAX, MATERIALS_PER_SHIPMENT_MAX, REPLICAS_PER_KEY_MAX,
 };
 use crate::planted::{Fault, is_planted, keys_per_account};
+use crate::protocol_text::{bounded_reason, replica_rejected};
 use crate::rows::{AccountStatus, Region};
 use crate::succession::{is_known_to_hold, present_succession};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
 use std::sync::Arc;
-
-/// How the reason begins why a region does not want a replica. It is taken out soon after.
-pub const NO_REPLICA: &str = "no replica is made: ";
-
-/// Reasons in receipts, in characters; longer ones are cut.
-const REASON_CHARS_MAX: usize = 256;
 
 /// A record without its materials.
 pub(crate) struct RecordView<'a> {
@@ -81,11 +76,6 @@ pub(crate) fn refused(reason: impl Into<String>) -> AcceptOutcome {
     AcceptOutcome::Refused {
         reason: bounded_reason(&reason.into()),
     }
-}
-
-/// The first characters of a reason, at most 256.
-pub(crate) fn bounded_reason(reason: &str) -> String {
-    reason.chars().take(REASON_CHARS_MAX).collect()
 }
 
 /// Whether the shipment is for this region and from the pinned life of a pinned region.
@@ -443,7 +433,7 @@ fn examine_unknown(state: &State, view: &RecordView<'_>) -> Result<Acceptable, A
         )));
     }
     if state.key_count_of(view.key.account) >= keys_per_account() {
-        let reason = format!("{NO_REPLICA}the account has as many keys here as it may have");
+        let reason = replica_rejected("the account has as many keys here as it may have");
         return match state.has_level(DECLINES_LEVEL) {
             true => Ok(Acceptable::Unwanted(reason)),
             false => Err(refused(reason)),

@@ -1,20 +1,17 @@
 //! Rows that have a home: one region changes them and counts their changes, all others follow. What holds for every kind of
 //! them stands here once; [`HomeRow`] is what a kind says of itself.
 
-use super::examine::bounded_reason;
 use super::identity_record::IdentityOutcome;
 use super::shared_change::mark_dirty;
 use crate::commands::adopt_resolution::gets_new_life;
 use crate::council::Resolution;
 use crate::iam::IamResource;
 use crate::identity::{AccessKey, Account, IdentityId};
+use crate::protocol_text::{bounded_reason, report_pending};
 use crate::rows::{Region, Row, RowKey};
 use crate::vocabulary::{AccountId, RegionName, first_counter};
 use crate::{Changes, KmsError, State};
 use std::sync::Arc;
-
-/// Said to a new home that is followed as soon as it has heard a report.
-pub(crate) const LEARN_FIRST: &str = "is to learn first what is known here";
 
 /// A row with a home, of whatever kind.
 pub(crate) trait Homed {
@@ -78,7 +75,7 @@ pub(super) fn examine_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), 
         check_home(offered.home(), held.home())?;
     } else if offered.home() != held.home() && state.outbox_row(offered.home(), &held.id().into()).is_some() {
         // It may take a right away.
-        return Err(refused(format!("{} {LEARN_FIRST}", offered.home())));
+        return Err(refused(report_pending(offered.home())));
     }
     check_revision(&held.without_secret(), offered)?;
     if is_lost && replaces(state, offered, held) {

@@ -6,7 +6,7 @@
 
 use super::examine::address_problem;
 use super::home_row::{
-    HomeRow, Homed, LEARN_FIRST, check_home, examine_row, is_reported, is_to_learn, note_report, refused,
+    HomeRow, Homed, check_home, examine_row, is_reported, is_to_learn, note_report, refused,
 };
 use super::identity_record::{
     AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
@@ -18,6 +18,7 @@ use crate::iam::IamResource;
 use crate::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, IdentityId};
 use crate::key::WrappedMaterial;
 use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
+use crate::protocol_text::report_pending;
 use crate::rows::{PeerRegion, Region, RowKey};
 use crate::vocabulary::{AccessKeyId, AccountId, Principal, RegionName};
 use crate::{Changes, KmsError, State};
@@ -404,7 +405,7 @@ pub(crate) fn adopt_identity(
     };
     if is_to_learn {
         tell_only(state, changes, home, shipment.record.id());
-        return refused(format!("{home} {LEARN_FIRST}"));
+        return refused(report_pending(home));
     }
     // What was to be told is out of date.
     let id = shipment.record.id().into();

@@ -40,11 +40,8 @@ pub use aside::{ChangesAside, RotationSetting, Taken};
 pub use claim::Claim;
 pub(crate) use claim::{answer_claim, claim, note_claim_answer, to_be_asked};
 pub use describe::{KeyReplication, PeerReplication, describe, next_retry};
-pub use examine::NO_REPLICA;
-pub(crate) use examine::{
-    Acceptable, RecordView, bounded_reason, check_addresses, examine, record_view, refused,
-};
-pub(crate) use home_row::{Homed, LEARN_FIRST, change_home_row, mark_home_rows_dirty, take_home, tell_heirs};
+pub(crate) use examine::{Acceptable, RecordView, check_addresses, examine, record_view, refused};
+pub(crate) use home_row::{Homed, change_home_row, mark_home_rows_dirty, take_home, tell_heirs};
 pub(crate) use identities::{adopt_identity, examine_identity};
 pub use identities::{identity_receipt, receive_identity, ship_identity};
 pub use identity_record::{

@@ -4,6 +4,7 @@ use super::aside::Taken;
 use super::linking::Link;
 use super::record::{HandoverProof, RecordStamp, ReplicaCreation};
 use crate::key::KeyName;
+use crate::protocol_text::StoredReason;
 use crate::succession::Succession;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp, first_counter};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +72,7 @@ pub struct Replica {
     /// The newest word of this life about imported bytes that was noted here; zero before the first.
     pub imports_revision: u64,
     /// Why it has declined the primary role when that was offered to it last, if it did.
-    pub declined: Option<String>,
+    pub declined: Option<StoredReason>,
     /// Rotations do not wait for it, until it has caught up.
     pub excluded: bool,
 }

@@ -214,7 +214,7 @@ fn a_refusal_is_shown_and_tried_again_after_a_growing_back_off() {
         .outbox_row(&region(FRANKFURT), &home.key.into())
         .cloned();
     let refusal = row.and_then(|row| row.refusal.clone()).expect("shown");
-    assert_eq!((refusal.reason.len(), refusal.count), (256, 12));
+    assert_eq!((refusal.reason.as_str().len(), refusal.count), (256, 12));
     assert_eq!(home.phase(), Some(ReplicaPhase::Creating));
 }
 

@@ -18,6 +18,7 @@ use kms_domain::multi_region::{
     RecordStamp, Replica, ReplicaCreation, ReplicaPhase, Role, SharedRecord, Shipment, ShipmentBody,
     Tombstone,
 };
+use kms_domain::protocol_text::StoredReason;
 use kms_domain::rows::{Answer, HpkeKeyRow, OutboxRow, PeerRegion, Refusal, Region, WrappingKeyRow};
 use kms_domain::succession::{Succession, Yield};
 use kms_domain::vocabulary::tags::Tags;
@@ -569,7 +570,7 @@ fn debt_rows() -> [(&'static str, Row); 3] {
         record: key().into(),
         since: NOW,
         refusal: Some(Refusal {
-            reason: "the key id is taken".to_owned(),
+            reason: StoredReason::from_decoded("the key id is taken".to_owned()),
             count: 2,
             retry_after: NOW,
         }),

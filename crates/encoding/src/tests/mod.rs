@@ -4,6 +4,7 @@ mod examples;
 mod golden;
 mod hostile;
 mod levels;
+mod protocol_text;
 mod round_trip;
 mod sample;
 mod sample_commands;

@@ -10,6 +10,7 @@ use kms_domain::identity::IdentityId;
 use kms_domain::key::{KeyName, PendingRotation, RotationKind, WrappedMaterial};
 use kms_domain::multi_region::{RecordId, RecordStamp};
 use kms_domain::policy_text::PolicyText;
+use kms_domain::protocol_text::StoredReason;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
@@ -90,6 +91,12 @@ impl Sample for Arc<[u8]> {
     fn sample(source: &mut Source) -> Self {
         let length = source.below(48);
         (0..length).map(|_| source.next() as u8).collect()
+    }
+}
+
+impl Sample for StoredReason {
+    fn sample(source: &mut Source) -> Self {
+        Self::from_decoded(source.draw())
     }
 }
 

@@ -129,7 +129,7 @@ fn peer_key(
         lag_ms: peer.dirty_since.map_or(0, |since| now.since_ms(since)),
         dirty_since: peer.dirty_since.map(time),
         phase: phase(key, peer).to_owned(),
-        last_failure: peer.refusal.as_ref().map(|refusal| refusal.reason.clone()),
+        last_failure: peer.refusal.as_ref().map(|refusal| refusal.reason.to_string()),
         last_failure_at: None,
         next_attempt_at: peer.refusal.as_ref().map(|refusal| time(refusal.retry_after)),
         replica_incarnation: replica.map(|r| r.incarnation.to_string()).unwrap_or_default(),

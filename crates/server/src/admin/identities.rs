@@ -77,7 +77,7 @@ fn unacknowledged_by(state: &State, id: IdentityId) -> Vec<v1::UnacknowledgedReg
         .map(|row| v1::UnacknowledgedRegion {
             region: row.peer.to_string(),
             since: Some(time(row.since)),
-            refusal: row.refusal.as_ref().map(|refusal| refusal.reason.clone()),
+            refusal: row.refusal.as_ref().map(|refusal| refusal.reason.to_string()),
         })
         .collect()
 }

@@ -14,7 +14,7 @@ use kms_domain::confirmation::Confirmation;
 use kms_domain::feature_level::IAM_LEVEL;
 use kms_domain::key::KeyName;
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
-use kms_domain::multi_region::NO_REPLICA;
+use kms_domain::protocol_text::StoredReason;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, KmsError, Operation, Reply, State};
 use kms_proto::kms::v1;
@@ -87,11 +87,11 @@ impl Service {
             .await;
         let says = |reason| format!("{arn}: {region} says that {reason}");
         match refusal(&state, &name, &region) {
-            Some(reason) if reason.starts_with(NO_REPLICA) => {
-                Err(KmsError::UnsupportedOperation(says(reason)))
+            Some(reason) if reason.is_replica_rejected() => {
+                Err(KmsError::UnsupportedOperation(says(reason.as_str())))
             }
             reason if confirmation(&state) != Confirmation::Safe => Err(KmsError::DependencyTimeout(says(
-                reason.unwrap_or("it is to be asked again"),
+                reason.map_or("it is to be asked again", StoredReason::as_str),
             ))),
             _ if is_given_up(&state, &name, &region) => Err(KmsError::UnsupportedOperation(format!(
                 "{arn}: the replica in {region} was refused there, or given up"
@@ -132,9 +132,9 @@ impl Service {
 }
 
 /// What the replica's region has said against it last.
-fn refusal<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a str> {
+fn refusal<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a StoredReason> {
     let outbox = state.outbox_row(region, &(*key).into())?;
-    outbox.refusal.as_ref().map(|refusal| refusal.reason.as_str())
+    outbox.refusal.as_ref().map(|refusal| &refusal.reason)
 }
 
 /// Whether the primary does not count the replica any more.

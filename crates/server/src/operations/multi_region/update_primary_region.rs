@@ -5,6 +5,7 @@ use crate::service::validation::{KeyForms, region_name};
 use crate::service::{Call, Service};
 use kms_domain::error::StateProblem;
 use kms_domain::multi_region::Role;
+use kms_domain::protocol_text::{DeclineReason, StoredReason};
 use kms_domain::vocabulary::KeyArn;
 use kms_domain::{Command, KmsError, State, command};
 use kms_proto::kms::v1;
@@ -63,11 +64,13 @@ impl Service {
 }
 
 /// What a replica's region has said, as if the replica had been asked.
-fn refusal(replica: KeyArn, reason: &str) -> KmsError {
-    match reason {
-        "the replica is disabled" => KmsError::Disabled(replica),
-        "the replica is pending deletion" => KmsError::InvalidState(replica, StateProblem::PendingDeletion),
-        "the replica is pending import" => KmsError::InvalidState(replica, StateProblem::PendingImport),
+fn refusal(replica: KeyArn, reason: &StoredReason) -> KmsError {
+    match reason.decline_reason() {
+        Some(DeclineReason::Disabled) => KmsError::Disabled(replica),
+        Some(DeclineReason::PendingDeletion) => {
+            KmsError::InvalidState(replica, StateProblem::PendingDeletion)
+        }
+        Some(DeclineReason::PendingImport) => KmsError::InvalidState(replica, StateProblem::PendingImport),
         _ => KmsError::DependencyTimeout(format!("{} declined the primary role: {reason}", replica.region)),
     }
 }
