@@ -3,6 +3,7 @@
 
 use std::io;
 
+use kms_proto::protocol_text::{CAUSE_KEY, is_unconfirmed_change};
 use serde_json::{Value, json};
 use thiserror::Error;
 use tonic::{Code, Status};
@@ -27,6 +28,8 @@ pub(crate) enum Failure {
         exception: String,
         /// The service's message.
         message: String,
+        /// The typed cause in the error's metadata, if the service sent one.
+        cause: Option<String>,
         /// The gRPC code.
         code: Code,
         /// The node that answered.
@@ -78,13 +81,15 @@ pub(crate) enum Failure {
 impl Failure {
     /// Reads an error that a node answered.
     pub(crate) fn from_status(status: &Status, endpoint: &str, invocation_id: &str, repeat: Repeat) -> Self {
-        let named = status
-            .get_details_error_info()
-            .map(|info| info.reason)
-            .filter(|name| !name.is_empty());
+        let info = status.get_details_error_info();
+        let cause = info
+            .as_ref()
+            .and_then(|info| info.metadata.get(CAUSE_KEY).cloned());
+        let named = info.map(|info| info.reason).filter(|name| !name.is_empty());
         Self::Service {
             exception: named.unwrap_or_else(|| format!("{:?}", status.code())),
             message: status.message().to_owned(),
+            cause,
             code: status.code(),
             endpoint: endpoint.to_owned(),
             invocation_id: invocation_id.to_owned(),
@@ -120,6 +125,12 @@ impl Failure {
     /// Whether the service answered that a dry run would have succeeded.
     pub(crate) fn is_dry_run_success(&self) -> bool {
         matches!(self, Self::Service { exception, .. } if exception == "DryRunOperationException")
+    }
+
+    /// Whether the change is committed in the region, but not yet acknowledged by enough other regions.
+    pub(crate) fn is_unconfirmed_change(&self) -> bool {
+        matches!(self, Self::Service { exception, cause, message, .. }
+            if exception == "DependencyTimeoutException" && is_unconfirmed_change(cause.as_deref(), message))
     }
 
     /// What the caller can do about it, if anything is known to help.
@@ -243,6 +254,8 @@ fn unknown_outcome(repeat: Repeat, invocation_id: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashMap;
+
     use tonic::{Code, Status};
     use tonic_types::{ErrorDetails, StatusExt};
 
@@ -291,6 +304,31 @@ mod tests {
             let text = failure.to_text();
             assert!(text.starts_with(&format!("error: {exception}\n")), "{text}");
             assert!(text.contains(meaning), "{text}");
+        }
+    }
+
+    #[test]
+    fn unconfirmed_change_is_detected_by_cause_or_released_text() {
+        const TIMEOUT: &str = "DependencyTimeoutException";
+        const RELEASED: &str =
+            "made in us-east-1, not confirmed by eu-west-1: it may be undone if us-east-1 is lost";
+        for (exception, cause, message, expected) in [
+            (TIMEOUT, Some("UNCONFIRMED_CHANGE"), "any wording", true),
+            (TIMEOUT, Some("ANOTHER_CAUSE"), RELEASED, false),
+            (TIMEOUT, None, RELEASED, true),
+            (TIMEOUT, None, "eu-west-1 cannot be reached", false),
+            (
+                "NotFoundException",
+                None,
+                "Invalid keyId 'not confirmed by'",
+                false,
+            ),
+        ] {
+            let metadata = HashMap::from_iter(cause.map(|cause| ("cause".to_owned(), cause.to_owned())));
+            let details = ErrorDetails::with_error_info(exception, "kms.concord", metadata);
+            let status = Status::with_error_details(Code::DeadlineExceeded, message, details);
+            let failure = Failure::from_status(&status, "e", "i", Repeat::Safe);
+            assert_eq!(failure.is_unconfirmed_change(), expected, "{cause:?} {message}");
         }
     }
 

@@ -5,9 +5,6 @@ use std::io;
 
 use crate::type_config::NodeId;
 
-/// How a refusal for lack of room begins. Between nodes it travels as text.
-pub(crate) const NO_ROOM: &str = "disk full: ";
-
 /// Why a proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
@@ -23,28 +20,19 @@ pub enum ProposeError {
     /// The proposal was not appended: no leader or quorum in time.
     #[error("not available: {0}")]
     Unavailable(String),
-    /// The proposal was not appended: too many are waiting, here or on the leader, or the disks are full, which
-    /// [`ProposeError::no_room`] tells. Not tried again: that would only add to them.
+    /// The proposal was not appended: too many are waiting, here or on the leader. Not tried again: that would
+    /// only add to them.
     #[error("too busy: {0}")]
     Overloaded(String),
+    /// The proposal was not appended for lack of disk space. The text names the full disks.
+    #[error("{0}")]
+    DiskFull(String),
     /// The proposal was not appended: the region may have members that could not read it. The text says what to do.
     #[error("{0}")]
     TooNew(String),
     /// This node has stopped and will not answer again.
     #[error("the node has stopped: {0}")]
     Fatal(String),
-}
-
-impl ProposeError {
-    /// Which disks are full and what they still take, if that is why the proposal was refused.
-    pub fn no_room(&self) -> Option<&str> {
-        match self {
-            Self::Overloaded(reason) | Self::Unavailable(reason) if reason.starts_with(NO_ROOM) => {
-                Some(reason)
-            }
-            _ => None,
-        }
-    }
 }
 
 /// Why a linearizable view could not be had.

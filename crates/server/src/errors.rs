@@ -5,7 +5,9 @@ use crate::web_identity::TokenRefused;
 use kms_crypto::{CryptoError, Fault};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{KeyArn, RegionName};
+use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
 use kms_raft::{ProposeError, ReadError};
+use std::collections::HashMap;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -59,6 +61,10 @@ pub enum OperationError {
     /// request id is safe.
     #[error("{0}")]
     Unknown(String),
+    /// A change is committed in this region, but too few other regions have acknowledged it to survive the
+    /// loss of this one.
+    #[error("{0}")]
+    Unconfirmed(String),
     /// The node is asked for more than it accepts at a time.
     #[error("{0}")]
     Throttled(String),
@@ -79,7 +85,9 @@ impl OperationError {
             Self::Token(refused) => refused.code(),
             Self::CloudTrail(exception, _) => exception,
             Self::ReservedAlias => "NotAuthorizedException",
-            Self::Unavailable(_) | Self::Timeout(_) | Self::Unknown(_) => "DependencyTimeoutException",
+            Self::Unavailable(_) | Self::Timeout(_) | Self::Unknown(_) | Self::Unconfirmed(_) => {
+                "DependencyTimeoutException"
+            }
             Self::Throttled(_) => "ThrottlingException",
         }
     }
@@ -103,7 +111,7 @@ impl OperationError {
             Self::ReservedAlias => Code::PermissionDenied,
             Self::Token(_) | Self::SessionExpired => Code::Unauthenticated,
             Self::Unavailable(_) => Code::Unavailable,
-            Self::Timeout(_) => Code::DeadlineExceeded,
+            Self::Timeout(_) | Self::Unconfirmed(_) => Code::DeadlineExceeded,
             Self::Unknown(_) => Code::Unknown,
             Self::Throttled(_) => Code::ResourceExhausted,
         }
@@ -128,7 +136,7 @@ impl OperationError {
     pub const fn outcome(&self) -> &'static str {
         match self {
             Self::Kms(KmsError::Internal(_)) => "internal",
-            Self::Kms(KmsError::DependencyTimeout(_)) | Self::Timeout(_) => "timeout",
+            Self::Kms(KmsError::DependencyTimeout(_)) | Self::Timeout(_) | Self::Unconfirmed(_) => "timeout",
             Self::Kms(_)
             | Self::NoSuchPolicy
             | Self::AliasAsKey
@@ -217,10 +225,8 @@ impl From<CryptoError> for OperationError {
 
 impl From<ProposeError> for OperationError {
     fn from(error: ProposeError) -> Self {
-        if let Some(reason) = error.no_room() {
-            return Self::Unavailable(reason.to_owned());
-        }
         match error {
+            ProposeError::DiskFull(reason) => Self::Unavailable(reason),
             ProposeError::Unknown(_) => Self::Unknown(error.to_string()),
             ProposeError::TooNew(reason) => KmsError::UnsupportedOperation(reason).into(),
             ProposeError::Overloaded(_) => Self::Throttled(error.to_string()),
@@ -251,7 +257,11 @@ const fn blame(fault: Fault) -> &'static str {
 
 /// The status that tells a gRPC caller of `error`: code, text, and `ErrorInfo` with the AWS exception as its reason.
 pub fn status(error: &OperationError) -> Status {
-    let details = ErrorDetails::with_error_info(error.exception(), ERROR_DOMAIN, []);
+    let mut metadata = HashMap::new();
+    if let OperationError::Unconfirmed(_) = error {
+        metadata.insert(CAUSE_KEY.to_owned(), CAUSE_UNCONFIRMED_CHANGE.to_owned());
+    }
+    let details = ErrorDetails::with_error_info(error.exception(), ERROR_DOMAIN, metadata);
     Status::with_error_details(error.code(), error.to_string(), details)
 }
 
@@ -490,6 +500,20 @@ mod tests {
     }
 
     #[test]
+    fn unconfirmed_change_is_a_dependency_timeout_with_a_cause() {
+        let text = || "the message".to_owned();
+        let unconfirmed = OperationError::Unconfirmed(text());
+        let timeout = OperationError::Kms(KmsError::DependencyTimeout(text()));
+        let visible =
+            |e: &OperationError| (e.exception(), e.code(), e.http_status(), e.message(), e.outcome());
+        assert_eq!(visible(&unconfirmed), visible(&timeout));
+
+        let metadata = |error| status(error).get_details_error_info().unwrap().metadata;
+        assert_eq!(metadata(&unconfirmed)["cause"], "UNCONFIRMED_CHANGE");
+        assert!(metadata(&timeout).is_empty());
+    }
+
+    #[test]
     fn a_full_queue_is_throttling_and_not_a_fault_of_the_service() {
         let full = || "too many are waiting".to_owned();
         let errors: [OperationError; 2] = [
@@ -510,7 +534,7 @@ mod tests {
     #[test]
     fn a_full_disk_is_the_service_s_fault_and_is_named() {
         let reason = "disk full: /var/lib/kmsd of node 2";
-        let error = OperationError::from(ProposeError::Overloaded(reason.to_owned()));
+        let error = OperationError::from(ProposeError::DiskFull(reason.to_owned()));
         assert_eq!(error, OperationError::Unavailable(reason.to_owned()));
         assert_eq!(error.http_status(), 500);
     }

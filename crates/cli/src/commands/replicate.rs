@@ -59,9 +59,7 @@ impl Replicate {
         let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
         let mut answer = match session.kms()?.call(Repeat::Safe, request, send).await {
             // It is asked for, and whoever waits sees whether it comes.
-            Err(Failure::Service { message, .. })
-                if target.is_some() && message.contains("not confirmed by") =>
-            {
+            Err(failure) if target.is_some() && failure.is_unconfirmed_change() => {
                 ReplicateKeyResponse::default()
             }
             answer => answer?,

@@ -292,6 +292,7 @@ impl RaftInternal for RaftService {
         let (_, message) = self.node.admission.admit(request, MustBe::Member).await?;
         let deadline = Self::deadline(message.timeout_ms);
         let proposed = self.node.core.propose_as_leader(message.proposal, deadline).await;
+        let disk_full = Some(matches!(proposed, Err(ProposeError::DiskFull(_))));
         use pb::forward_proposal_response::Outcome;
         let outcome = Some(match proposed {
             Ok(applied) => Outcome::Applied(pb::AppliedProposal {
@@ -300,7 +301,7 @@ impl RaftInternal for RaftService {
             }),
             Err(ProposeError::NotLeader { leader }) => Outcome::NotLeader(leader.unwrap_or(0)),
             Err(ProposeError::Unknown(reason)) => Outcome::Unknown(reason),
-            Err(ProposeError::Overloaded(reason)) => Outcome::Full(reason),
+            Err(ProposeError::Overloaded(reason) | ProposeError::DiskFull(reason)) => Outcome::Full(reason),
             // What is too new is refused where it is proposed.
             Err(ProposeError::Unavailable(reason) | ProposeError::TooNew(reason)) => {
                 Outcome::Unavailable(reason)
@@ -310,6 +311,7 @@ impl RaftInternal for RaftService {
         Ok(Response::new(pb::ForwardProposalResponse {
             header: self.header(),
             outcome,
+            disk_full,
         }))
     }
 

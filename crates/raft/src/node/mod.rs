@@ -152,7 +152,7 @@ impl Node {
     /// # Errors
     /// [`ProposeError::Unknown`] if it may still commit; [`ProposeError::Unavailable`] if it was not
     /// appended by `deadline`; [`ProposeError::Overloaded`] if a queue is full, here or on the leader;
-    /// [`ProposeError::Fatal`] if this node has stopped.
+    /// [`ProposeError::DiskFull`] for lack of disk space; [`ProposeError::Fatal`] if this node has stopped.
     pub async fn propose(&self, proposal: &Proposal, deadline: Instant) -> Result<Applied, ProposeError> {
         self.inner.core.propose(proposal, deadline).await
     }

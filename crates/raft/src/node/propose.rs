@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kms_domain::{KmsError, Proposal, Reply};
 use kms_proto::internal::raft::v1 as pb;
+use kms_proto::protocol_text::is_disk_full;
 use openraft::errors::{ClientWriteError, RaftError};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
@@ -34,8 +35,12 @@ pub struct Applied {
 enum Attempt {
     /// Nothing was appended: another try is safe.
     NotSent(String),
-    /// Nothing was appended, and the leader has more than it can do or no room: another try would make it worse.
+    /// Nothing was appended, and the leader has more than it can do: another try would make it worse.
     Full(String),
+    /// Nothing was appended, because no majority has disk space for it. Another try would fail too.
+    DiskFull(String),
+    /// Nothing was appended, because the leader's disk is full. Another try may reach a new leader.
+    LeaderDiskFull(String),
     /// It may commit.
     Unknown(String),
     Fatal(String),
@@ -64,19 +69,20 @@ impl Core {
                 }
                 Some(node_id) => self.forward(node_id, bytes.clone(), deadline).await,
             };
-            match attempt {
+            let retryable = match attempt {
                 Ok(applied) => return Ok(applied),
+                Err(Attempt::DiskFull(reason)) => return Err(ProposeError::DiskFull(reason)),
                 Err(Attempt::Full(reason)) => return Err(ProposeError::Overloaded(reason)),
                 Err(Attempt::Unknown(reason)) => return Err(ProposeError::Unknown(reason)),
                 Err(Attempt::Fatal(reason)) => return Err(ProposeError::Fatal(reason)),
-                Err(Attempt::NotSent(reason)) => {
-                    if let Some(why) = self.exclusion() {
-                        return Err(ProposeError::Unavailable(why.to_string()));
-                    }
-                    if !self.pause_before_retry(leader, deadline).await {
-                        return Err(ProposeError::Unavailable(reason));
-                    }
-                }
+                Err(Attempt::NotSent(reason)) => ProposeError::Unavailable(reason),
+                Err(Attempt::LeaderDiskFull(reason)) => ProposeError::DiskFull(reason),
+            };
+            if let Some(why) = self.exclusion() {
+                return Err(ProposeError::Unavailable(why.to_string()));
+            }
+            if !self.pause_before_retry(leader, deadline).await {
+                return Err(retryable);
             }
         }
     }
@@ -97,13 +103,14 @@ impl Core {
         self.append(bytes, deadline)
             .await
             .map_err(|attempt| match attempt {
-                Attempt::NotSent(_) => {
+                Attempt::NotSent(_) | Attempt::LeaderDiskFull(_) => {
                     let leader = self.observed.leadership.borrow().leader;
                     ProposeError::NotLeader {
                         leader: leader.filter(|leader| *leader != self.local.node_id()),
                     }
                 }
                 Attempt::Full(reason) => ProposeError::Overloaded(reason),
+                Attempt::DiskFull(reason) => ProposeError::DiskFull(reason),
                 Attempt::Unknown(reason) => ProposeError::Unknown(reason),
                 Attempt::Fatal(reason) => ProposeError::Fatal(reason),
             })
@@ -215,8 +222,39 @@ fn forwarded(answer: pb::ForwardProposalResponse) -> Result<Applied, Attempt> {
         },
         Some(Outcome::NotLeader(_)) => Err(Attempt::NotSent("the node asked does not lead".to_owned())),
         Some(Outcome::Unavailable(reason) | Outcome::Fatal(reason)) => Err(Attempt::NotSent(reason)),
+        Some(Outcome::Full(reason)) if is_disk_full(answer.disk_full, &reason) => {
+            Err(Attempt::DiskFull(reason))
+        }
         Some(Outcome::Full(reason)) => Err(Attempt::Full(reason)),
         Some(Outcome::Unknown(reason)) => Err(Attempt::Unknown(reason)),
         None => Err(Attempt::Unknown("the answer says nothing".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Attempt, forwarded, pb};
+
+    #[test]
+    fn full_disk_is_detected_by_flag_or_released_text() {
+        const RELEASED: &str = "disk full: /var/lib/kmsd of node 2";
+        for (disk_full, reason, expected) in [
+            (Some(true), "any wording", true),
+            (Some(false), RELEASED, false),
+            (None, RELEASED, true),
+            (None, "too many proposals are waiting", false),
+        ] {
+            let attempt = forwarded(pb::ForwardProposalResponse {
+                outcome: Some(pb::forward_proposal_response::Outcome::Full(reason.to_owned())),
+                disk_full,
+                ..Default::default()
+            });
+            let (is_disk_full, text) = match attempt {
+                Err(Attempt::DiskFull(text)) => (true, text),
+                Err(Attempt::Full(text)) => (false, text),
+                _ => panic!("{disk_full:?} {reason}: the rejection is not final"),
+            };
+            assert_eq!((is_disk_full, text.as_str()), (expected, reason));
+        }
     }
 }

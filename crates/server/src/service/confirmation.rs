@@ -13,6 +13,7 @@ use kms_domain::key::{Key, KeyName};
 use kms_domain::multi_region::Role;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, Operation, Reply, State};
+use kms_proto::protocol_text::unconfirmed_change;
 use tokio::time::Instant;
 
 use super::authorization::AuthorizedKey;
@@ -188,23 +189,21 @@ impl Service {
         let (patience, is_whole) = patience(call);
         drop(tokio::time::timeout(patience, settled).await);
         let region = &self.region;
-        let text = match confirmation(&self.node.view().state) {
-            Confirmation::Safe => return Ok(()),
+        match confirmation(&self.node.view().state) {
+            Confirmation::Safe => Ok(()),
             Confirmation::Undone => {
-                format!("{region} was named lost: the change may be undone where the key is decided for")
+                let text =
+                    format!("{region} was named lost: the change may be undone where the key is decided for");
+                Err(KmsError::DependencyTimeout(text).into())
             }
             Confirmation::Waits(_, lack) => {
-                let text = format!(
-                    "made in {region}, not confirmed by {}: it may be undone if {region} is lost",
-                    names(&lack)
-                );
+                let text = unconfirmed_change(region.as_str(), &names(&lack));
                 if is_whole {
                     self.silent.note(lack);
                 }
-                text
+                Err(OperationError::Unconfirmed(text))
             }
-        };
-        Err(KmsError::DependencyTimeout(text).into())
+        }
     }
 }
 

@@ -71,6 +71,7 @@ async fn must_be_led(session: &Session) -> Result<(), Failure> {
                     "no node of the region serves, so nothing was changed:\n  {}",
                     reasons.join("\n  ")
                 ),
+                cause: None,
                 code: Code::FailedPrecondition,
                 endpoint: "every node that answers".to_owned(),
                 invocation_id: "none was sent".to_owned(),

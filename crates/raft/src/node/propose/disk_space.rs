@@ -12,13 +12,13 @@ use kms_domain::command::{SetAccessKeyStatus, SetAccountStatus};
 use kms_domain::identity::{AccessKeyStatus, AccountStatus};
 use kms_domain::multi_region::IdentityRecord;
 use kms_proto::internal::raft::v1 as pb;
+use kms_proto::protocol_text::disk_full;
 use kms_storage::Writable;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::{Attempt, Core};
-use crate::error::NO_ROOM;
 use crate::log_store::full_disk;
 use crate::type_config::{NodeId, Payload, StoredMembership, TypeConfig};
 
@@ -64,9 +64,9 @@ impl Core {
             self.give_up_lead(&disks, majority);
             if own < Writable::KeptAside {
                 let full = names_of_full(&disks);
-                return Err(Attempt::NotSent(format!(
-                    "{NO_ROOM}{full}; another node is to lead"
-                )));
+                return Err(Attempt::LeaderDiskFull(disk_full(&format!(
+                    "{full}; another node is to lead"
+                ))));
             }
         }
         let accepted = match majority {
@@ -76,9 +76,9 @@ impl Core {
             Writable::Accepted | Writable::Membership => "nothing can be changed",
         };
         let full = names_of_full(&disks);
-        Err(Attempt::Full(format!(
-            "{NO_ROOM}{full}; until there is space {accepted}"
-        )))
+        Err(Attempt::DiskFull(disk_full(&format!(
+            "{full}; until there is space {accepted}"
+        ))))
     }
 
     /// Lets another node lead that has more room, the one whose log is the longest.
