@@ -26,12 +26,13 @@ pub fn proposal(bytes: &[u8]) -> bool {
 
 /// The lines of `file` as names and bytes.
 pub(crate) fn golden(file: &str) -> impl Iterator<Item = (&str, Vec<u8>)> {
-    let byte = |digits: &str| u8::from_str_radix(digits, 16).expect("golden files are hexadecimal");
     file.lines()
         .filter_map(|line| line.split_once(' '))
-        .map(move |(name, hex)| {
-            let pairs = (0..hex.len()).step_by(2);
-            (name, pairs.map(|at| byte(&hex[at..at + 2])).collect())
+        .map(|(name, hex)| {
+            (
+                name,
+                base16ct::lower::decode_vec(hex).expect("golden files are hexadecimal"),
+            )
         })
 }
 

@@ -52,19 +52,12 @@ impl TryCryptoRng for PreparedBytes {}
 
 /// Lower-case hexadecimal digits of `bytes`.
 pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(bytes)
 }
 
 /// The bytes behind hexadecimal digits.
 pub(crate) fn from_hex(digits: &str) -> Vec<u8> {
-    assert!(
-        digits.len().is_multiple_of(2),
-        "an odd number of hexadecimal digits"
-    );
-    (0..digits.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal digits"))
-        .collect()
+    base16ct::mixed::decode_vec(digits).expect("pairs of hexadecimal digits")
 }
 
 /// The message representative mu of ML-DSA with an empty context, by ml-dsa (FIPS 204, Algorithm 7, line 6).

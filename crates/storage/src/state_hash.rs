@@ -70,9 +70,7 @@ fn row_hash(key: &[u8], value: &[u8]) -> [u64; LANES] {
 
 impl fmt::Display for StateHash {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .iter()
-            .try_for_each(|lane| write!(formatter, "{lane:016x}"))
+        write!(formatter, "{:x}", base16ct::HexDisplay(&self.to_bytes()))
     }
 }
 

@@ -70,13 +70,7 @@ pub(crate) fn write_line(out: &mut Vec<u8>, event: &[u8], link: &Link) -> Digest
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        let digit = |nibble: u8| DIGITS.get(usize::from(nibble)).copied().unwrap_or(b'0');
-        let mut text = [0; 64];
-        for (pair, byte) in text.chunks_exact_mut(2).zip(self.0) {
-            pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
-        }
-        f.write_str(std::str::from_utf8(&text).unwrap_or_default())
+        f.write_str(base16ct::lower::encode_str(&self.0, &mut [0; 64])?)
     }
 }
 
@@ -96,22 +90,9 @@ impl FromStr for Digest {
     }
 }
 
-/// Reads as many bytes as there is room for, and no other number.
+/// Decodes lower-case hexadecimal digits that fill `into` exactly.
 pub(crate) fn read_hex(text: &str, into: &mut [u8]) -> Option<()> {
-    let digit = |digit: u8| {
-        char::from(digit)
-            .to_digit(16)
-            .filter(|_| !digit.is_ascii_uppercase())
-    };
-    let pairs = text.as_bytes().chunks_exact(2);
-    if text.len() != 2 * into.len() {
-        return None;
-    }
-    for (byte, pair) in into.iter_mut().zip(pairs) {
-        let [high, low] = *pair else { return None };
-        *byte = u8::try_from(digit(high)? << 4 | digit(low)?).ok()?;
-    }
-    Some(())
+    (text.len() == 2 * into.len() && base16ct::lower::decode(text, into).is_ok()).then_some(())
 }
 
 impl Serialize for Digest {
@@ -125,5 +106,22 @@ impl<'de> Deserialize<'de> for Digest {
         String::deserialize(deserializer)?
             .parse()
             .map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Digest;
+
+    #[test]
+    fn digest_is_exactly_64_lower_case_hex_digits() {
+        for (pair, byte) in [("00", 0), ("0a", 0x0a), ("f9", 0xf9)] {
+            assert_eq!(pair.repeat(32).parse(), Ok(Digest([byte; 32])));
+            assert_eq!(Digest([byte; 32]).to_string(), pair.repeat(32));
+        }
+        for end in ["", "0", "000", "0000", "0A", "+a", " a", "0g", "é"] {
+            let text = "00".repeat(31) + end;
+            assert!(text.parse::<Digest>().is_err(), "{text}");
+        }
     }
 }

@@ -94,7 +94,6 @@ fn checked(path: &Path) -> Result<Checked, Failure> {
 
 fn told(checked: &Checked) -> Value {
     let head = &checked.head;
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let (seconds, millis) = (head.made_at_ms / 1_000, head.made_at_ms % 1_000);
     json!({
         "Region": head.region,
@@ -107,9 +106,9 @@ fn told(checked: &Checked) -> Value {
         "Rows": checked.rows,
         "Bytes": checked.bytes,
         "LogIndex": head.log_index,
-        "StateHash": hex(&head.state_hash),
+        "StateHash": base16ct::lower::encode_string(&head.state_hash),
         "FeatureLevel": head.feature_level,
         "SoftwareVersion": head.software_version,
-        "SigningKeySha256": hex(&Sha256::digest(&head.signing_public)),
+        "SigningKeySha256": base16ct::lower::encode_string(&Sha256::digest(&head.signing_public)),
     })
 }

@@ -114,14 +114,11 @@ impl FromStr for KeyId {
         if !text.split('-').map(str::len).eq(UUID_GROUPS) {
             return Err(REASON);
         }
-        let mut digits = text.bytes().filter(|digit| *digit != b'-');
-        let mut bytes = [0; 16];
-        for byte in &mut bytes {
-            let pair = digits.next().and_then(nibble).zip(digits.next().and_then(nibble));
-            let (high, low) = pair.ok_or(REASON)?;
-            *byte = high << 4 | low;
+        let mut digits = [0; 32];
+        for (place, digit) in digits.iter_mut().zip(text.bytes().filter(|digit| *digit != b'-')) {
+            *place = digit;
         }
-        Ok(Self::uuid(bytes))
+        parse_hex(digits).map(Self::uuid).ok_or(REASON)
     }
 }
 
@@ -155,6 +152,8 @@ macro_rules! random_id {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(pub [u8; $bytes]);
+
+        const _: () = assert!($bytes <= ID_BYTES_MAX);
 
         impl FromStr for $name {
             type Err = Malformed;
@@ -207,41 +206,60 @@ random_id!(
     StoreId, 16, "a store id is 32 hexadecimal digits"
 );
 
-fn parse_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * N {
-        return None;
-    }
+/// Decodes exactly `N` bytes. Upper case is rejected, so that an id has one spelling in caches, policies and logs.
+fn parse_hex<const N: usize>(digits: impl AsRef<[u8]>) -> Option<[u8; N]> {
     let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = nibble(pair[0])? << 4 | nibble(pair[1])?;
-    }
-    Some(bytes)
+    let length = base16ct::lower::decode(digits, &mut bytes).ok()?.len();
+    (length == N).then_some(bytes)
 }
 
-/// Upper case is refused: two spellings of one id would be two cache keys, two policies, two log lines.
-const fn nibble(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    }
-}
+/// Length of the longest id, in bytes.
+const ID_BYTES_MAX: usize = 32;
 
-/// Bytes that are shown in one piece: those of the longest id.
-const SHOWN_BYTES: usize = 32;
-
-/// Two lower-case digits a byte. Ids are shown with every answer, so this allocates nothing and hands on whole pieces.
+/// Writes lower-case digits in one piece and without allocating, because every response contains ids.
 fn write_hex(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for piece in bytes.chunks(SHOWN_BYTES) {
-        let mut text = [0; 2 * SHOWN_BYTES];
-        for (pair, byte) in text.chunks_exact_mut(2).zip(piece) {
-            pair[0] = DIGITS[usize::from(byte >> 4)];
-            pair[1] = DIGITS[usize::from(byte & 15)];
+    f.write_str(base16ct::lower::encode_str(bytes, &mut [0; 2 * ID_BYTES_MAX])?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{KeyId, MaterialId};
+
+    const BYTES: [u8; 16] = 0x0001_0a10_2345_6789_abcd_ef00_7f80_f0ff_u128.to_be_bytes();
+
+    #[test]
+    fn ids_round_trip_as_lower_case_hex_with_leading_zeros() {
+        for (text, id) in [
+            ("00010a10-2345-6789-abcd-ef007f80f0ff", KeyId::uuid(BYTES)),
+            ("mrk-00010a1023456789abcdef007f80f0ff", KeyId::multi_region(BYTES)),
+        ] {
+            assert_eq!(text.parse(), Ok(id));
+            assert_eq!(id.to_string(), text);
         }
-        let digits = text.get(..2 * piece.len()).unwrap_or_default();
-        f.write_str(std::str::from_utf8(digits).unwrap_or_default())?;
+        assert_eq!("0f".repeat(32).parse(), Ok(MaterialId([0x0f; 32])));
+        assert_eq!(MaterialId([0x0f; 32]).to_string(), "0f".repeat(32));
     }
-    Ok(())
+
+    #[test]
+    fn ids_with_another_length_case_or_character_are_rejected() {
+        for end in [
+            "", "f", "fff", "ffff", "fF", "+f", "-f", " f", "fg", "f/", "f:", "f`", "é",
+        ] {
+            for start in [
+                "00010a10-2345-6789-abcd-ef007f80f0",
+                "mrk-00010a1023456789abcdef007f80f0",
+            ] {
+                assert!(format!("{start}{end}").parse::<KeyId>().is_err(), "{start}{end}");
+            }
+            assert!(("0f".repeat(31) + end).parse::<MaterialId>().is_err(), "{end}");
+        }
+        for text in [
+            "00010a1023456789abcdef007f80f0ff",
+            "00010a1-02345-6789-abcd-ef007f80f0ff",
+            "{00010a10-2345-6789-abcd-ef007f80f0ff}",
+            "mrk-00010a10-2345-6789-abcd-ef007f80f0ff",
+        ] {
+            assert!(text.parse::<KeyId>().is_err(), "{text}");
+        }
+    }
 }

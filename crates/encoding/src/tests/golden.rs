@@ -3,25 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::fmt::Write;
 use std::path::PathBuf;
+
+use base16ct::lower::{decode_vec, encode_string};
 
 use super::examples::{proposals, rows};
 use super::sample_commands::{COMMAND_KINDS, command_kind};
 use super::sample_rows::{ROW_KINDS, row_kind};
 use crate::{DecodeError, decode_proposal, decode_row, encode_proposal, encode_row, encode_row_key};
-
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
-}
-
-fn from_hex(text: &str) -> Vec<u8> {
-    let pair = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    (0..text.len()).step_by(2).map(pair).collect()
-}
 
 /// The committed lines of one file. A new kind of value has no line yet: add those that the failing test prints.
 fn golden(file: &str) -> Vec<(String, String)> {
@@ -50,7 +39,7 @@ fn check<T: PartialEq + Debug>(
     let missing: Vec<String> = values
         .iter()
         .filter(|(name, _)| line_of(name).is_none())
-        .map(|(name, value)| format!("{name} {}", to_hex(&encode(value))))
+        .map(|(name, value)| format!("{name} {}", encode_string(&encode(value))))
         .collect();
     assert!(
         missing.is_empty(),
@@ -58,9 +47,13 @@ fn check<T: PartialEq + Debug>(
         missing.join("\n")
     );
     for (name, value) in values {
-        let encoded = to_hex(&encode(value));
+        let encoded = encode_string(&encode(value));
         let Some((_, hex)) = line_of(name) else { continue };
-        assert_eq!(decode(&from_hex(hex)).as_ref(), Ok(value), "{file}: {name}");
+        assert_eq!(
+            decode(&decode_vec(hex).unwrap()).as_ref(),
+            Ok(value),
+            "{file}: {name}"
+        );
         assert_eq!(encoded, *hex, "{file}: {name}");
     }
     assert_eq!(
@@ -93,7 +86,7 @@ fn old_rows_still_decode() {
 fn rows_are_still_held_under_the_same_keys() {
     let committed = golden("row_keys.txt");
     for (name, row) in rows() {
-        let encoded = to_hex(&encode_row_key(&row.key()));
+        let encoded = encode_string(&encode_row_key(&row.key()));
         let line = (name.to_owned(), encoded.clone());
         assert!(
             committed.contains(&line),

@@ -80,7 +80,7 @@ fn fields_and_values_of_released_levels_are_unchanged() {
         .map(|(name, level)| format!("{level} {name}\n"))
         .collect();
     assert_eq!(
-        hex::encode(Sha256::digest(released)),
+        base16ct::lower::encode_string(&Sha256::digest(released)),
         RELEASED_LINES_SHA256,
         "a line of a released level was added to, changed in or removed from tests/golden/levels.txt. New \
          fields and values belong to level {}",

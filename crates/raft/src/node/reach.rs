@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use base16ct::lower::encode_string as hex;
 use kms_proto::internal::raft::v1 as pb;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -32,10 +33,6 @@ pub(super) struct Identified {
     pub(super) feature_level: u32,
     /// Why it cannot be of this region, if it holds another root key.
     pub(super) other_root_key: Option<String>,
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl Core {

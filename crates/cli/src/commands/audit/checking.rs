@@ -120,7 +120,7 @@ async fn read_all(
         .call(Repeat::Reads, GetRegionIdentityRequest {}, send)
         .await?;
     let key = identity.identity.unwrap_or_default().signing_public_key;
-    let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    let key = base16ct::lower::encode_string(&key);
     let mut verifier = Verifier::trusting(&key);
     let region = &status.region;
     if witness.is_some_and(|witness| !verifier.hear(witness, region)) {

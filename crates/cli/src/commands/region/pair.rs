@@ -173,8 +173,8 @@ fn fingerprint(public_key: &[u8]) -> String {
 /// `ab:cd:…`
 fn hex_pairs(bytes: &[u8]) -> String {
     bytes
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
+        .chunks(1)
+        .map(base16ct::lower::encode_string)
         .collect::<Vec<_>>()
         .join(":")
 }

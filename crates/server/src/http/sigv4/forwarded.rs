@@ -89,7 +89,7 @@ impl<'a> Forwarded<'a> {
             let secret = <KSecretKey>::from_str(secret).ok()?;
             let key = secret.to_ksigning(self.signed_at.date_naive(), self.region, self.service);
             let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_ref());
-            let signature = signature_bytes(self.signature).filter(|_| self.signature.len() == 64)?;
+            let signature = signature_bytes(self.signature)?;
             hmac::verify(&key, self.to_sign()?.as_bytes(), &signature).ok()
         };
         check().is_some()

@@ -7,6 +7,7 @@ use crate::http::api::claim_of;
 use crate::http::refusal::Refusal;
 use crate::http::request::protocol;
 use aws_lc_rs::hmac;
+use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
 use chrono::NaiveDate;
 use http::request::Parts;
@@ -154,10 +155,6 @@ fn get_caller_identity() -> Signing {
     signing.signed.retain(|name| *name != "x-amz-target");
     signing.body = "Action=GetCallerIdentity&Version=2011-06-15";
     signing
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn hmac(key: &[u8], data: &str) -> Vec<u8> {

@@ -76,21 +76,48 @@ fn covers(signed: &[&str], required: &impl SignedHeaderRequirements, headers: &H
 
 /// Lower-case hex of the SHA-256 of some bytes.
 pub(super) fn sha256_hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes);
-    let mut text = String::with_capacity(2 * digest.as_ref().len());
-    for byte in digest.as_ref() {
-        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        text.push(char::from(DIGITS[usize::from(byte & 15)]));
-    }
-    text
+    base16ct::lower::encode_string(digest.as_ref())
 }
 
-/// The 32 bytes that a claim's 64 lower-case hex digits stand for.
+/// Decodes a signature of 64 hexadecimal digits. Forwarded requests may use either case, and `+` for the
+/// leading zero of a byte.
 pub(super) fn signature_bytes(hex: &str) -> Option<[u8; 32]> {
-    let mut bytes = [0; 32];
-    for (byte, digits) in bytes.iter_mut().zip(hex.as_bytes().as_chunks::<2>().0) {
-        *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
+    let mut digits: [u8; 64] = hex.as_bytes().try_into().ok()?;
+    for high in digits.iter_mut().step_by(2).filter(|high| **high == b'+') {
+        *high = b'0';
     }
+    let mut bytes = [0; 32];
+    base16ct::mixed::decode(digits, &mut bytes).ok()?;
     Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::signature_bytes;
+
+    #[test]
+    fn signature_is_32_pairs_of_hex_digits_in_either_case() {
+        for (pair, byte) in [
+            ("00", Some(0)),
+            ("af", Some(0xaf)),
+            ("Af", Some(0xaf)),
+            ("+f", Some(0x0f)),
+            ("f+", None),
+            ("++", None),
+            ("-0", None),
+            (" f", None),
+            ("0x", None),
+            ("é", None),
+        ] {
+            assert_eq!(
+                signature_bytes(&pair.repeat(32)),
+                byte.map(|byte| [byte; 32]),
+                "{pair}"
+            );
+        }
+        for length in [0, 62, 63, 65, 66] {
+            assert_eq!(signature_bytes(&"0".repeat(length)), None, "{length}");
+        }
+    }
 }
