@@ -2,59 +2,44 @@
 
 use std::net::IpAddr;
 
-/// What stands before an IPv4 address that is spelled as one of IPv6: `::ffff:0:0/96`.
-const MAPPED_BITS: u32 = 96;
+use ipnet::IpNet;
+
+/// Length of the prefix of IPv4-mapped IPv6 addresses, `::ffff:0:0/96`.
+const MAPPED_BITS: u8 = 96;
 
 /// A range of addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Network {
-    start: IpAddr,
-    prefix_bits: u32,
-}
+pub(super) struct Network(IpNet);
 
 impl Network {
-    /// `203.0.113.0/24`, `2001:db8::/32`, or one address. Bits behind the prefix do not count.
+    /// Parses `203.0.113.0/24`, `2001:db8::/32` or a single address. Host bits are ignored.
+    ///
+    /// `IpNet`'s own parser is not used: it accepts `010.0.0.1/8`, and rejects `10.0.0.0/008`.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (start, prefix_bits) = match text.split_once('/') {
-            None => (text.parse().ok()?, None),
+        let network = match text.split_once('/') {
+            None => IpNet::from(text.parse::<IpAddr>().ok()?),
             Some((start, bits)) if bits.len() <= 3 && bits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                (start.parse().ok()?, Some(bits.parse().ok()?))
+                IpNet::new(start.parse().ok()?, bits.parse().ok()?).ok()?
             }
             Some(_) => return None,
         };
-        let (_, address_bits) = bits(start);
-        let prefix_bits = prefix_bits.unwrap_or(address_bits);
-        match prefix_bits.checked_sub(MAPPED_BITS) {
-            _ if prefix_bits > address_bits => None,
-            // IPv4 as IPv6 spells it, like the addresses of requests.
-            Some(prefix_bits) if start.to_canonical() != start => Some(Self {
-                start: start.to_canonical(),
-                prefix_bits,
-            }),
-            _ => Some(Self { start, prefix_bits }),
+        // A range of IPv4-mapped addresses is an IPv4 range, as the addresses of requests are.
+        let canonical = network.addr().to_canonical();
+        match network.prefix_len().checked_sub(MAPPED_BITS) {
+            Some(bits) if canonical.is_ipv4() => IpNet::new(canonical, bits).ok().map(Self),
+            _ => Some(Self(network)),
         }
     }
 
-    /// Whether an address lies in it. No IPv4 address lies in a range of IPv6, nor the other way round.
+    /// Whether the range contains an address. It contains none of the other IP version.
     pub(super) fn contains(&self, address: &IpAddr) -> bool {
-        let ((start, address_bits), (address, same)) = (bits(self.start), bits(*address));
-        // Shifting by all bits of a u128 is not defined: everything lies in ::/0.
-        let differ = (start ^ address).checked_shr(address_bits - self.prefix_bits);
-        address_bits == same && differ.unwrap_or(0) == 0
+        self.0.contains(address)
     }
 }
 
 /// The address of a request. One of IPv4 that arrived on a socket for both kinds is one of IPv4.
 pub(super) fn address(text: &str) -> Option<IpAddr> {
     text.parse::<IpAddr>().ok().map(|address| address.to_canonical())
-}
-
-/// An address as a number, and how many bits it has.
-fn bits(address: IpAddr) -> (u128, u32) {
-    match address {
-        IpAddr::V4(address) => (address.to_bits().into(), 32),
-        IpAddr::V6(address) => (address.to_bits(), 128),
-    }
 }
 
 #[cfg(test)]
@@ -80,6 +65,15 @@ mod tests {
             ("::/0", "ffff::", "10.0.0.1"),
             ("10.0.0.0/8", "::ffff:10.1.2.3", "::ffff:11.1.2.3"),
             ("::ffff:10.0.0.0/104", "10.1.2.3", "11.1.2.3"),
+            ("::ffff:0:0/96", "255.255.255.255", "::1"),
+            ("::ffff:10.0.0.1", "10.0.0.1", "10.0.0.2"),
+            // A prefix that is shorter than that of mapped addresses stays IPv6.
+            ("::ffff:10.0.0.0/95", "::fffe:0:1", "10.0.0.0"),
+            ("::10.0.0.0/104", "::10.1.2.3", "10.1.2.3"),
+            ("10.0.0.0/008", "10.255.255.255", "11.0.0.0"),
+            ("10.0.0.1/31", "10.0.0.0", "10.0.0.2"),
+            ("::1/128", "::1", "::"),
+            ("2001:db8::1/032", "2001:db8:ffff::", "2001:db9::"),
         ] {
             assert!(contains(network, inside), "{network} {inside}");
             assert!(!contains(network, outside), "{network} {outside}");
@@ -98,6 +92,16 @@ mod tests {
             "010.0.0.1",
             "10.0.0.*",
             "host",
+            "010.0.0.1/8",
+            "10.0.0.0/0008",
+            "10.0.0.0/-0",
+            "10.0.0.0/256",
+            "10.0.0.0/8/8",
+            "10.0.0.0/ 8",
+            "10.0.0.0/255.0.0.0",
+            "::ffff:10.0.0.0/129",
+            "fe80::1%eth0/64",
+            "[::1]/128",
         ] {
             assert_eq!(Network::parse(text), None, "{text}");
         }

@@ -2,8 +2,9 @@
 //! check; whoever has good ones is never held up.
 
 use crate::bucket::{Bucket, Rate};
+use ipnet::Ipv6Net;
 use moka::sync::Cache;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -52,7 +53,7 @@ impl FailedTokens {
 /// Whoever has one IPv6 address has 2^64 of them.
 fn neighbourhood(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
-        IpAddr::V6(ip) => IpAddr::V6(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64)),
+        IpAddr::V6(ip) => IpAddr::V6(Ipv6Net::new_assert(ip, 64).network()),
         v4 => v4,
     }
 }
