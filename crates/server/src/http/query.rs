@@ -3,6 +3,7 @@
 use super::refusal::{Refusal, WireError};
 use super::sigv4::Scoped;
 use crate::iam::Answer;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -59,21 +60,14 @@ fn decode(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains(['%', '+']) {
         return Some(Cow::Borrowed(text));
     }
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'+' => b' ',
-            b'%' => hex_digit(bytes.next()?)? << 4 | hex_digit(bytes.next()?)?,
-            plain => plain,
-        });
+    // The library would keep an invalid escape as literal text.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    String::from_utf8(decoded).ok().map(Cow::Owned)
-}
-
-fn hex_digit(byte: u8) -> Option<u8> {
-    let digit = char::from(byte).to_digit(16)?;
-    u8::try_from(digit).ok()
+    let spaced = text.replace('+', " ");
+    let decoded = percent_decode_str(&spaced).decode_utf8().ok()?;
+    Some(Cow::Owned(decoded.into_owned()))
 }
 
 /// The one operation whose result is there although it holds nothing; clients look for it.
@@ -111,17 +105,12 @@ fn element(xml: &mut String, name: &str, value: &Answer) {
 
 /// RFC 3986: every byte but letters, digits and `-._~`. Clients read documents so.
 fn percent_encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len() * 2);
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                encoded.push(char::from(byte))
-            }
-            // Writing to a String does not fail.
-            _ => drop(write!(encoded, "%{byte:02X}")),
-        }
-    }
-    encoded
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
+    utf8_percent_encode(text, ESCAPED).collect()
 }
 
 /// A refusal.
@@ -267,5 +256,46 @@ mod tests {
             percent_encoded("{\"a\": \"ü~\"}"),
             "%7B%22a%22%3A%20%22%C3%BC~%22%7D"
         );
+    }
+
+    #[test]
+    fn only_unreserved_characters_are_left_unescaped() {
+        for (text, encoded) in [
+            ("azAZ09-._~", "azAZ09-._~"),
+            ("+ %*/!'()", "%2B%20%25%2A%2F%21%27%28%29"),
+            ("\0\n\u{7f}", "%00%0A%7F"),
+        ] {
+            assert_eq!(percent_encoded(text), encoded);
+        }
+    }
+
+    #[test]
+    fn form_values_are_decoded_once_and_invalid_escapes_rejected() {
+        for (text, decoded) in [
+            ("", ""),
+            ("a+b%20c", "a b c"),
+            ("%2B%2b", "++"),
+            ("%2541", "%41"),
+            ("%C3%bcü", "üü"),
+            ("%00", "\0"),
+        ] {
+            assert_eq!(decode(text).as_deref(), Some(decoded), "{text}");
+        }
+        for text in [
+            "%",
+            "a%4",
+            "%%41",
+            "%4%41",
+            "%+1",
+            "%1+",
+            "%g0",
+            "%ü",
+            "%u0041",
+            "%C3",
+            "%C0%80",
+            "%ED%A0%80",
+        ] {
+            assert_eq!(decode(text), None, "{text}");
+        }
     }
 }
