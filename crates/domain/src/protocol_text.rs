@@ -4,11 +4,11 @@
 //! - Another region, which may run another release, parses a [`DeclineReason`], [`replica_rejected`] and
 //!   [`report_pending`]. Receipts carry them as text, because released nodes reject unknown fields there.
 //!
-//! Every other refusal in a receipt is for operators and may be reworded. The region that receives the receipt
-//! stores that text, but the text arrives inside a log entry, so all of its nodes store the same bytes.
+//! Every other refusal in a receipt is for operators and may be reworded. The receiving region stores it,
+//! but it arrives inside a log entry, so all of that region's nodes store the same bytes.
 //!
-//! The text that is parsed from gRPC errors is in `kms_proto::protocol_text`, because `kmsctl` cannot depend on
-//! this crate. `crates/encoding/tests/golden/protocol_text.txt` lists and pins the contents of both modules.
+//! The text that is parsed from gRPC errors is in `kms_proto::protocol_text`, because `kmsctl` cannot depend
+//! on this crate. `crates/encoding/tests/golden/protocol_text.txt` lists and pins the text of both modules.
 
 use crate::multi_region::{AcceptOutcome, IdentityOutcome, IdentityReceipt, Receipt};
 use crate::vocabulary::RegionName;
@@ -115,7 +115,7 @@ impl From<RetryReason<'_>> for StoredReason {
     }
 }
 
-/// Why a replica declines the primary role. The primary's region selects the error of UpdatePrimaryRegion by it.
+/// Why a replica declines the primary role. It determines the error that UpdatePrimaryRegion returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeclineReason {
     /// The replica's region is fenced.
@@ -160,8 +160,8 @@ impl DeclineReason {
     }
 }
 
-/// The refusal to create a replica at all. ReplicateKey fails on it instead of waiting. The wording of `cause`
-/// is not part of the protocol.
+/// The refusal to create a replica at all. ReplicateKey fails on it instead of waiting. The wording of
+/// `cause` is not part of the protocol.
 pub fn replica_rejected(cause: &str) -> String {
     format!("{REPLICA_REJECTED_PREFIX}{cause}")
 }

@@ -20,8 +20,8 @@ pub enum ProposeError {
     /// The proposal was not appended: no leader or quorum in time.
     #[error("not available: {0}")]
     Unavailable(String),
-    /// The proposal was not appended: too many are waiting, here or on the leader. Not tried again: that would
-    /// only add to them.
+    /// The proposal was not appended: too many are waiting, here or on the leader. Not tried again: that
+    /// would only add to them.
     #[error("too busy: {0}")]
     Overloaded(String),
     /// The proposal was not appended for lack of disk space. The text names the full disks.

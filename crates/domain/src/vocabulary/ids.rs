@@ -206,7 +206,8 @@ random_id!(
     StoreId, 16, "a store id is 32 hexadecimal digits"
 );
 
-/// Decodes exactly `N` bytes. Upper case is rejected, so that an id has one spelling in caches, policies and logs.
+/// Decodes exactly `N` bytes. Upper case is rejected, so that an id has one spelling in caches, policies
+/// and logs.
 fn parse_hex<const N: usize>(digits: impl AsRef<[u8]>) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     let length = base16ct::lower::decode(digits, &mut bytes).ok()?.len();
