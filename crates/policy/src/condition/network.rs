@@ -14,7 +14,7 @@ pub(super) struct Network(IpNet);
 impl Network {
     /// Parses `203.0.113.0/24`, `2001:db8::/32` or a single address. Host bits are ignored.
     ///
-    /// `IpNet`'s own parser is not used: it accepts `010.0.0.1/8`, and rejects `10.0.0.0/008`.
+    /// `IpNet`'s own parser is not used: it rejects `10.0.0.0/008`, which a stored policy may contain.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let network = match text.split_once('/') {
             None => IpNet::from(text.parse::<IpAddr>().ok()?),
