@@ -90,7 +90,7 @@ pub const REMAKE_LEVEL: u32 = 5;
 /// abandoned that resolution.
 pub const GIVEN_UP_LEVEL: u32 = 5;
 
-/// A region can decline a new replica for good, and the primary then removes it from the replica set.
+/// A region can permanently reject a new replica, and the primary then removes it from the replica set.
 pub const DECLINES_LEVEL: u32 = 5;
 
 /// A copy that yielded under one resolution stays bound by that under later resolutions.

@@ -29,7 +29,7 @@ fn name_of(reason: RetryReason<'_>) -> &'static str {
     }
 }
 
-/// What a region stores when a peer refuses a key with this text.
+/// The reason that a region stores when a peer refuses a key with this text.
 fn stored_refusal(text: &str) -> StoredReason {
     StoredReason::from_receipt(&Receipt {
         outcome: AcceptOutcome::Refused { reason: text.into() },
@@ -37,7 +37,7 @@ fn stored_refusal(text: &str) -> StoredReason {
     })
 }
 
-/// What a region stores when a peer refuses an identity with this text.
+/// The reason that a region stores when a peer refuses an identity with this text.
 fn stored_identity_refusal(text: &str) -> StoredReason {
     StoredReason::from_identity_receipt(&IdentityReceipt {
         outcome: IdentityOutcome::Refused { reason: text.into() },
@@ -45,7 +45,7 @@ fn stored_identity_refusal(text: &str) -> StoredReason {
     })
 }
 
-/// What a region stores when a peer declines a handover with this text.
+/// The reason that a region stores when a peer declines a handover with this text.
 fn stored_decline(text: &str) -> StoredReason {
     StoredReason::from_receipt(&Receipt {
         outcome: AcceptOutcome::HandoverDeclined {
