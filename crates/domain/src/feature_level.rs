@@ -139,3 +139,9 @@ pub const KNOWN_ENDS_LEVEL: u32 = 10;
 
 /// A stored policy identifies a session by the id of its role. At lower levels that form matches no caller.
 pub const SESSIONS_BY_ID_LEVEL: u32 = 10;
+
+// Level 11
+
+/// A primary keeps its handover proofs after an abandoned replica has acknowledged its notice, so that this
+/// copy can still follow the primary if it returns from a loss.
+pub const KEPT_PROOFS_LEVEL: u32 = 11;

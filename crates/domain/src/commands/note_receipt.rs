@@ -2,7 +2,7 @@
 //! and moves the state on only as far as what it acknowledges is still what is current.
 
 use super::{Outcome, current_region};
-use crate::feature_level::SUCCESSION_LEVEL;
+use crate::feature_level::{KEPT_PROOFS_LEVEL, SUCCESSION_LEVEL};
 use crate::key::{Key, Material};
 use crate::limits::HANDOVER_PROOFS_MAX;
 use crate::multi_region::{
@@ -212,7 +212,7 @@ fn note_holding(
     let progressed = note_materials_held(state, receipt, changes);
     let took_it = adopted.is_some() && adopted == receipt.stamp.as_ref();
     if took_it {
-        note_acknowledged(&mut key, &receipt.from, receipt.stamp.as_ref());
+        note_acknowledged(state, &mut key, &receipt.from, receipt.stamp.as_ref());
     }
     let settled = is_current && took_it && receipt.complete && holds_all(state, changes, &key, &receipt.from);
     let mut returns = false;
@@ -254,7 +254,7 @@ pub(crate) fn holds_all(state: &State, changes: &Changes, key: &Key, peer: &Regi
 }
 
 /// Proofs are needed no longer once every replica has acknowledged a record of this epoch.
-fn note_acknowledged(key: &mut Key, peer: &RegionName, stamp: Option<&RecordStamp>) {
+fn note_acknowledged(state: &State, key: &mut Key, peer: &RegionName, stamp: Option<&RecordStamp>) {
     let Some(multi_region) = &mut key.multi_region else {
         return;
     };
@@ -267,7 +267,11 @@ fn note_acknowledged(key: &mut Key, peer: &RegionName, stamp: Option<&RecordStam
         .values()
         .all(|replica| replica.acknowledged.as_ref().is_some_and(|s| s.epoch == *epoch));
     // Those that were given up have not acknowledged it; they are not waited for for ever.
-    let are_kept = !multi_region.abandoned.is_empty() && multi_region.proofs.len() < HANDOVER_PROOFS_MAX / 2;
+    // One that has received its notice may still claim the role. It is then counted again, and needs the
+    // proofs to follow.
+    let may_return = !multi_region.lost_copies.is_empty() && state.has_level(KEPT_PROOFS_LEVEL);
+    let are_needed = !multi_region.abandoned.is_empty() || may_return;
+    let are_kept = are_needed && multi_region.proofs.len() < HANDOVER_PROOFS_MAX / 2;
     if all_know_epoch && multi_region.handover.is_none() && !are_kept {
         multi_region.proofs.clear();
     }
