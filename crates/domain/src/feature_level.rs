@@ -145,3 +145,7 @@ pub const SESSIONS_BY_ID_LEVEL: u32 = 10;
 /// A primary keeps its handover proofs after an abandoned replica has acknowledged its notice, so that this
 /// copy can still follow the primary if it returns from a loss.
 pub const KEPT_PROOFS_LEVEL: u32 = 11;
+
+/// A user, group, role or policy cannot be changed while another region is its home, even in its account's
+/// home.
+pub const IAM_HOME_LEVEL: u32 = 11;

@@ -4,7 +4,9 @@
 use super::Outcome;
 use super::iam_rules::{check_resource, is_built_in, name_taken};
 use super::identity_rows::{active_home_account, deciding_region};
+use crate::feature_level::IAM_HOME_LEVEL;
 use crate::iam::IamResource;
+use crate::identity::IdentityId;
 use crate::limits::{
     GROUPS_PER_ACCOUNT_MAX, IAM_ROWS_MAX, POLICIES_PER_ACCOUNT_MAX, PROVIDERS_PER_ACCOUNT_MAX,
     ROLES_PER_ACCOUNT_MAX, USERS_PER_ACCOUNT_MAX,
@@ -22,6 +24,15 @@ pub(crate) fn handle(state: &State, wanted: &IamResource) -> Outcome {
     let lasts = held.is_none_or(|held| held.account == wanted.account && !held.deleted);
     if wanted.revision != read || !lasts {
         return Err(KmsError::StaleGuard);
+    }
+    // After a split brain, this region may be the account's home while the other side still holds one of its
+    // rows.
+    if let Some(held) = held.filter(|_| state.has_level(IAM_HOME_LEVEL))
+        && held.home != region.name
+        && !state.has_lost_home(&held.home, held.revision)
+    {
+        let id = IdentityId::IamResource(held.id);
+        return Err(KmsError::NotHomeRegion(id, held.home.clone()));
     }
     check_resource(wanted)?;
     match wanted.deleted {
