@@ -149,3 +149,7 @@ pub const KEPT_PROOFS_LEVEL: u32 = 11;
 /// A user, group, role or policy cannot be changed while another region is its home, even in its account's
 /// home.
 pub const IAM_HOME_LEVEL: u32 = 11;
+
+/// When two copies have yielded to each other after a split brain, the first in the order of succession
+/// withdraws its yield and takes the primary role.
+pub const MUTUAL_YIELD_LEVEL: u32 = 11;

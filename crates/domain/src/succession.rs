@@ -11,7 +11,7 @@
 //! them: where another copy has taken the role, that one answers, and ships its record.
 
 use crate::council::{CouncilMember, Resolution};
-use crate::feature_level::{TAKES_LATER_LEVEL, USERS_TAKEN_LEVEL, YIELDS_LAST_LEVEL};
+use crate::feature_level::{MUTUAL_YIELD_LEVEL, TAKES_LATER_LEVEL, USERS_TAKEN_LEVEL, YIELDS_LAST_LEVEL};
 use crate::identity::IdentityId;
 use crate::key::{Key, KeyName};
 use crate::multi_region::{Homed, MultiRegion, RecordId, Role, is_held_where_needed, to_be_asked};
@@ -463,6 +463,21 @@ pub(crate) fn present_succession<'a>(state: &State, key: &'a Key) -> Option<&'a 
     succession.filter(|succession| succession.resolution == state.generation())
 }
 
+/// Whether this copy may withdraw its yield to `other`, because both have yielded to each other and this
+/// region comes first in the order of succession. That is safe: `other` has yielded and comes later, so it
+/// cannot take the role.
+///
+/// Only a copy that took the role on the losing side of a split brain yields out of order like this.
+pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -> bool {
+    let is_mutual = present_succession(state, key).is_some_and(|own| own.yielded_by.contains_key(other));
+    let lost_split_brain = || key.multi_region.iter().any(|copy| state.has_given_up(copy));
+    let comes_first = || {
+        let newest = state.newest_loss().zip(state.region());
+        newest.is_some_and(|(newest, own)| goes_before(newest, &own.name, other))
+    };
+    state.has_level(MUTUAL_YIELD_LEVEL) && is_mutual && lost_split_brain() && comes_first()
+}
+
 /// Whether this region is to ask for the primary role of this orphan, and has not yet.
 pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
     // One that could not take the role when it asked may be able to now.
@@ -474,7 +489,13 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
         };
         let only_waits = || state.has_level(TAKES_LATER_LEVEL) && succession.would_take() && has_all();
         let is_able = succession.abstains && can_take(state, key);
-        !succession.claims || is_able || only_waits() || !to_be_asked(state, key, succession).is_empty()
+        let mut yielded_to = succession.yielded_to.iter();
+        let may_withdraw = yielded_to.any(|other| may_withdraw_yield(state, key, other));
+        !succession.claims
+            || is_able
+            || may_withdraw
+            || only_waits()
+            || !to_be_asked(state, key, succession).is_empty()
     });
     let own = state.region().map(|region| &region.name);
     let newest = state.newest_loss().zip(own);

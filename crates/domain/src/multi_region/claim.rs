@@ -21,8 +21,8 @@ use crate::planted::{Fault, is_planted};
 use crate::protocol_text::{RetryReason, StoredReason};
 use crate::rows::{Region, Row, RowKey};
 use crate::succession::{
-    Succession, Yield, can_take, electors, electors_of, goes_before, is_known_to_hold, present_succession,
-    taken_epoch, yielded_epoch,
+    Succession, Yield, can_take, electors, electors_of, goes_before, is_known_to_hold, may_withdraw_yield,
+    present_succession, taken_epoch, yielded_epoch,
 };
 
 use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName, Timestamp};
@@ -74,6 +74,9 @@ pub(crate) fn claim(state: &State, region: &Region, held: &Key, time: Timestamp,
     let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
     succession.claims = true;
     succession.abstains = !can_take(state, held);
+    succession
+        .yielded_to
+        .retain(|other| !may_withdraw_yield(state, held, other));
     let others = to_be_asked(state, held, &succession);
     for asked in electors(state).into_iter().chain(&others) {
         mark_dirty(state, changes, asked, held.name.into());
