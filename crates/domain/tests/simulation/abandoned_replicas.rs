@@ -2,13 +2,16 @@
 //! told, and ends, also when its key is long gone.
 
 use super::census::Census;
+use super::handovers::key_of;
 use super::network::Weather;
-use super::restoring::LEVEL;
+use super::promotions::{go_on, promote, rotate};
+use super::restored_together::{role, world};
 use super::seeds;
 use super::world::World;
 use kms_domain::Command;
-use kms_domain::command::{AbandonReplicas, RaiseFeatureLevel};
+use kms_domain::command::AbandonReplicas;
 use kms_domain::key::KeyName;
+use kms_domain::multi_region::Role;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::vocabulary::time::DAY_MS;
 
@@ -40,12 +43,32 @@ fn a_replica_that_was_given_up_holds_nothing_up_and_ends_when_it_returns() {
     }
 }
 
+/// The successor abandons the copy of the lost primary. That region returns and acknowledges the notice
+/// before its own claim arrives. The claim makes it a replica again, so rotations wait until it follows the
+/// successor.
+#[test]
+fn abandoned_former_primary_follows_its_successor_when_it_returns() {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 0);
+    promote(&mut world, 0, [2, 1]);
+    let (region, keys) = (world.regions[0].name.clone(), vec![key]);
+    let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
+    world.propose_now(2, abandon).unwrap();
+    world.heal(Weather::FAIR);
+    world.learn_resolution(0);
+    world.tell(2, 0);
+    world.tell(2, 1);
+    go_on(&mut world);
+    let material = rotate(&mut world, 2, key);
+    go_on(&mut world);
+    let copy_in = |here: usize| world.regions[here].state.key(&key).unwrap();
+    assert_eq!(copy_in(2).current_material, Some(material));
+    assert_eq!(role(&world, 0, &key), Some(Role::Replica));
+    assert!(copy_in(0).deletion.is_some());
+}
+
 fn run(seed: u64) -> Census {
     let mut world = World::new(seed, 2 + (seed % 3) as usize, Weather::FOUL);
-    for here in 0..world.regions.len() {
-        let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: LEVEL });
-        world.propose_now(here, raise).unwrap();
-    }
     for _ in 0..TIMES {
         for _ in 0..STEPS {
             world.step(5);

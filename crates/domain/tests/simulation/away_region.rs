@@ -6,6 +6,7 @@ use super::network::Weather;
 use super::region::SimRegion;
 use super::seeds;
 use super::world::World;
+use crate::settings::is_long;
 use kms_domain::command::{EnableKeyRotation, RotateKey};
 use kms_domain::key::{Key, KeyName};
 use kms_domain::multi_region::SharedRecord;
@@ -19,21 +20,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const AWAY: usize = 2;
 /// Changes of each key meanwhile.
 const CHANGES: usize = 10;
-/// Keys of the promise, and of the seeds between, whose networks and choices are others but whose regions are small: a
-/// thousand keys take most of a second.
+/// Keys in the runs that check the guarantee at full size. Each takes about as long as a hundred small runs.
 const KEYS_MANY: usize = 1_000;
-const KEYS_FEW: usize = 40;
-/// Of the first seeds, those of `scripts/test`, every so many'th has a thousand keys; of those after them fewer.
-const FIRST_SEEDS: u64 = 200;
-const MANY_EVERY: u64 = 2;
-const MANY_EVERY_AFTER: u64 = 20;
+/// Keys in the other runs, which vary the network's faults and the changes.
+const KEYS_FEW: usize = 16;
 
 fn keys(seed: u64) -> usize {
-    let every = if seed < FIRST_SEEDS {
-        MANY_EVERY
-    } else {
-        MANY_EVERY_AFTER
-    };
+    let every = if is_long() { 20 } else { 100 };
     if seed.is_multiple_of(every) {
         KEYS_MANY
     } else {

@@ -1,11 +1,17 @@
 //! Two regions have no majority when one is down. A region may go on alone then, and name all others lost, by two operators; several
 //! may do so while they do not hear each other. All but one give way in the end.
 
+use super::handovers::{begin_move, key_of};
+use super::restored_together::{create_account, destroy, role, world};
 use super::world::World;
-use kms_domain::command::{JoinCouncil, RaiseFeatureLevel};
+use kms_domain::command::JoinCouncil;
 use kms_domain::council::{BallotId, Motion, Resolution, Vote};
-use kms_domain::vocabulary::{RegionName, Timestamp};
-use kms_domain::{Command, State};
+use kms_domain::feature_level::GIVEN_UP_LEVEL;
+use kms_domain::iam::IamResource;
+use kms_domain::identity::IdentityId;
+use kms_domain::multi_region::Role;
+use kms_domain::vocabulary::{IamId, IamKind, RegionName, Timestamp};
+use kms_domain::{Command, KmsError, State};
 
 impl World {
     fn others(&self, here: usize) -> Vec<usize> {
@@ -16,7 +22,7 @@ impl World {
     pub(crate) fn break_glass(&mut self, here: usize) {
         let others = self.others(here);
         let region = &self.regions[here];
-        let may = region.region().feature_level >= 5 && !region.away;
+        let may = region.state.has_level(GIVEN_UP_LEVEL) && region.state.is_council_member() && !region.away;
         let alarm = others.iter().all(|there| self.regions[*there].away);
         let named = region.state.is_away(&self.regions[others[0]].name);
         if !may || !(alarm || self.prng.chance(20)) || (named && self.prng.chance(80)) {
@@ -67,10 +73,7 @@ impl World {
 
     /// Operators make all agree again: all but one, by chance, give way.
     pub(crate) fn settle_glass(&mut self) {
-        for here in 0..self.regions.len() {
-            let level = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: 5 });
-            self.propose_now(here, level).unwrap();
-        }
+        self.raise_all(GIVEN_UP_LEVEL);
         let keep = self.prng.below(self.regions.len());
         let unsettled = |world: &Self| {
             let mut others = world.others(keep).into_iter();
@@ -100,4 +103,64 @@ impl World {
         let same = own.iter().zip(&other).take_while(|(one, two)| one == two).count();
         (own.len() != same || other.len() != same).then(|| other[same..].to_vec())
     }
+}
+
+/// Both regions declare each other lost. Region 1 takes over an account, but has already received one of its
+/// users with the revision that region 0 gave it after its own declaration. That user stays region 0's until
+/// they settle.
+#[test]
+fn user_held_by_the_other_side_of_a_split_brain_cannot_be_changed() {
+    let mut world = world(1, 2);
+    let account = create_account(&mut world, 0);
+    let home = world.regions[0].name.clone();
+    let id = IamId::from_random(IamKind::User, world.prng.bytes());
+    let user = IamResource::new(id, account, "app", Timestamp(1), home.clone());
+    world
+        .propose_now(0, Command::PutIamResource(Box::new(user)))
+        .unwrap();
+    world.converge();
+    world.name_lost_alone(0);
+    world.settle_losses(0);
+    let state = world.regions[0].state.clone();
+    world.ship_one(&state, 0, 1, IdentityId::IamResource(id).into());
+    world.settle_network();
+    world.name_lost_alone(1);
+    world.settle_losses(1);
+    let deletion = |world: &World, here: usize| {
+        let user = world.regions[here].state.iam_resource(&id).unwrap();
+        Command::PutIamResource(Box::new(user.ended()))
+    };
+    let refusal = KmsError::NotHomeRegion(IdentityId::IamResource(id), home);
+    assert_eq!(world.propose_now(1, deletion(&world, 1)), Err(refusal));
+
+    world.settle_glass();
+    world.converge();
+    let home = world.index_of(&world.regions[0].state.account(account).unwrap().home);
+    world.propose_now(home, deletion(&world, home)).unwrap();
+    world.converge();
+    world.assert_converged();
+}
+
+/// Region 2 declares the others lost while it moves its role to region 1, and so takes the role back.
+/// Operators then settle for region 0, which has no copy. Region 1 yields because region 2 comes first, and
+/// region 2 yields because its side lost the split brain.
+#[test]
+fn key_gets_a_primary_when_two_copies_yield_to_each_other() {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 2);
+    destroy(&mut world, 0, &key);
+    world.converge();
+    begin_move(&mut world, &key, 2, 1);
+    world.name_lost_alone(2);
+    world.settle_losses(2);
+    // The side that stays needs a newer resolution than the other one.
+    (0..2).for_each(|_| world.name_lost_alone(0));
+    for here in [1, 2] {
+        let resolutions = world.unknown_to(here, 0).unwrap();
+        let join = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));
+        world.propose_now(here, join).unwrap();
+    }
+    world.converge();
+    world.assert_converged();
+    assert_eq!(role(&world, 2, &key), Some(Role::Primary));
 }

@@ -2,16 +2,14 @@
 
 use super::network::Weather;
 use super::region::SimRegion;
-use super::restoring::LEVEL;
 use super::world::World;
-use kms_domain::command::RaiseFeatureLevel;
+use kms_domain::State;
 use kms_domain::feature_level::IAM_LEVEL;
 use kms_domain::identity::IdentityId;
 use kms_domain::key::{Key, KeyName};
 use kms_domain::multi_region::{RecordId, Role, SharedRecord, shared_record};
 use kms_domain::rows::AccessKeyStatus;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
-use kms_domain::{Command, State};
 use std::collections::BTreeSet;
 
 /// Rounds within which everything must have settled.
@@ -54,8 +52,7 @@ impl World {
             if due.any(|row| {
                 matches!(row.record, RecordId::Identity(IdentityId::IamResource(_))) && row.refusal.is_some()
             }) {
-                let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: LEVEL });
-                self.propose_now(here, raise).unwrap();
+                self.raise_level(here, self.levels.last());
             }
         }
     }

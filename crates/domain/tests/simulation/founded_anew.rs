@@ -5,10 +5,9 @@ use super::census::Census;
 use super::losses::member;
 use super::network::Weather;
 use super::region::SimRegion;
-use super::restoring::LEVEL;
 use super::seeds;
 use super::world::World;
-use kms_domain::command::{PledgeBallot, RaiseFeatureLevel, VoteForMotion};
+use kms_domain::command::{PledgeBallot, VoteForMotion};
 use kms_domain::council::{BallotId, CouncilAnswer};
 use kms_domain::key::KeyName;
 use kms_domain::vocabulary::{MaterialId, RegionName};
@@ -54,10 +53,6 @@ fn run(seed: u64) -> Census {
     match seed % 7 {
         6 => world.census.count("there was no council before"),
         _ => world.form_council(),
-    }
-    for here in 0..regions {
-        let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: LEVEL });
-        world.propose_now(here, raise).unwrap();
     }
     let backups = work(&mut world);
     let mut founders: Vec<usize> = (0..regions).collect();

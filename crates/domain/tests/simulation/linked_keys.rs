@@ -5,19 +5,13 @@ use super::handovers::{begin_move, key_of};
 use super::network::Weather;
 use super::seeds;
 use super::world::World;
-use kms_domain::command::{
-    DeleteAlias, LinkKey, PutKeyPolicy, RaiseFeatureLevel, SetAlias, TagResource, UntagResource,
-};
+use kms_domain::command::{DeleteAlias, LinkKey, PutKeyPolicy, SetAlias, TagResource, UntagResource};
 use kms_domain::key::{Key, KeyName};
 use kms_domain::{Command, KmsError};
 
 /// Two keys of region 0, linked in these regions.
 fn linked_in(seed: u64, regions: &[usize]) -> (World, [KeyName; 2]) {
     let mut world = World::new(seed, 3, Weather::FAIR);
-    for here in 0..3 {
-        let level = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: 8 });
-        world.propose_now(here, level).unwrap();
-    }
     world.form_council();
     let keys = [key_of(&mut world, 0), key_of(&mut world, 0)];
     for key in keys {

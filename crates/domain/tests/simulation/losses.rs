@@ -3,6 +3,7 @@
 use super::world::World;
 use kms_domain::command::{ExcludeReplicas, SettleAside, SettleLoss, TakeHomes};
 use kms_domain::council::{BallotId, CouncilMember, Motion, Resolution, Vote};
+use kms_domain::feature_level::{ASIDE_LEVEL, LOSS_LEVEL};
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::{ChangesAside, rotation_blocked_by};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
@@ -82,7 +83,8 @@ impl World {
             .collect();
         let may_vote = |here: &usize| {
             let region = &self.regions[*here];
-            !region.away && region.state.is_council_member() && newest(&region.state) == decided
+            let is_able = region.state.is_council_member() && region.state.has_level(LOSS_LEVEL);
+            !region.away && is_able && newest(&region.state) == decided
         };
         let voters: Vec<usize> = regions.filter(may_vote).collect();
         let is_majority = |count: usize| count * 2 > self.regions.len();
@@ -106,6 +108,9 @@ impl World {
         let Some(next) = self.resolutions.get(held as usize).cloned() else {
             return;
         };
+        if !next.motion.lost.is_empty() && self.level(here) < LOSS_LEVEL {
+            return;
+        }
         let first = next.votes[0].region == self.regions[here].name;
         let heard = self
             .regions
@@ -174,7 +179,7 @@ impl World {
         let is_blocking = |key: &KeyName| rotation_blocked_by(state, key).contains(&region);
         let keys = state.keys().map(|key| key.name).filter(is_blocking);
         let keys: Vec<KeyName> = keys.collect();
-        if state.region().unwrap().feature_level >= 4 && !keys.is_empty() {
+        if state.has_level(ASIDE_LEVEL) && !keys.is_empty() {
             self.propose_now(here, Command::ExcludeReplicas(ExcludeReplicas { region, keys }))
                 .unwrap();
         }

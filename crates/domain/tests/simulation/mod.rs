@@ -2,9 +2,8 @@
 //! hide: lost and repeated messages, outcomes nobody learns, stale decisions, two leaders, crashes between any two
 //! steps, regions away for long, leaps of clocks, restored states, compromised regions.
 //!
-//! `CONCORD_SIM_SEEDS` sets how many seeds run (200 when unset), `CONCORD_SIM_SEED` runs one alone, and
-//! `CONCORD_SIM_TRACE` how many of its last steps are shown if it fails. `CONCORD_SIM_LATE` sets how many messages may be late, lost or
-//! repeated where every order of events is tried (1 when unset).
+//! Regions run at the newest feature level, except in the seeds that [`levels`] selects for an upgrade.
+//! [`crate::settings`] lists the environment variables.
 
 mod abandoned_replicas;
 mod adversary;
@@ -21,6 +20,7 @@ mod identities;
 mod imported_keys;
 mod imports;
 mod invariants;
+mod levels;
 mod linked_keys;
 mod losses;
 mod lost_primary;
@@ -32,6 +32,8 @@ mod prng;
 mod promotions;
 mod random_runs;
 mod region;
+mod regional_commands;
+mod released_faults;
 mod restored_alone;
 mod restored_at_any_step;
 mod restored_region;
@@ -41,19 +43,4 @@ mod undone_changes;
 mod workload;
 mod world;
 
-/// What a variable says.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "says how much is tested and shown, never what a region does"
-)]
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
-/// Seeds to run: one that is named, or so many.
-fn seeds() -> Vec<u64> {
-    match number("CONCORD_SIM_SEED") {
-        Some(seed) => vec![seed],
-        None => (0..number("CONCORD_SIM_SEEDS").unwrap_or(200)).collect(),
-    }
-}
+use crate::settings::seeds;

@@ -67,7 +67,14 @@ pub(crate) fn sign(signer: &[u8; 32], key: &KeyName, from: &Epoch, to: &Epoch) -
 
 fn signed_text(signer: &[u8; 32], key: &KeyName, from: &Epoch, to: &Epoch) -> Vec<u8> {
     let mut text = signer.to_vec();
-    text.extend_from_slice(format!("{key:?}/{from:?}/{to:?}").as_bytes());
+    text.extend_from_slice(key.account.digits());
+    text.extend_from_slice(&key.key_id.bytes);
+    for epoch in [from, to] {
+        text.extend_from_slice(&epoch.counter.to_be_bytes());
+        text.extend_from_slice(&epoch.incarnation.0);
+        text.extend_from_slice(epoch.region.as_str().as_bytes());
+        text.push(0);
+    }
     text
 }
 
@@ -170,7 +177,7 @@ impl Reseal for ModelReseal {
         let secret = wrapped.and_then(|wrapped| unwrap(&region.name, wrapped));
         let secret = secret.ok_or_else(|| ResealError("not here".into()))?;
         let mut hasher = DefaultHasher::new();
-        (secret, format!("{said:?}")).hash(&mut hasher);
+        (secret, said.holder, said.asker, said.resolution).hash(&mut hasher);
         let mut tag = [0; 32];
         tag[..8].copy_from_slice(&hasher.finish().to_be_bytes());
         Ok(tag)

@@ -1,41 +1,26 @@
-//! Each rule of the protocol between regions is needed: left out, a safety property breaks, or something never settles.
+//! Each rule of the protocol between regions is needed: with the rule left out, a safety property breaks or
+//! the regions never converge. All checks run at the newest feature level.
 
 use super::every_order::every_pair;
+use super::levels::Levels;
 use super::lost_primary::moves_to_one_that_was_lost;
 use super::random_runs::run;
-use kms_domain::planted::Fault::{self, *};
-use kms_domain::planted::plant;
+use crate::injected_faults::{ALL_FAULTS, with_fault};
+use kms_domain::planted::Fault;
 use std::panic::{UnwindSafe, catch_unwind};
-
-/// Rules without which some order of two events fails, although every message arrives in time.
-const FOUND_BY_ORDERS: [Fault; 10] = [
-    EndedEpochsGoOn,
-    OneYieldIsEnough,
-    YieldsAreForgotten,
-    NewerChangesAreIgnored,
-    ReturnedMaterialsAreLeft,
-    NobodyConfirms,
-    RotationsWaitForNobody,
-    PromisesAreForgotten,
-    OlderRecordsReplaceNewer,
-    ClaimsAreSentOnce,
-];
-
-/// Rules that matter after more than two events.
-const FOUND_BY_SEEDS: [Fault; 3] = [ExclusionsLeaveOneHolder, OldLivesCount, TombstonesAreIgnored];
 
 /// Seeds that are tried before a fault counts as not found.
 const SEEDS_MAX: u64 = 2_000;
 
-/// The first line of what fails with it.
+/// The first line of the failure that `test` reports with the fault injected; `None` if it passes.
 fn failure(fault: Fault, test: impl FnOnce() + UnwindSafe) -> Option<String> {
-    plant(Some(fault));
-    let outcome = catch_unwind(test);
-    plant(None);
-    let said = outcome.err()?.downcast::<String>();
-    let said = said.map_or_else(|_| "a panic".to_owned(), |text| *text);
+    let panic = with_fault(fault, || catch_unwind(test)).err()?;
+    let message = panic
+        .downcast::<String>()
+        .map_or_else(|_| "a panic".to_owned(), |text| *text);
     Some(
-        said.lines()
+        message
+            .lines()
             .next()
             .unwrap_or_default()
             .chars()
@@ -44,21 +29,34 @@ fn failure(fault: Fault, test: impl FnOnce() + UnwindSafe) -> Option<String> {
     )
 }
 
+fn detect(fault: Fault) -> Option<String> {
+    match fault {
+        Fault::MovesKeepTheirGeneration => failure(fault, moves_to_one_that_was_lost),
+        // These rules matter only after more than two events.
+        Fault::ExclusionsLeaveOneHolder | Fault::OldLivesCount | Fault::TombstonesAreIgnored => {
+            (0..SEEDS_MAX).find_map(|seed| {
+                let test = move || drop(run(seed, Levels::newest()));
+                let message = failure(fault, test)?;
+                assert!(
+                    catch_unwind(test).is_ok(),
+                    "seed {seed} also fails without {fault:?}"
+                );
+                Some(message)
+            })
+        }
+        // Some order of two events fails, although every message arrives in time.
+        _ => failure(fault, || every_pair(0)),
+    }
+}
+
 #[test]
-fn whichever_rule_is_left_out_something_fails() {
-    for fault in FOUND_BY_ORDERS {
-        let said = failure(fault, || every_pair(0));
-        eprintln!(
-            "{fault:?}: {}",
-            said.unwrap_or_else(|| panic!("{fault:?} is not found"))
-        );
+fn every_injected_fault_is_detected_at_the_newest_level() {
+    let mut missed = Vec::new();
+    for fault in ALL_FAULTS {
+        match detect(*fault) {
+            Some(message) => eprintln!("{fault:?}: {message}"),
+            None => missed.push(fault),
+        }
     }
-    let said = failure(MovesKeepTheirGeneration, moves_to_one_that_was_lost);
-    eprintln!("{MovesKeepTheirGeneration:?}: {}", said.expect("it is found"));
-    for fault in FOUND_BY_SEEDS {
-        let found =
-            (0..SEEDS_MAX).find_map(|seed| Some((seed, failure(fault, move || drop(run(seed, Some(0))))?)));
-        let (seed, said) = found.unwrap_or_else(|| panic!("{fault:?} is not found"));
-        eprintln!("{fault:?}: seed {seed}: {said}");
-    }
+    assert!(missed.is_empty(), "no check detects {missed:?}");
 }

@@ -1,15 +1,20 @@
 //! Random runs: much of everything at once, then heal, converge and compare.
 
 use super::census::Census;
+use super::levels::Levels;
 use super::network::Weather;
 use super::region::SimRegion;
+use super::released_faults::waits_for_upgrade;
 use super::seeds;
 use super::world::World;
+use kms_domain::feature_level::{GIVEN_UP_LEVEL, IAM_LEVEL, LOSS_LEVEL};
 
 /// Steps of a run before it heals: some are short, because what ends them early may be cured by more steps.
 const STEPS: [usize; 5] = [400, 1_500, 3_000, 6_000, 10_000];
 /// How often operators look after what losses have undone: to ask for the role, then for the changes.
 const SETTLINGS_MAX: usize = 5;
+/// How often each region is upgraded on average, in a run that starts at an older level.
+const UPGRADES_PER_REGION: usize = 2;
 /// With so many seeds everything planned must have happened.
 const SEEDS_FOR_CENSUS: usize = 100;
 
@@ -18,37 +23,71 @@ fn no_seed_breaks_a_safety_property_and_every_one_converges() {
     let seeds = seeds();
     let mut census = Census::default();
     for seed in &seeds {
-        census.add(&run(*seed, None));
+        census.add(&run(*seed, Levels::of_seed(*seed)).census);
     }
     if seeds.len() >= SEEDS_FOR_CENSUS {
         census.assert_complete();
     }
 }
 
-/// Their recipes are in tests/README.md.
+/// tests/README.md describes these histories.
 #[test]
-fn rare_histories_that_once_did_not_converge_do() {
-    for seed in [2_814, 3_589, 5_329, 5_994, 7_942] {
-        run(seed, None);
+fn regression_seeds_reproduce_their_histories_and_converge() {
+    for (seed, fingerprint) in [
+        (2_814, 0x4e3f_c03f_7e84_781a),
+        (3_589, 0xa28f_7966_1040_2f8c),
+        (5_329, 0xdc25_cd4a_56d2_6e0d),
+        (5_994, 0x85ba_73e2_7cd8_ece5),
+        (7_942, 0x3e72_a1fd_dba2_99d8),
+    ] {
+        run(seed, Levels::Pinned).assert_history(fingerprint);
     }
 }
 
-/// One run; of one that fails, so many of the last steps are shown.
-pub(super) fn run(seed: u64, trace_lines_max: Option<usize>) -> Census {
+/// Runs one seed until it has converged. A run that upgrades converges twice: with the mixed levels that it
+/// has reached, and after all regions were raised to the last level.
+pub(super) fn run(seed: u64, levels: Levels) -> World {
     let regions = 2 + (seed % 3) as usize;
     let keys_max = 1 + (seed % 7) as usize;
-    let mut world = World::new(seed, regions, Weather::FOUL);
-    world.trace_lines_max = trace_lines_max.unwrap_or(world.trace_lines_max);
-    world.form_council();
-    world.glass = regions == 2 || seed % 4 == 3;
-    for _ in 0..STEPS[(seed % 5) as usize] {
+    let steps = STEPS[(seed % 5) as usize];
+    let upgrades = matches!(levels, Levels::Range { first, last } if first < last);
+    let mut world = World::with_levels(seed, regions, Weather::FOUL, levels);
+    world.form_council_if_supported();
+    world.glass = (regions == 2 || seed % 4 == 3) && levels.last() >= GIVEN_UP_LEVEL;
+    for _ in 0..steps {
         world.step(keys_max);
+        if upgrades && world.prng.below(steps) < UPGRADES_PER_REGION * regions {
+            world.upgrade_one_region();
+        }
     }
     world.heal(Weather::FAIR);
+    if upgrades {
+        // An upgrade may be among the proposals.
+        (0..regions).for_each(|here| world.commit_all(here));
+    }
+    if upgrades && world.resolutions.len() > 1 {
+        // A region learns that it was lost only from this level on.
+        world.raise_all(LOSS_LEVEL);
+    }
+    if upgrades && (0..regions).any(|here| world.level(here) >= IAM_LEVEL) {
+        // Users are not replicated to a region below this level, so they would stay in the outbox.
+        world.raise_all(IAM_LEVEL);
+    }
     if world.glass {
         world.settle_glass();
     }
     world.converge();
+    if upgrades {
+        if !world
+            .regions
+            .iter()
+            .any(|region| waits_for_upgrade(&region.state))
+        {
+            world.assert_converged();
+        }
+        world.raise_all(levels.last());
+        world.converge();
+    }
     world.assert_converged();
     // What was undone by losses is asked for again, where the role can be given back.
     for _ in 0..SETTLINGS_MAX {
@@ -60,12 +99,6 @@ pub(super) fn run(seed: u64, trace_lines_max: Option<usize>) -> Census {
         world.converge();
         world.assert_converged();
     }
-    for region in &world.regions {
-        assert!(
-            region.replayed() == region.state,
-            "seed {seed}: the list of {} gives another state",
-            region.name
-        );
-    }
-    world.census.clone()
+    world.assert_logs_replay();
+    world
 }

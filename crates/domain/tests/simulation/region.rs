@@ -6,7 +6,7 @@ use kms_domain::multi_region::AnyShipment;
 use kms_domain::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_domain::{Applied, Proposal, State};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 /// A region of the simulation.
@@ -15,6 +15,10 @@ pub(crate) struct SimRegion {
     pub(crate) name: RegionName,
     pub(crate) state: State,
     pub(crate) log: Vec<Proposal>,
+    /// Entries that were dropped from the start of `log`.
+    pub(crate) compacted: u64,
+    /// The state after each restore, under the number of log entries before it.
+    pub(crate) restores: BTreeMap<usize, State>,
     pub(crate) queue: VecDeque<Queued>,
     /// What a deposed leader still believes; it ships, judges and proposes from this.
     pub(crate) old_leader: Option<State>,
@@ -62,7 +66,14 @@ impl SimRegion {
     /// Puts the proposal at the end of the list and applies it.
     pub(crate) fn apply(&mut self, proposal: &Proposal) -> Applied {
         self.log.push(proposal.clone());
-        self.state.apply(self.log.len() as u64, proposal)
+        self.state.apply(self.compacted + self.log.len() as u64, proposal)
+    }
+
+    /// Drops the log, as after a snapshot, so that the region is cheap to clone.
+    pub(crate) fn compact_log(&mut self) {
+        self.compacted += self.log.len() as u64;
+        self.log = Vec::new();
+        self.restores.clear();
     }
 
     /// A node that starts from its image holds what the others hold.
@@ -75,7 +86,7 @@ impl SimRegion {
         Ok(())
     }
 
-    /// The state that follows from the list alone.
+    /// The state that follows from the log alone, in a region that was never restored.
     pub(crate) fn replayed(&self) -> State {
         let mut state = State::default();
         for (index, proposal) in self.log.iter().enumerate() {

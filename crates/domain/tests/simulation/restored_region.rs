@@ -3,9 +3,9 @@
 
 use super::handovers::{begin_move, key_of};
 use super::imported_keys::imported_everywhere;
+use super::levels::{Levels, PINNED_LEVEL};
 use super::network::Weather;
 use super::promotions::go_on;
-use super::restored_together::world;
 use super::seeds;
 use super::world::World;
 
@@ -16,38 +16,55 @@ const RESTORED: usize = 0;
 
 #[test]
 fn a_restored_region_is_silent_until_it_is_readmitted_and_follows_then() {
-    for seed in seeds_and(5560) {
-        let mut world = council(seed);
-        restore_by_chance(&mut world);
-        world.serve_again(&[RESTORED]);
+    for seed in seeds() {
+        run_with_random_keys(seed, Levels::newest());
     }
 }
 
 /// Few keys that are made by chance get far before the backup.
 #[test]
 fn a_restored_region_follows_where_keys_had_replicas_everywhere_from_the_start() {
-    for seed in seeds_and(6620) {
-        let mut world = council(seed);
-        for home in 0..world.regions.len() {
-            key_of(&mut world, home);
-        }
-        let imported = imported_everywhere(&mut world);
-        if world.prng.chance(50) {
-            begin_move(&mut world, &imported, RESTORED, 1);
-        }
-        restore_by_chance(&mut world);
-        name_former_primaries_lost(&mut world);
-        world.serve_again(&[RESTORED]);
+    for seed in seeds() {
+        run_with_replicated_keys(seed, Levels::newest());
     }
 }
 
-/// With a rare one that once did not settle.
-fn seeds_and(rare: u64) -> impl Iterator<Item = u64> {
-    seeds().into_iter().chain([rare])
+/// tests/README.md describes these histories. Each runs at the level at which it was found, and at the
+/// newest.
+#[test]
+fn regression_seeds_reproduce_their_restores_and_converge() {
+    run_with_random_keys(5_560, Levels::fixed(PINNED_LEVEL)).assert_history(0xc5a8_0307_e375_d894);
+    run_with_replicated_keys(6_620, Levels::fixed(PINNED_LEVEL)).assert_history(0xc518_99fd_a9e5_f676);
+    run_with_random_keys(5_560, Levels::newest());
+    run_with_replicated_keys(6_620, Levels::newest());
 }
 
-fn council(seed: u64) -> World {
-    world(seed, 3 + (seed % 2) as usize)
+fn run_with_random_keys(seed: u64, levels: Levels) -> World {
+    let mut world = council(seed, levels);
+    restore_by_chance(&mut world);
+    world.serve_again(&[RESTORED]);
+    world
+}
+
+fn run_with_replicated_keys(seed: u64, levels: Levels) -> World {
+    let mut world = council(seed, levels);
+    for home in 0..world.regions.len() {
+        key_of(&mut world, home);
+    }
+    let imported = imported_everywhere(&mut world);
+    if world.prng.chance(50) {
+        begin_move(&mut world, &imported, RESTORED, 1);
+    }
+    restore_by_chance(&mut world);
+    name_former_primaries_lost(&mut world);
+    world.serve_again(&[RESTORED]);
+    world
+}
+
+fn council(seed: u64, levels: Levels) -> World {
+    let mut world = World::with_levels(seed, 3 + (seed % 2) as usize, Weather::FAIR, levels);
+    world.form_council();
+    world
 }
 
 fn restore_by_chance(world: &mut World) {

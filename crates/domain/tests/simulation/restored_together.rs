@@ -3,9 +3,8 @@
 use super::founded_anew::found;
 use super::handovers::{begin_move, copy, key_of};
 use super::network::Weather;
-use super::restoring::LEVEL;
 use super::world::World;
-use kms_domain::command::{CreateAccount, RaiseFeatureLevel, ReplicateKey, RotateKey, ScheduleKeyDeletion};
+use kms_domain::command::{CreateAccount, ReplicateKey, RotateKey, ScheduleKeyDeletion};
 use kms_domain::identity::AccountStatus;
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::Role;
@@ -306,10 +305,6 @@ fn a_late_region_knows_that_an_account_was_deleted() {
 pub(super) fn world(seed: u64, regions: usize) -> World {
     let mut world = World::new(seed, regions, Weather::FAIR);
     world.form_council();
-    for here in 0..regions {
-        let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: LEVEL });
-        world.propose_now(here, raise).unwrap();
-    }
     world
 }
 

@@ -4,14 +4,12 @@ use super::losses::member;
 use super::network::{Network, Weather};
 use super::world::{World, hpke_key};
 use kms_domain::command::LiftFence;
+use kms_domain::feature_level::NEW_LIFE_LEVEL;
 use kms_domain::multi_region::{due, ship_record};
 use kms_domain::new_life::{Awaits, NewLife};
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_domain::{Command, State};
-
-/// The newest feature level.
-pub(crate) const LEVEL: u32 = 10;
 
 /// Rounds until every region must have been told all.
 const ROUNDS_MAX: usize = 100;
@@ -19,17 +17,22 @@ const ROUNDS_MAX: usize = 100;
 impl World {
     /// The backup becomes the region's state, in a new life, behind the fence.
     pub(crate) fn restore(&mut self, here: usize, backup: &State) {
+        assert!(
+            self.levels.last() >= NEW_LIFE_LEVEL,
+            "this feature level has no restore"
+        );
         let name = &self.regions[here].name;
         let life = NewLife {
             incarnation: Incarnation(self.prng.bytes()),
             signing_public: self.prng.bytes(),
             signing_private_wrapped: [0; 40].into(),
             hpke_key: hpke_key(name, backup.region().unwrap().hpke_key + 1),
-            feature_level: LEVEL,
+            feature_level: self.levels.last(),
             time: Timestamp(self.now_ms),
         };
         let region = &mut self.regions[here];
         region.state = backup.in_new_life(&life).unwrap();
+        region.restores.insert(region.log.len(), region.state.clone());
         region.signing_public = life.signing_public;
         region.queue.clear();
         region.old_leader = None;

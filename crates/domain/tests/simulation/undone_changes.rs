@@ -4,7 +4,7 @@
 use super::network::Weather;
 use super::world::World;
 use kms_domain::Command;
-use kms_domain::command::{EnableKeyRotation, RaiseFeatureLevel, RotateKey, SettleAside};
+use kms_domain::command::{EnableKeyRotation, RotateKey, SettleAside};
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::{ChangesAside, RotationSetting};
 use std::collections::BTreeMap;
@@ -74,10 +74,6 @@ fn what_nobody_had_heard_is_kept_and_asked_for_again() {
 
 fn world_with_a_key() -> (World, KeyName) {
     let mut world = World::new(1, 3, Weather::FAIR);
-    for here in 0..3 {
-        let level = Command::RaiseFeatureLevel(RaiseFeatureLevel { level: 4 });
-        world.propose_now(here, level).unwrap();
-    }
     world.form_council();
     let command = world.create_key(LOST);
     let Command::CreateKey(create) = &command else {

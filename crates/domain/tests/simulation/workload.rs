@@ -3,7 +3,6 @@
 
 use super::model_reseal::{sign, wrap};
 use super::region::Queued;
-use super::restoring::LEVEL;
 use super::world::{World, hpke_key};
 use kms_domain::command::{
     CreateKey, EnableKeyRotation, NewMaterial, RaiseFeatureLevel, ReplicateKey, RotateKey,
@@ -147,11 +146,7 @@ impl World {
         let there = self.prng.below(self.regions.len());
         let command = match self.prng.below(4) {
             0 => Command::RaiseFeatureLevel(RaiseFeatureLevel {
-                // Some regions stay a level behind the others.
-                level: match 1 + self.prng.below(7) as u32 {
-                    7 if here != there => LEVEL,
-                    level => level,
-                },
+                level: self.next_level(here, here != there),
             }),
             1 => {
                 let region = self.regions[here].region();

@@ -3,11 +3,14 @@
 
 use super::census::Census;
 use super::invariants::Invariants;
+use super::levels::Levels;
 use super::model_reseal::{ModelReseal, Sealed, sign};
 use super::network::{Message, Network, Weather};
-use super::number;
 use super::prng::Prng;
 use super::region::{Queued, SimRegion};
+use super::released_faults::triggers_released_fault;
+use crate::replay::save_candidate;
+use crate::settings::{log_directory, trace_lines_max};
 use kms_domain::command::{Bootstrap, Pulse};
 use kms_domain::council::Resolution;
 use kms_domain::multi_region::{
@@ -16,11 +19,10 @@ use kms_domain::multi_region::{
 use kms_domain::rows::{HpkeKeyRow, WrappingKeyRow};
 use kms_domain::vocabulary::{Incarnation, Principal, RegionName, Timestamp};
 use kms_domain::{Applied, Command, Guard, KmsError, Proposal, Reply, State};
-use std::collections::{BTreeSet, VecDeque};
+use kms_encoding::feature_level_of;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-/// Trace lines kept for a failing seed, where `CONCORD_SIM_TRACE` does not say how many.
-const TRACE_LINES_MAX: usize = 80;
 /// True time at which a simulation starts, in milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
 /// Regions of a simulation, the first ones being used.
@@ -40,16 +42,29 @@ pub(crate) struct World {
     pub(crate) resolutions: Vec<Resolution>,
     /// Regions are named lost by one side alone, and never by a majority.
     pub(crate) glass: bool,
-    trace: VecDeque<TraceLine>,
-    pub(crate) trace_lines_max: usize,
+    pub(crate) levels: Levels,
+    /// A fork reports nothing when it fails: a search holds thousands of them, and reports the path itself.
+    is_fork: bool,
+    /// The last steps, printed when the run fails.
+    trace: VecDeque<String>,
+    trace_lines_max: usize,
 }
 
 impl Drop for World {
     fn drop(&mut self) {
-        if std::thread::panicking() && self.trace_lines_max > 0 {
+        self.save_logs();
+        if self.is_fork {
+            return;
+        }
+        if std::thread::panicking() && self.trace_lines_max == 0 {
+            eprintln!(
+                "--- seed {0} failed; CONCORD_SIM_SEED={0} shows its last steps",
+                self.seed
+            );
+        } else if std::thread::panicking() {
             eprintln!("--- seed {} failed; the last steps were:", self.seed);
             for line in &self.trace {
-                eprintln!("{}", line.text());
+                eprintln!("{line}");
             }
             eprintln!("--- seed {}", self.seed);
         }
@@ -57,9 +72,15 @@ impl Drop for World {
 }
 
 impl World {
-    /// Bootstrapped regions, each pinned in all others.
+    /// Bootstrapped regions, each pinned in all others, at the newest feature level.
     pub(crate) fn new(seed: u64, regions: usize, weather: Weather) -> Self {
+        Self::with_levels(seed, regions, weather, Levels::newest())
+    }
+
+    /// Like [`Self::new`], at other feature levels.
+    pub(crate) fn with_levels(seed: u64, regions: usize, weather: Weather, levels: Levels) -> Self {
         let mut world = Self::resume(seed, Vec::new(), weather);
+        world.levels = levels;
         for name in NAMES.iter().take(regions) {
             world.bootstrap(name.parse().unwrap());
         }
@@ -89,8 +110,10 @@ impl World {
             census: Census::default(),
             resolutions: Vec::new(),
             glass: false,
+            levels: Levels::newest(),
+            is_fork: false,
             trace: VecDeque::new(),
-            trace_lines_max: number("CONCORD_SIM_TRACE").map_or(TRACE_LINES_MAX, |lines| lines as usize),
+            trace_lines_max: trace_lines_max(),
         }
     }
 
@@ -109,12 +132,14 @@ impl World {
             hpke_key: hpke_key(&name, 1),
             signing_public,
             signing_private_wrapped: [0; 40].into(),
-            feature_level: 3,
+            feature_level: self.levels.first(),
         };
         self.regions.push(SimRegion {
             name,
             state: State::default(),
             log: Vec::new(),
+            compacted: 0,
+            restores: BTreeMap::new(),
             queue: VecDeque::new(),
             old_leader: None,
             away: false,
@@ -140,20 +165,60 @@ impl World {
             census: Census::default(),
             resolutions: self.resolutions.clone(),
             glass: self.glass,
+            levels: self.levels,
+            is_fork: true,
             trace: VecDeque::new(),
             trace_lines_max: 0,
         }
     }
 
     pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
-        self.keep(TraceLine::Text(line()));
-    }
-
-    fn keep(&mut self, line: TraceLine) {
-        self.trace.push_back(line);
+        if self.trace_lines_max == 0 {
+            return;
+        }
+        self.trace.push_back(line());
         if self.trace.len() > self.trace_lines_max {
             self.trace.pop_front();
         }
+    }
+
+    /// Saves every complete log for the replay test, if a directory is set for that.
+    fn save_logs(&self) {
+        let Some(directory) = log_directory().filter(|_| self.levels != Levels::Pinned) else {
+            return;
+        };
+        let thread = std::thread::current();
+        let test = thread.name().unwrap_or("simulation");
+        for region in &self.regions {
+            if let Some(Command::Bootstrap(_)) = region.log.first().map(|first| &first.command) {
+                let source = format!("{test}, seed {}, {}", self.seed, region.name);
+                save_candidate(directory, source, &region.log, &region.restores);
+            }
+        }
+    }
+
+    /// Panics unless each region's log, applied again, gives the region's state.
+    pub(crate) fn assert_logs_replay(&self) {
+        for region in &self.regions {
+            assert!(
+                region.replayed() == region.state,
+                "seed {}: the log of {} gives another state",
+                self.seed,
+                region.name
+            );
+        }
+    }
+
+    /// Panics unless a regression seed has run the history for which it is kept. The fingerprint is the next
+    /// random number, which depends on how many the run has drawn.
+    pub(crate) fn assert_history(&self, fingerprint: u64) {
+        assert_eq!(
+            self.prng.clone().next(),
+            fingerprint,
+            "seed {} no longer reproduces its history: keep the workload unchanged for it, or turn the \
+             history into a scripted scenario",
+            self.seed
+        );
     }
 
     pub(crate) fn index_of(&self, name: &RegionName) -> usize {
@@ -178,13 +243,24 @@ impl World {
         self.apply(here, &proposal).result
     }
 
-    /// Applies one proposal in `here` and checks every invariant on what changed.
+    /// Applies one proposal in `here` and checks every invariant on what changed. As in a real node, a
+    /// proposal that needs a higher feature level is refused before it enters the log.
     pub(crate) fn apply(&mut self, here: usize, proposal: &Proposal) -> Applied {
+        let needed = feature_level_of(proposal);
+        if needed > 0 && !self.regions[here].state.has_level(needed) && self.levels != Levels::Pinned {
+            return Applied {
+                result: Err(KmsError::UnsupportedOperation(format!(
+                    "this needs feature level {needed}"
+                ))),
+                effects: Vec::new(),
+                changes: Vec::new(),
+            };
+        }
         let applied = self.regions[here].apply(proposal);
-        self.keep(TraceLine::Applied {
-            region: self.regions[here].name.clone(),
-            command: Box::new(proposal.command.clone()),
-            result: Box::new(applied.result.clone()),
+        let name = self.regions[here].name.clone();
+        self.note(|| {
+            let command: String = format!("{:?}", proposal.command).chars().take(700).collect();
+            format!("{name} applies {command} -> {:?}", applied.result)
         });
         if applied.result.is_err() && !applied.changes.is_empty() {
             panic!("a refused command changed rows");
@@ -319,6 +395,9 @@ impl World {
         let Some(queued) = self.regions[here].queue.pop_front() else {
             return;
         };
+        if triggers_released_fault(&self.regions[here].state, &queued.proposal.command) {
+            return;
+        }
         let applied = self.apply(here, &queued.proposal);
         let Some(shipment) = queued.answers.filter(|_| known) else {
             return;
@@ -351,34 +430,5 @@ pub(crate) fn hpke_key(region: &RegionName, id: u64) -> HpkeKeyRow {
         private_wrapped: [0; 40].into(),
         valid_until: Timestamp(u64::MAX),
         signature: [0; 64].into(),
-    }
-}
-
-/// One step; made into text only when a seed has failed.
-enum TraceLine {
-    Text(String),
-    Applied {
-        region: RegionName,
-        command: Box<Command>,
-        result: Box<Result<Reply, KmsError>>,
-    },
-}
-
-impl TraceLine {
-    fn text(&self) -> String {
-        match self {
-            Self::Text(text) => text.clone(),
-            Self::Applied {
-                region,
-                command,
-                result,
-            } => {
-                let command: String = format!("{command:?}").chars().take(700).collect();
-                match &**result {
-                    Ok(reply) => format!("{region} applies {command} -> {reply:?}"),
-                    Err(error) => format!("{region} applies {command} -> refused: {error}"),
-                }
-            }
-        }
     }
 }

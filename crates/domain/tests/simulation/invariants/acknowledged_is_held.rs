@@ -2,17 +2,26 @@
 //! was taken over may not have heard yet that imported material, which was never current, has been deleted for good.
 
 use super::super::region::SimRegion;
-use super::{Invariant, Seen, copy_in, glass_is_broken, has_ended};
-use kms_domain::key::Key;
+use super::{Invariant, Seen, copy_in, glass_is_broken, has_ended, key_changes};
+use kms_domain::key::{Key, KeyName};
 use kms_domain::multi_region::Role;
 use kms_domain::rows::Row;
+use kms_domain::vocabulary::Incarnation;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-#[derive(Clone)]
-pub(crate) struct AcknowledgedIsHeld;
+#[derive(Default, Clone)]
+pub(crate) struct AcknowledgedIsHeld {
+    /// Every copy that was destroyed. A region's tombstone names only the last incarnation that ended there.
+    destroyed: BTreeSet<(KeyName, Incarnation)>,
+}
 
 impl Invariant for AcknowledgedIsHeld {
     fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
+        for (before, _) in key_changes(seen).filter(|(_, after)| after.is_none()) {
+            let copy = before.and_then(|key| Some((key.name, key.multi_region.as_ref()?.incarnation)));
+            self.destroyed.extend(copy);
+        }
         for change in seen.changes {
             let Some(Row::Material(material)) = &change.after else {
                 continue;
@@ -38,7 +47,8 @@ impl Invariant for AcknowledgedIsHeld {
                     continue;
                 };
                 let held = there.state.material(&material.key, &material.material_id);
-                if held.is_none() && !has_ended(there, &material.key, replica.incarnation) {
+                let was_destroyed = self.destroyed.contains(&(material.key, replica.incarnation));
+                if held.is_none() && !was_destroyed && !has_ended(there, &material.key, replica.incarnation) {
                     return Err(format!(
                         "{} believes that {name} holds a material of {}",
                         seen.here.name, material.key.key_id

@@ -32,7 +32,11 @@ impl Invariant for DeletedStaysDeleted {
                 if seen.here.state.tombstone(&key.name).is_none() {
                     return Err(format!("{} left no tombstone in {here}", key.name.key_id));
                 }
-                if copy.role == Role::Primary {
+                // A lost primary that its successor has abandoned ends alone, even if it never became a
+                // replica.
+                let is_abandoned = seen.here.given_up.contains(&(key.name, copy.incarnation))
+                    && seen.here.state.ended_by(&copy.epoch).is_some();
+                if copy.role == Role::Primary && !is_abandoned {
                     self.keys.insert(key.name);
                 }
             }

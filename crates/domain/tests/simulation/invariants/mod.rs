@@ -73,7 +73,7 @@ impl Invariants {
                 Box::new(materials_only_grow::MaterialsOnlyGrow::default()),
                 Box::new(imported_bytes::ImportedBytes::default()),
                 Box::new(identities_follow_home::IdentitiesFollowHome::default()),
-                Box::new(acknowledged_is_held::AcknowledgedIsHeld),
+                Box::new(acknowledged_is_held::AcknowledgedIsHeld::default()),
                 Box::new(confirmed_stays::ConfirmedStays::default()),
                 Box::new(deleted_stays_deleted::DeletedStaysDeleted::default()),
                 Box::new(regional_state_is_regional::RegionalStateIsRegional),
