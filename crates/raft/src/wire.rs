@@ -70,6 +70,16 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote, Malformed> {
     vote_from_pb(Some(&vote))
 }
 
+/// The commit position of an AppendEntries request, unless it is from another term than the request's leader.
+///
+/// openraft before 0.10.2 can pair a deposed leader's vote with the commit position of its successor (upstream #2245). A
+/// follower that is still in the old term would then apply entries that were never committed. A position in the leader's
+/// own term is always in that leader's log. Ignoring the others delays a follower only until the leader has committed the
+/// first entry of its term. Both ends apply this rule, because either end may be an older version.
+pub(crate) fn commit_of_own_term(leader: &Vote, commit: Option<LogId>) -> Option<LogId> {
+    commit.filter(|commit| term_of(commit) == leader.leader_id.term)
+}
+
 pub(crate) fn store_id_from_pb(bytes: &[u8]) -> Result<StoreId, Malformed> {
     Ok(StoreId(bytes.try_into().map_err(|_| Malformed("store id"))?))
 }

@@ -17,7 +17,9 @@ use super::peer::{CallError, Peer};
 use super::snapshot_sender;
 use crate::state_machine::SnapshotData;
 use crate::type_config::{CommittedLeaderId, Member, NodeId, TypeConfig, Vote};
-use crate::wire::{Malformed, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb};
+use crate::wire::{
+    Malformed, commit_of_own_term, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
+};
 
 /// Makes the connections on which openraft replicates.
 pub(crate) struct NetworkFactory {
@@ -119,7 +121,9 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
             vote: Some(vote_to_pb(&rpc.vote)),
             previous: rpc.prev_log_id.as_ref().map(log_id_to_pb),
             entries: rpc.entries.iter().map(entry_to_pb).collect(),
-            leader_committed: rpc.leader_commit.as_ref().map(log_id_to_pb),
+            leader_committed: commit_of_own_term(&rpc.vote, rpc.leader_commit)
+                .as_ref()
+                .map(log_id_to_pb),
             target_store_id: self.replication.member().store_id.0.to_vec().into(),
         };
         let reply: pb::AppendEntriesResponse = self

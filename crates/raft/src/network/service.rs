@@ -25,7 +25,8 @@ use crate::settings::MESSAGE_BYTES_MAX;
 use crate::state_machine::{RaftSnapshot, SnapshotData};
 use crate::type_config::{NodeId, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{
-    entry_from_pb, log_id_from_pb, log_id_to_pb, stored_membership_from_pb, vote_from_pb, vote_to_pb,
+    commit_of_own_term, entry_from_pb, log_id_from_pb, log_id_to_pb, stored_membership_from_pb, vote_from_pb,
+    vote_to_pb,
 };
 
 /// The longest that a peer may have this node wait on its behalf.
@@ -155,7 +156,7 @@ impl RaftInternal for RaftService {
             vote,
             prev_log_id: message.previous.as_ref().map(log_id_from_pb),
             entries: entries.map_err(malformed)?,
-            leader_commit: message.leader_committed.as_ref().map(log_id_from_pb),
+            leader_commit: commit_of_own_term(&vote, message.leader_committed.as_ref().map(log_id_from_pb)),
         };
         let answer = self.node.core.take_entries(rpc).await.map_err(stopped)?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {

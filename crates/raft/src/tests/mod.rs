@@ -13,6 +13,7 @@ mod reads;
 mod recovery;
 mod region;
 mod snapshots;
+mod stale_commit;
 mod storage_suite;
 mod surviving;
 mod writes;
