@@ -26,6 +26,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kms_domain::Proposal;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::internal::raft::v1::raft_internal_server::RaftInternalServer;
@@ -145,6 +146,8 @@ impl Core {
     }
 }
 
+// Nearly every operation of the server awaits `propose` or `read`. Their futures are boxed so that the compiler does not
+// examine openraft's nested future types again for each operation.
 impl Node {
     /// Proposes a command through the leader, at most one hop away, and waits until it is applied
     /// there. The state machine's refusal is a reply.
@@ -153,8 +156,12 @@ impl Node {
     /// [`ProposeError::Unknown`] if it may still commit; [`ProposeError::Unavailable`] if it was not
     /// appended by `deadline`; [`ProposeError::Overloaded`] if a queue is full, here or on the leader;
     /// [`ProposeError::DiskFull`] for lack of disk space; [`ProposeError::Fatal`] if this node has stopped.
-    pub async fn propose(&self, proposal: &Proposal, deadline: Instant) -> Result<Applied, ProposeError> {
-        self.inner.core.propose(proposal, deadline).await
+    pub fn propose<'a>(
+        &'a self,
+        proposal: &'a Proposal,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Applied, ProposeError>> {
+        Box::pin(self.inner.core.propose(proposal, deadline))
     }
 
     /// Proposes only if this node leads.
@@ -178,8 +185,8 @@ impl Node {
     /// [`ReadError::Unavailable`] if no quorum confirmed a leader by `deadline`;
     /// [`ReadError::Overloaded`] if the queue is full, here or on the leader; [`ReadError::Fatal`] if
     /// this node has stopped.
-    pub async fn read(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
-        self.inner.core.read(deadline).await
+    pub fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<View>, ReadError>> {
+        Box::pin(self.inner.core.read(deadline))
     }
 
     /// The newest local view, for what decides nothing: it may be behind.

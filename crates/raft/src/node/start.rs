@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use futures_util::future::BoxFuture;
 use kms_storage::{DataFolder, ImageOptions, SnapshotOptions, SnapshotStore};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
@@ -55,7 +56,12 @@ impl Node {
     /// # Errors
     /// [`StartError`] if the settings contradict each other, the disk cannot serve this node, or
     /// what is on it cannot be read by this version.
-    pub async fn start(options: NodeOptions) -> Result<Started, StartError> {
+    pub fn start(options: NodeOptions) -> BoxFuture<'static, Result<Started, StartError>> {
+        // Boxed, so that openraft is instantiated in this crate and not again in each crate that starts a node.
+        Box::pin(Self::start_from_disk(options))
+    }
+
+    async fn start_from_disk(options: NodeOptions) -> Result<Started, StartError> {
         let NodeOptions {
             disk,
             dial,

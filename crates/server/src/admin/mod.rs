@@ -80,7 +80,7 @@ impl AdminService {
         carry_out: impl FnOnce(Operating, Q) -> F,
     ) -> Result<Response<R>, Status>
     where
-        Q: Tell,
+        Q: Tell + Sync,
         R: Tell,
         F: Future<Output = Result<R, OperationError>>,
     {

@@ -151,7 +151,7 @@ impl Audit {
     }
 
     /// What a record tells of a request or an answer. On a full disk long ones are named only, so that the room lasts.
-    fn told(&self, thing: &impl Tell) -> Option<Box<RawValue>> {
+    fn told(&self, thing: &dyn Tell) -> Option<Box<RawValue>> {
         let told = thing.tell()?;
         if told.get().len() <= TOLD_BYTES_MAX_WHEN_FULL || !self.room.is_short() {
             return Some(told);

@@ -37,7 +37,7 @@ impl Audit {
     pub(crate) async fn begin<A: Copy + Into<Action>>(
         &self,
         call: &Call<A>,
-        request: Option<&impl Tell>,
+        request: Option<&(dyn Tell + Sync)>,
     ) -> Result<Option<Recording<'_>>, OperationError> {
         let id = call.request_id.as_ref().map(RequestId::as_str);
         if call.action.into() == UNRECORDED || id.is_some_and(|id| Some(id) == self.unrecorded.as_deref()) {
@@ -72,11 +72,11 @@ impl Audit {
 
 impl<'a> Recording<'a> {
     /// Puts on record what became of the call. Its caller is told of an error instead of an answer: when the record is not on the disk.
-    pub(crate) fn end<A: Copy + Into<Action>, R: Tell>(
+    pub(crate) fn end<A: Copy + Into<Action>>(
         mut self,
         call: &Call<A>,
-        outcome: Result<&R, &OperationError>,
-    ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A, R> {
+        outcome: Result<&dyn Tell, &OperationError>,
+    ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
         let is_change = self.under_way.take().is_some();
         let is_made = is_change && outcome.is_ok();
         let entry = {

@@ -21,7 +21,7 @@ async fn carry_out_as<Q, R, F>(
     operation: impl FnOnce(Arc<Call>, Q) -> F,
 ) -> Result<Zeroizing<Vec<u8>>, Refusal>
 where
-    Q: Shape + Members + Tell,
+    Q: Shape + Members + Tell + Sync,
     R: Shape + Tell,
     F: Future<Output = Result<R, OperationError>>,
 {

@@ -20,12 +20,14 @@ pub(crate) async fn answer<A, Q, R, F>(
 ) -> Result<R, OperationError>
 where
     A: Copy + Into<Action>,
-    Q: Tell,
+    Q: Tell + Sync,
     R: Tell,
     F: Future<Output = Result<R, OperationError>>,
 {
     let call = Arc::new(call?);
-    let recording = audit.begin(&call, request.as_ref().ok()).await?;
+    let recording = audit
+        .begin(&call, request.as_ref().ok().map(|request| request as _))
+        .await?;
     let result = match request {
         Err(unreadable) => Err(unreadable),
         Ok(request) => {
@@ -40,7 +42,8 @@ where
         }
     };
     if let Some(recording) = recording {
-        recording.end(&call, result.as_ref()).await?;
+        let written = recording.end(&call, result.as_ref().map(|response| response as _));
+        written.await?;
     }
     result
 }

@@ -149,12 +149,8 @@ impl Region for Node {
         Self::view(self)
     }
 
-    fn propose(
-        &self,
-        proposal: &Proposal,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Applied, ProposeError>> + Send {
-        Self::propose(self, proposal, deadline)
+    async fn propose(&self, proposal: &Proposal, deadline: Instant) -> Result<Applied, ProposeError> {
+        Self::propose(self, proposal, deadline).await
     }
 }
 
