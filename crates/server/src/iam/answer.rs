@@ -1,6 +1,5 @@
 //! What an operation answers: names and values, whatever API writes them.
 
-use chrono::{DateTime, SecondsFormat};
 use kms_domain::vocabulary::Timestamp;
 use serde_json::{Map, Value};
 
@@ -109,8 +108,11 @@ impl From<Vec<Answer>> for Answer {
 impl From<Timestamp> for Answer {
     fn from(time: Timestamp) -> Self {
         let seconds = i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX);
-        let time = DateTime::from_timestamp(seconds, 0).unwrap_or_default();
-        Self::Text(time.to_rfc3339_opts(SecondsFormat::Secs, true))
+        Self::Text(
+            jiff::Timestamp::from_second(seconds)
+                .unwrap_or_default()
+                .to_string(),
+        )
     }
 }
 
