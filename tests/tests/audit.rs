@@ -114,10 +114,10 @@ async fn one_call(kms: &mut Kms, key_id: &str, id: &str, call: u64) -> Result<()
 }
 
 /// Saves all trails of the region, which `kmsctl` verifies meanwhile, and reads them.
-pub(crate) fn events(cluster: &Cluster, name: &str) -> anyhow::Result<Vec<Event<'static>>> {
+pub(crate) fn events(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow::Result<Vec<Event<'static>>> {
     let path = cluster.folder().join(name);
     let out = path.display().to_string();
-    cluster.kmsctl(&["--context", REGION, "audit", "export", "--out", &out])?;
+    cluster.kmsctl(&[&["--context", REGION, "audit", "export", "--out", &out], options].concat())?;
     // As an auditor does who has the file and nothing else.
     let verified = |more: &[&str]| {
         let mut kmsctl = std::process::Command::new(&cluster.binaries().kmsctl);
@@ -206,7 +206,7 @@ async fn every_answered_call_has_one_record_and_every_change_its_intent_whatever
         "only {} calls were answered",
         answered.len()
     );
-    complete(&events(&cluster, "all.jsonl")?, &answered)?;
+    complete(&events(&cluster, "all.jsonl", &[])?, &answered)?;
     figure(
         PROMISE,
         &format!("{} answered calls, each with its record", answered.len()),
@@ -255,7 +255,7 @@ async fn what_is_done_to_a_trail_while_its_node_is_down_is_found_and_named() -> 
         encrypt(&mut kms, &key_id, b"audited").await?;
     }
     cluster.kmsctl(&["keys", "disable", &key_id])?;
-    let all = events(&cluster, "whole.jsonl")?;
+    let all = events(&cluster, "whole.jsonl", &[])?;
     // An outcome that is not known is a copy of its intent, and has to be found by the key.
     let intent = all
         .iter()
@@ -453,7 +453,7 @@ async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> any
     fs::remove_file(&fault)?;
     answered_again("calls to be answered when the disk does not fail").await?;
     let answered = callers.end().await?;
-    let events = events(cluster, "full.jsonl")?;
+    let events = events(cluster, "full.jsonl", &[])?;
     complete(&events, &answered)?;
     figure(
         PROMISE,

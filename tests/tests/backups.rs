@@ -12,7 +12,9 @@ use crate::aws_rust::client;
 use crate::logging::gauge;
 use crate::printed::run;
 use crate::replacement::copy_folder;
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use crate::support::{
+    CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, kmsctl_json, replicate,
+};
 use anyhow::Context;
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::primitives::Blob;
@@ -47,8 +49,7 @@ const HOUR_MS: u64 = 3_600 * 1_000;
 
 fn json(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
     eprintln!("$ kmsctl --context {region} {}", arguments.join(" "));
-    let command = [&["--context", region, "--output", "json"], arguments].concat();
-    Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
+    kmsctl_json(cluster, region, arguments)
 }
 
 fn back_up(cluster: &Cluster, region: &str, name: &str) -> anyhow::Result<(String, Value)> {
@@ -58,8 +59,20 @@ fn back_up(cluster: &Cluster, region: &str, name: &str) -> anyhow::Result<(Strin
 }
 
 pub(crate) fn kmsd(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
+    kmsd_with(cluster, &[], arguments)
+}
+
+fn kmsd_with(
+    cluster: &Cluster,
+    environment: &[(String, String)],
+    arguments: &[&str],
+) -> anyhow::Result<String> {
     eprintln!("$ kmsd {}", arguments.join(" "));
-    let output = Command::new(&cluster.binaries().kmsd).args(arguments).output()?;
+    let mut command = Command::new(&cluster.binaries().kmsd);
+    let output = command
+        .envs(environment.iter().cloned())
+        .args(arguments)
+        .output()?;
     let errors = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "{errors}");
     Ok(String::from_utf8(output.stdout)?)
@@ -108,8 +121,9 @@ pub(crate) async fn restore_on(
     let config = cluster.node(first).config().display().to_string();
     let address = cluster.address(first, Endpoint::Raft);
     let address = address.trim_start_matches("https://");
-    let told = kmsd(
+    let told = kmsd_with(
         cluster,
+        cluster.environment(first),
         &[
             "restore",
             "--config",
@@ -242,13 +256,14 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
         "{wrong}"
     );
     let first = restore(&mut cluster, LOST, ["--from", &file]).await?;
+    // The AWS client signs with the real time, so it must call before the node's clock moves.
+    let aws = client(&cluster, LOST, &credentials)?;
+    Box::pin(is_refused_over_http(&aws, &key, &kept)).await?;
     std::fs::write(
         cluster.node(&first).data().join("fault-clock-offset-ms"),
         PAST_DELETION_MS.to_string(),
     )?;
     is_refused(&cluster, LOST, &key).await?;
-    let aws = client(&cluster, LOST, &credentials)?;
-    Box::pin(is_refused_over_http(&aws, &key, &kept)).await?;
     let shown = json(&cluster, LOST, &["region", "unfence", "--dry-run"])?;
     assert!(
         shown["WaitsFor"]

@@ -85,13 +85,20 @@ async fn one_wrong_clock_deletes_nothing_and_all_clocks_together_delete_what_is_
 }
 
 /// Makes `node` the leader.
-async fn lead(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
+pub(crate) async fn lead(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     until(&format!("{node} to lead"), Duration::from_secs(30), || async {
-        if cluster.leader(REGION).await? == *node {
+        if cluster.leader(&node.region).await? == *node {
             return Ok(());
         }
         let id = node.id.to_string();
-        cluster.kmsctl(&["--context", REGION, "region", "transfer-leader", "--to", &id])?;
+        cluster.kmsctl(&[
+            "--context",
+            &node.region,
+            "region",
+            "transfer-leader",
+            "--to",
+            &id,
+        ])?;
         anyhow::bail!("another node leads still")
     })
     .await

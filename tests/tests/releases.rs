@@ -1,268 +1,179 @@
-//! What released versions stored opens, whole: `tests/releases` has a store of each stored format, and its README says
-//! how another is added.
+//! Data that a release stored opens completely in this version. `tests/releases` has the stores, and its README
+//! explains how to add one.
 //!
-//! The nodes get a clock that goes on from when their store was stopped: what expires, rotates or is deleted with time
-//! has not done so, however old the store is.
+//! These tests do not depend on the date. Certificates are issued anew, and the nodes' clocks continue from the time
+//! when the store was stopped, so nothing has expired, rotated or been deleted.
 
-use crate::clocks::move_clock;
-use crate::support::{CALL, rotation_reaches};
+mod access;
+mod audit;
+mod aws_client;
+mod expected;
+mod keys;
+
+use crate::backups::{kmsd, plan_first, restore_on};
+use crate::disaster::{add_operator, two_operators};
+use crate::support::{kmsctl_json, status};
 use anyhow::Context;
-use aws_sdk_kms::primitives::{DateTime, DateTimeFormat};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use kms_proto::kms::v1::*;
-use kms_tests::aws_profiles::OTHER_ACCOUNT;
-use kms_tests::certificates::{Subject, VALID_FOR};
-use kms_tests::client::{Credentials, Kms};
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::{decrypt, within};
+use aws_client::AwsClient;
+use expected::{assert_contains, object, text, time};
+use kms_tests::files::write_private;
 use kms_tests::names::NodeName;
 use kms_tests::test_cluster::TestCluster;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
-/// What every store's signatures and MACs are of.
-const MESSAGE: &[u8] = b"kept";
-/// Log time moves to the clocks' time only: the clock must be past everything that the store has seen.
-const CLOCK_AHEAD_MS: i64 = 60_000;
 
-fn stores() -> anyhow::Result<Vec<PathBuf>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases");
-    let mut stores = Vec::new();
-    for entry in std::fs::read_dir(&folder)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            stores.push(path);
+/// Each release, with the newest feature level that it supports.
+pub(crate) const RELEASES: [(&str, u32); 2] = [("490e71a", 1), ("76a2c35", 10)];
+
+/// How long after the creation of its newest key a store's clock resumes. This is later than its last log entry.
+const CLOCK_AHEAD_MS: i64 = 120_000;
+
+/// The settings that the stores with access control were created with.
+const SETTINGS: &str =
+    "\n[services]\ns3 = \"arn:aws:iam::444455556666:user/object-store\"\n\n[audit]\nkeep_days = 3650\n";
+
+/// A folder in `tests/releases`.
+struct Store {
+    folder: PathBuf,
+    /// The contents of `expected.json`.
+    expected: Value,
+    /// The difference between the nodes' clocks and the real time.
+    clock_offset_ms: i64,
+}
+
+fn stores_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
+}
+
+impl Store {
+    fn read(release: &str) -> anyhow::Result<Self> {
+        let folder = stores_folder().join(release);
+        let expected: Value = serde_json::from_slice(&fs::read(folder.join("expected.json"))?)?;
+        let keys = object(&expected["east"])?.values();
+        let newest = keys.filter_map(|key| time(&key["key"]["CreationDate"])).max();
+        let newest_ms = newest.context("no key has a creation date")?.as_millisecond();
+        let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
+        Ok(Self {
+            folder,
+            expected,
+            clock_offset_ms: newest_ms + CLOCK_AHEAD_MS - now_ms,
+        })
+    }
+
+    /// Gives a node the store's clock and settings.
+    fn configure(&self, cluster: &mut TestCluster, node: &NodeName) -> anyhow::Result<()> {
+        let offset = self.clock_offset_ms.to_string();
+        cluster.set_environment(node, vec![("CONCORD_FAULT_CLOCK_OFFSET_MS".to_owned(), offset)]);
+        let mut config = OpenOptions::new()
+            .append(true)
+            .open(cluster.node(node).config())?;
+        Ok(config.write_all(SETTINGS.as_bytes())?)
+    }
+}
+
+#[test]
+fn every_stored_release_is_listed() -> anyhow::Result<()> {
+    let mut stored = Vec::new();
+    for entry in stores_folder().read_dir()? {
+        let entry = entry?;
+        if entry.path().is_dir() {
+            stored.push(entry.file_name());
         }
     }
-    stores.sort();
-    anyhow::ensure!(!stores.is_empty(), "{} has no store", folder.display());
-    Ok(stores)
+    stored.sort();
+    let mut listed = RELEASES.map(|(release, _)| release);
+    listed.sort_unstable();
+    assert_eq!(stored, listed);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_each_release_stored_is_there_and_opens() -> anyhow::Result<()> {
-    for store in stores()? {
-        opens(&store)
+    for (release, level) in RELEASES {
+        open_store(&Store::read(release)?, level)
             .await
-            .with_context(|| format!("the store in {}", store.display()))?;
+            .with_context(|| format!("the store of release {release}"))?;
     }
     Ok(())
 }
 
-async fn opens(store: &Path) -> anyhow::Result<()> {
-    let expected: Value = serde_json::from_slice(&std::fs::read(store.join("expected.json"))?)?;
-    let cluster = TestCluster::of_release(store, &[EAST, WEST]).await?;
-    let offset_ms = clock_offset_ms(&expected)?;
+async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
+    let mut cluster = TestCluster::of_release(&store.folder, &[EAST, WEST]).await?;
     for node in cluster.nodes() {
-        move_clock(&cluster, &node, offset_ms)?;
+        store.configure(&mut cluster, &node)?;
     }
     cluster.bring_up().await?;
-    for (region, keys) in [(EAST, &expected["east"]), (WEST, &expected["west"])] {
-        let keys = keys.as_object().context("keys by id")?;
-        anyhow::ensure!(!keys.is_empty(), "no key is expected in {region}");
-        for (id, key) in keys {
-            is_as_it_was(&cluster, region, id, key)
-                .await
-                .with_context(|| format!("key {id} in {region}"))?;
+    let (expected, rights) = (&store.expected, store.expected.get("rights"));
+    for region in [EAST, WEST] {
+        let node = NodeName::new(region, 1);
+        assert_eq!(status(&cluster, &node).await?.feature_level, level, "{region}");
+        if let Some(rights) = rights {
+            audit::check_trail(&cluster, region, &rights["audit"])?;
+            access::check_operator_view(&cluster, region, &rights["operated"][region])?;
         }
+        check_contents(&cluster, store, region).await?;
     }
-    let uses = expected["uses"].as_array().context("a list of uses")?;
-    anyhow::ensure!(!uses.is_empty(), "no use is expected");
-    for used in uses {
-        can_be_used(&cluster, used)
-            .await
-            .with_context(|| format!("{}", used["key"]))?;
+    // Raising the feature level may migrate rows, so everything is checked again afterwards.
+    for region in [EAST, WEST] {
+        cluster.kmsctl(&["--context", region, "region", "raise-feature-level"])?;
+        check_contents(&cluster, store, region).await?;
     }
-    opens_for_the_other_account(&cluster, &expected["other"]).await?;
-    still_replicates(&cluster, &expected).await?;
+    keys::check_other_account(&cluster, &expected["other"]).await?;
+    keys::check_replication(&cluster, expected).await?;
+    if let Some(rights) = rights {
+        audit::check_export(&cluster, &store.folder, &rights["audit"])?;
+        access::check_linked_key(&cluster, &text(&rights["linked"])).await?;
+    }
     cluster.passed();
     Ok(())
 }
 
-/// From now to shortly after the last thing that was stored.
-fn clock_offset_ms(expected: &Value) -> anyhow::Result<i64> {
-    let keys = expected["east"].as_object().into_iter().flatten();
-    let made = keys.filter_map(|(_, key)| time(&key["key"]["CreationDate"]));
-    let last = made.max().context("a key has a date")?.to_millis()?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-    Ok(last + CLOCK_AHEAD_MS - i64::try_from(now)?)
-}
-
-fn time(text: &Value) -> Option<DateTime> {
-    DateTime::from_str(text.as_str()?, DateTimeFormat::DateTimeWithOffset).ok()
-}
-
-async fn is_as_it_was(cluster: &Cluster, region: &str, id: &str, expected: &Value) -> anyhow::Result<()> {
-    let shown = cluster.kmsctl(&["--context", region, "--output", "json", "keys", "describe", id])?;
-    let shown: Value = serde_json::from_str(&shown)?;
-    let mut differences = Vec::new();
-    compare("", &expected["key"], &shown["KeyMetadata"], &mut differences);
-    anyhow::ensure!(differences.is_empty(), "{}", differences.join("; "));
-
-    let mut kms = cluster.kms(&NodeName::new(region, 1))?;
-    let request = ListResourceTagsRequest {
-        key_id: id.to_owned(),
-        ..Default::default()
-    };
-    let tags = kms.list_resource_tags(within(request, CALL)).await?.into_inner();
-    let tags: Vec<[String; 2]> = tags.tags.into_iter().map(|t| [t.tag_key, t.tag_value]).collect();
-    same("tags", &expected["tags"], &serde_json::to_value(tags)?)?;
-
-    let request = ListAliasesRequest {
-        key_id: Some(id.to_owned()),
-        ..Default::default()
-    };
-    let aliases = kms.list_aliases(within(request, CALL)).await?.into_inner();
-    let aliases: Vec<String> = aliases.aliases.into_iter().map(|a| a.alias_name).collect();
-    same("aliases", &expected["aliases"], &serde_json::to_value(aliases)?)?;
-
-    if expected.get("rotation").is_some() {
-        rotates_as_it_did(&mut kms, id, expected).await?;
+/// Checks everything in a region that a backup also contains.
+async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> anyhow::Result<()> {
+    keys::check_region(cluster, region, &store.expected).await?;
+    if let Some(rights) = store.expected.get("rights") {
+        access::check_iam(cluster, region, &rights["iam"])?;
+        let client = AwsClient::new(cluster, region, store.clock_offset_ms)?;
+        access::check_decisions(&client, rights).await?;
     }
     Ok(())
 }
 
-async fn rotates_as_it_did(kms: &mut Kms, id: &str, expected: &Value) -> anyhow::Result<()> {
-    let request = GetKeyRotationStatusRequest {
-        key_id: id.to_owned(),
-    };
-    let status = kms
-        .get_key_rotation_status(within(request, CALL))
-        .await?
-        .into_inner();
-    let status = serde_json::json!([status.key_rotation_enabled, status.rotation_period_in_days]);
-    same("rotation", &expected["rotation"], &status)?;
-    let request = ListKeyRotationsRequest {
-        key_id: id.to_owned(),
-        ..Default::default()
-    };
-    let rotations = kms.list_key_rotations(within(request, CALL)).await?.into_inner();
-    same(
-        "rotations",
-        &expected["rotations"],
-        &rotations.rotations.len().into(),
-    )
-}
+/// The region is restored alone, on a new node, with nothing but its root key and the backup.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
+    let store = Store::read("76a2c35")?;
+    let backup = &store.expected["rights"]["backup"];
+    let file = store.folder.join(text(&backup["file"])).display().to_string();
+    let mut cluster = TestCluster::make("released", &[EAST], 1, |plan| plan.cluster = "local".into()).await?;
+    let root_key = Path::new(EAST).join("root.key");
+    write_private(
+        &cluster.folder().join(&root_key),
+        &fs::read(store.folder.join(&root_key))?,
+    )?;
+    let node = plan_first(&mut cluster, EAST)?;
+    store.configure(&mut cluster, &node)?;
 
-fn same(what: &str, expected: &Value, shown: &Value) -> anyhow::Result<()> {
-    anyhow::ensure!(expected == shown, "{what}: {shown}, not {expected}");
+    let verified = kmsctl_json(&cluster, EAST, &["backup", "verify", &file])?;
+    assert_contains("backup verify", &backup["verify"], &verified)?;
+    let config = cluster.node(&node).config().display().to_string();
+    let opened = kmsd(&cluster, &["verify-backup", "--config", &config, &file])?;
+    let (keys, access_keys) = (&backup["opened"][0], &backup["opened"][1]);
+    assert!(
+        opened.contains(&format!("all {keys} keys and {access_keys} access keys")),
+        "{opened}"
+    );
+
+    restore_on(&cluster, EAST, &node, ["--from", &file]).await?;
+    add_operator(&cluster)?;
+    two_operators(&cluster, EAST, &["region", "unfence"])?;
+    check_contents(&cluster, &store, EAST).await?;
+    cluster.passed();
     Ok(())
-}
-
-/// Everything that was there must be; members that later versions added may be there too.
-fn compare(place: &str, expected: &Value, shown: &Value, differences: &mut Vec<String>) {
-    match (expected, shown) {
-        (Value::Object(members), Value::Object(_)) => {
-            for (name, member) in members {
-                compare(&format!("{place}/{name}"), member, &shown[name], differences);
-            }
-        }
-        _ if expected == shown => {}
-        _ if time(expected).is_some() && time(expected) == time(shown) => {}
-        _ => differences.push(format!("{place}: {shown}, not {expected}")),
-    }
-}
-
-fn bytes(value: &Value) -> anyhow::Result<Vec<u8>> {
-    Ok(STANDARD.decode(value.as_str().context("a text of base64")?)?)
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
-}
-
-/// Opens or verifies, in the region that must be able to, what the release made.
-async fn can_be_used(cluster: &Cluster, used: &Value) -> anyhow::Result<()> {
-    let region = used["region"].as_str().context("a region")?;
-    let mut kms = cluster.kms(&NodeName::new(region, 1))?;
-    let key_id = text(&used["key"]);
-    match used["do"].as_str() {
-        Some("decrypt") => {
-            let context: Option<BTreeMap<String, String>> = serde_json::from_value(used["context"].clone())?;
-            let request = DecryptRequest {
-                ciphertext_blob: Some(bytes(&used["blob"])?),
-                encryption_context: context.unwrap_or_default(),
-                key_id: Some(key_id),
-                encryption_algorithm: used["algorithm"].as_str().map(str::to_owned),
-                ..Default::default()
-            };
-            let opened = kms.decrypt(within(request, CALL)).await?.into_inner();
-            anyhow::ensure!(
-                opened.plaintext == bytes(&used["plain"])?,
-                "it opens to something else"
-            );
-        }
-        Some("verify") => {
-            let request = GetPublicKeyRequest {
-                key_id: key_id.clone(),
-                ..Default::default()
-            };
-            let shown = kms.get_public_key(within(request, CALL)).await?.into_inner();
-            anyhow::ensure!(
-                shown.public_key == bytes(&used["public"])?,
-                "it has another public key"
-            );
-            let request = VerifyRequest {
-                key_id,
-                message: MESSAGE.to_vec(),
-                signature: bytes(&used["signature"])?,
-                signing_algorithm: text(&used["algorithm"]),
-                ..Default::default()
-            };
-            let verified = kms.verify(within(request, CALL)).await?.into_inner();
-            anyhow::ensure!(verified.signature_valid, "the signature is refused");
-        }
-        Some("mac") => {
-            let request = VerifyMacRequest {
-                key_id,
-                message: MESSAGE.to_vec(),
-                mac: bytes(&used["mac"])?,
-                mac_algorithm: "HMAC_SHA_256".to_owned(),
-                ..Default::default()
-            };
-            let verified = kms.verify_mac(within(request, CALL)).await?.into_inner();
-            anyhow::ensure!(verified.mac_valid, "the MAC is refused");
-        }
-        other => anyhow::bail!("this test does not know the use {other:?}"),
-    }
-    Ok(())
-}
-
-/// The second account's administrator opens its ciphertext, and the first's does not.
-async fn opens_for_the_other_account(cluster: &Cluster, other: &Value) -> anyhow::Result<()> {
-    let (key_id, ciphertext) = (text(&other[0]), bytes(&other[1])?);
-    let subject = Subject {
-        dns: "localhost",
-        uri: format!("spiffe://local/account/{OTHER_ACCOUNT}/user/administrator"),
-        valid_for: VALID_FOR,
-    };
-    let folder = cluster.folder().join("callers");
-    let files = cluster.authority("client")?.issue(&folder, "other", &subject)?;
-    let credentials = Credentials {
-        identity: Some((&files.certificate, &files.key)),
-        server_ca: &cluster.client_ca(),
-        server_name: "localhost",
-    };
-    let node = NodeName::new(EAST, 1);
-    let mut kms = Kms::new(credentials.lazy_channel(&cluster.address(&node, Endpoint::Client))?);
-    let opened = decrypt(&mut kms, &ciphertext)
-        .await
-        .with_context(|| format!("key {key_id} of account {OTHER_ACCOUNT}"))?;
-    anyhow::ensure!(!opened.is_empty(), "it opens to nothing");
-    let stranger = decrypt(&mut cluster.kms(&node)?, &ciphertext).await;
-    anyhow::ensure!(stranger.is_err(), "another account opens it too");
-    Ok(())
-}
-
-/// The regions still know and trust each other, and a change of a primary reaches its replica.
-async fn still_replicates(cluster: &Cluster, expected: &Value) -> anyhow::Result<()> {
-    let replicas = expected["west"].as_object().into_iter().flatten();
-    let mut shared = replicas.filter(|(_, key)| key["key"]["MultiRegion"] == true);
-    let (id, _) = shared.next().context("a replica")?;
-    rotation_reaches(cluster, EAST, &NodeName::new(WEST, 1), id, 100).await
 }

@@ -164,6 +164,12 @@ pub(crate) fn log_lines(cluster: &Cluster, node: &NodeName, text: &str) -> anyho
         .collect())
 }
 
+/// Runs `kmsctl` against a region and parses its JSON output.
+pub(crate) fn kmsctl_json(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+    let command = [&["--context", region, "--output", "json"], arguments].concat();
+    Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
+}
+
 /// What `kmsctl iam` answers.
 pub(crate) fn iam(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
     let command = [&["--context", region, "iam"], arguments].concat();

@@ -4,9 +4,12 @@
 mod access;
 
 use crate::audit::{Callers, complete, events};
-use crate::support::{any_kms, create_key, replicate, rotation_reaches, same_state_hash};
+use crate::clocks::lead;
+use crate::releases::RELEASES;
+use crate::support::{any_kms, create_key, replicate, rotation_reaches, same_state_hash, status};
 use access::Access;
 use anyhow::Context;
+use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL};
 use kms_tests::cluster::{Cluster, Plan};
 use kms_tests::ledger::{Writers, count, verify};
 use kms_tests::names::NodeName;
@@ -23,25 +26,10 @@ const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
 const PROMISE: &str = "rolling upgrades";
 
-/// The releases whose server is in the folder that `CONCORD_RELEASED_PROGRAMS` names, as `RELEASE-kmsd-ARCHITECTURE.xz`.
-fn released() -> anyhow::Result<Vec<(String, PathBuf)>> {
-    let Some(folder) = std::env::var_os("CONCORD_RELEASED_PROGRAMS") else {
-        return Ok(Vec::new());
-    };
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(&folder).with_context(|| format!("{}", folder.display()))? {
-        let path = entry?.path();
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
-        if let Some(release) = name.strip_suffix(&format!("-kmsd-{ARCH}.xz")) {
-            found.push((release.to_owned(), path));
-        }
-    }
-    found.sort();
-    Ok(found)
+/// The server of a release: `RELEASE-kmsd-ARCHITECTURE.xz` in the folder that `CONCORD_RELEASED_PROGRAMS` names.
+fn released_binary(release: &str) -> Option<PathBuf> {
+    let folder = PathBuf::from(std::env::var_os("CONCORD_RELEASED_PROGRAMS")?);
+    Some(folder.join(format!("{release}-kmsd-{ARCH}.xz"))).filter(|file| file.is_file())
 }
 
 fn unpack(packed: &Path, to: &Path) -> anyhow::Result<()> {
@@ -64,22 +52,22 @@ async fn change_program(cluster: &Cluster, node: &NodeName, program: &Path) -> a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_that_serves_changes_its_version_node_by_node() -> anyhow::Result<()> {
-    let released = released()?;
-    if released.is_empty() {
-        skipped(
-            PROMISE,
-            "CONCORD_RELEASED_PROGRAMS names no folder with a released server",
-        );
-    }
-    for (release, packed) in released {
-        changes_from(&packed)
+    for (release, level) in RELEASES {
+        let Some(packed) = released_binary(release) else {
+            skipped(
+                PROMISE,
+                &format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}"),
+            );
+            continue;
+        };
+        upgrade_from(release, level, &packed)
             .await
             .with_context(|| format!("from release {release}"))?;
     }
     Ok(())
 }
 
-async fn changes_from(packed: &Path) -> anyhow::Result<()> {
+async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Result<()> {
     let one_in_the_west = |plan: &mut Plan| {
         plan.regions.insert(WEST.to_owned(), [1].into());
     };
@@ -95,7 +83,7 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
     cluster.bring_up().await?;
     let shared = create_key(&mut any_kms(&cluster, EAST)?, true).await?;
     replicate(&cluster, EAST, WEST, &shared).await?;
-    let access = Access::before_users(&cluster).await?;
+    let access = Access::create(&cluster, level).await?;
 
     let writers = Writers::start(&cluster, EAST, 3).await?;
     let nodes = cluster.nodes_of(EAST);
@@ -103,6 +91,7 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
         anyhow::bail!("not three nodes: {nodes:?}");
     };
     change_program(&cluster, first, &new).await?;
+    rotate_leadership(&cluster).await?;
     // A mixed region stands the loss of a node, too.
     let newcomer = start_newcomer(&mut cluster, EAST).await?;
     add_node(&cluster, &newcomer).await?;
@@ -120,7 +109,7 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
     }
     same_state_hash(&cluster, EAST).await?;
     access.before_the_level(&cluster).await?;
-    what_is_new_waits_for_its_feature_level(&cluster, &shared).await?;
+    raise_feature_level(&cluster, level, &shared).await?;
     let newer = access.beside_an_old_region(&cluster).await?;
 
     // From then on a restart node by node loses no record.
@@ -132,7 +121,9 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
     }
     let answered = callers.end().await?;
     anyhow::ensure!(answered.len() > 10, "only {} calls were answered", answered.len());
-    complete(&events(&cluster, "upgraded.jsonl")?, &answered)?;
+    // The trail of the node that was replaced went with its disk.
+    let without_replaced = ["--without", &third.to_string()];
+    complete(&events(&cluster, "upgraded.jsonl", &without_replaced)?, &answered)?;
 
     // The other region follows as it is, and when it is new itself.
     let west = cluster.nodes_of(WEST).remove(0);
@@ -140,23 +131,41 @@ async fn changes_from(packed: &Path) -> anyhow::Result<()> {
     change_program(&cluster, &west, &new).await?;
     rotation_reaches(&cluster, EAST, &west, &shared, 200).await?;
     access.in_both(&cluster, &newer).await?;
-    figure(PROMISE, &format!("{} promises kept", count(&promises)));
+    figure(
+        PROMISE,
+        &format!("from {release}, {} acknowledged writes kept", count(&promises)),
+    );
     cluster.passed();
     Ok(())
 }
 
-/// The old program reads no change of a policy.
-async fn what_is_new_waits_for_its_feature_level(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
+/// Checks that the upgraded nodes keep the release's feature level, and refuse what it lacks, until an operator raises it.
+async fn raise_feature_level(cluster: &Cluster, released_level: u32, key: &str) -> anyhow::Result<()> {
+    let node = cluster.nodes_of(EAST).remove(0);
+    assert_eq!(status(cluster, &node).await?.feature_level, released_level);
     let policy = cluster.kmsctl(&["--context", EAST, "policy", "get", key])?;
     let file = cluster.folder().join("policy.json");
     std::fs::write(&file, policy.replace("key-default-1", "mine"))?;
     let file = file.to_string_lossy();
     let put = ["--context", EAST, "policy", "put", key, &file];
-    let refused = cluster.kmsctl(&put).unwrap_err().to_string();
-    anyhow::ensure!(refused.contains("this needs feature level 2"), "{refused}");
+    if released_level == FIRST_LEVEL {
+        let refused = cluster.kmsctl(&put).unwrap_err().to_string();
+        anyhow::ensure!(refused.contains("this needs feature level 2"), "{refused}");
+    }
     cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
     cluster.kmsctl(&put)?;
     let policy = cluster.kmsctl(&["--context", EAST, "policy", "get", key])?;
     anyhow::ensure!(policy.contains("mine"), "{policy}");
-    same_state_hash(cluster, EAST).await.map(drop)
+    same_state_hash(cluster, EAST).await?;
+    assert_eq!(status(cluster, &node).await?.feature_level, FEATURE_LEVEL);
+    Ok(())
+}
+
+/// Makes each node the leader in turn, so that old and new binaries both replicate to each other under load.
+async fn rotate_leadership(cluster: &Cluster) -> anyhow::Result<()> {
+    for node in cluster.nodes_of(EAST) {
+        lead(cluster, &node).await?;
+        create_key(&mut cluster.kms(&node)?, false).await?;
+    }
+    Ok(())
 }

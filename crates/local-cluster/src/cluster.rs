@@ -211,6 +211,11 @@ impl Cluster {
         self.environment.insert(node.clone(), variables);
     }
 
+    /// The variables that [`Cluster::set_environment`] has set for a node.
+    pub fn environment(&self, node: &NodeName) -> &[(String, String)] {
+        self.environment.get(node).map(Vec::as_slice).unwrap_or_default()
+    }
+
     /// Starts a node, unless it runs.
     ///
     /// # Errors
@@ -218,9 +223,8 @@ impl Cluster {
     pub fn start(&self, node: &NodeName) -> anyhow::Result<()> {
         let files = self.node(node);
         if files.running().is_none() {
-            let environment = self.environment.get(node).map(Vec::as_slice).unwrap_or_default();
             files
-                .start(&self.binaries.kmsd, environment)
+                .start(&self.binaries.kmsd, self.environment(node))
                 .with_context(|| format!("node {node}"))?;
         }
         self.write_endpoints()

@@ -1,9 +1,10 @@
-//! Access keys from before there were users, on their way through an upgrade: each may what it might, and nobody more.
+//! Access keys keep exactly their permissions through an upgrade, including from a release without IAM users.
 
 use super::{EAST, WEST};
 use crate::aws_rust::client;
 use crate::support::{SETTLED, iam, new_user};
 use aws_sdk_kms::error::ProvideErrorMetadata;
+use kms_domain::feature_level::IAM_LEVEL;
 use kms_tests::aws_profiles::AwsCredentials;
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::test_cluster::TestCluster;
@@ -13,8 +14,10 @@ const ALLOWED: &str = "allowed";
 const DENIED: &str = "AccessDeniedException";
 const NOBODY: &str = "UnrecognizedClientException";
 
-/// Administrators, as all were.
+/// Three administrators that the release created.
 pub(super) struct Access {
+    /// Whether the release supports IAM users.
+    release_has_users: bool,
     stays: AwsCredentials,
     demoted: AwsCredentials,
     leaves: AwsCredentials,
@@ -44,10 +47,11 @@ async fn soon(
 }
 
 impl Access {
-    pub(super) async fn before_users(cluster: &TestCluster) -> anyhow::Result<Self> {
+    pub(super) async fn create(cluster: &TestCluster, released_level: u32) -> anyhow::Result<Self> {
         let node = &cluster.nodes_of(EAST)[0];
         let of = |name: &str| cluster.make_access_key(node, format!("arn:aws:iam::{ACCOUNT}:user/{name}"));
         Ok(Self {
+            release_has_users: released_level >= IAM_LEVEL,
             stays: cluster.make_administrator(ACCOUNT).await?,
             demoted: of("demoted").await?,
             leaves: of("leaves").await?,
@@ -63,12 +67,23 @@ impl Access {
     }
 
     pub(super) async fn before_the_level(&self, cluster: &TestCluster) -> anyhow::Result<()> {
-        let refused = iam(cluster, EAST, &["CreateUser", "UserName=early"]).unwrap_err();
-        assert!(refused.to_string().contains("feature level 7"), "{refused}");
+        let created = iam(cluster, EAST, &["CreateUser", "UserName=early"]);
+        if self.release_has_users {
+            created?;
+        } else {
+            let refused = created.unwrap_err();
+            assert!(refused.to_string().contains("feature level 7"), "{refused}");
+        }
         self.all_administer(cluster).await
     }
 
-    /// Gives the access key of a user without rights, which the old program would take for an administrator's.
+    /// How a region at the release's level refuses a user without permissions. A level without users would treat the
+    /// access key as an administrator's, so such a region must not know the key at all.
+    fn refusal_at_released_level(&self) -> &'static str {
+        if self.release_has_users { DENIED } else { NOBODY }
+    }
+
+    /// Changes permissions while the other region runs the release. Returns the access key of a user without any.
     pub(super) async fn beside_an_old_region(&self, cluster: &TestCluster) -> anyhow::Result<AwsCredentials> {
         self.all_administer(cluster).await?;
         let newer = new_user(cluster, EAST, "newer")?;
@@ -90,14 +105,15 @@ impl Access {
         iam(cluster, EAST, &["DeleteUser", "UserName=leaves"])?;
         expect(cluster, EAST, &self.leaves, NOBODY).await?;
         soon(cluster, WEST, &self.leaves, NOBODY).await?;
-        expect(cluster, WEST, &newer, NOBODY).await?;
+        expect(cluster, WEST, &newer, ALLOWED).await.unwrap_err();
+        soon(cluster, WEST, &newer, self.refusal_at_released_level()).await?;
         expect(cluster, WEST, &self.stays, ALLOWED).await?;
         Ok(newer)
     }
 
     /// The other region has the new program, and takes its level now.
     pub(super) async fn in_both(&self, cluster: &TestCluster, newer: &AwsCredentials) -> anyhow::Result<()> {
-        expect(cluster, WEST, newer, NOBODY).await?;
+        expect(cluster, WEST, newer, self.refusal_at_released_level()).await?;
         cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
         until("the other region to know the users", SETTLED, || async {
             // Not for a moment is it otherwise.
