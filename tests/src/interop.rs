@@ -15,10 +15,10 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 /// The slowest answer is a new RSA-4096 key.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
-/// Names the Python that has the packages of `tests/interop/requirements.txt`; `scripts/test` installs them.
+/// Names the Python that has the packages of `tests/interop/requirements.txt`; `scripts/install-test-tools` installs them.
 const PYTHON: &str = "CONCORD_PYTHON";
 
-/// Names the folder with the packages of `tests/interop/javascript`; `scripts/test` installs them.
+/// Names the folder with the packages of `tests/interop/javascript`; `scripts/install-test-tools` installs them.
 const NODE_MODULES: &str = "CONCORD_NODE_MODULES";
 
 /// The Python that has the packages, if one is named.

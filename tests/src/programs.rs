@@ -27,6 +27,7 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
             command.env_remove(name);
         }
     }
+    command.env("AWS_EC2_METADATA_DISABLED", "true");
     command.stdin(Stdio::null()).kill_on_drop(true);
     command
 }

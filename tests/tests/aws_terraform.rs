@@ -30,6 +30,8 @@ impl Terraform<'_> {
             .current_dir(self.folder)
             .env("TF_CLI_CONFIG_FILE", self.folder.join("terraform.rc"))
             .env("TF_IN_AUTOMATION", "yes")
+            .env("CHECKPOINT_DISABLE", "1")
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .envs(self.variables.iter().map(|(name, value)| (*name, value.as_str())))
             .stdin(Stdio::null())
             .output();

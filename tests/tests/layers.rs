@@ -52,16 +52,13 @@ const ONLY_IN: &[(&str, &[&str])] = &[
     ("redb", &["kms-storage"]),
 ];
 
-fn metadata() -> serde_json::Value {
+/// The package in `tests/dependency-features`.
+const FEATURES_PACKAGE: &str = "kms-dependency-features";
+
+fn cargo(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO"))
-        .args([
-            "metadata",
-            "--format-version",
-            "1",
-            "--no-deps",
-            "--offline",
-            "--manifest-path",
-        ])
+        .args(arguments)
+        .args(["--offline", "--manifest-path"])
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml"))
         .output()
         .unwrap();
@@ -70,7 +67,11 @@ fn metadata() -> serde_json::Value {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    serde_json::from_slice(&output.stdout).unwrap()
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn metadata() -> serde_json::Value {
+    serde_json::from_str(&cargo(&["metadata", "--format-version", "1", "--no-deps"])).unwrap()
 }
 
 /// Normal and build dependencies of each member; tests of a crate may use what they like.
@@ -94,7 +95,7 @@ fn no_crate_uses_another_than_the_architecture_allows() {
     let known: BTreeSet<&str> = ALLOWED
         .iter()
         .map(|(name, _)| *name)
-        .chain(["kms-tests", "kms-fuzz"])
+        .chain(["kms-tests", "kms-fuzz", FEATURES_PACKAGE])
         .collect();
     assert_eq!(
         members, known,
@@ -136,4 +137,24 @@ fn pure_crates_have_no_io_among_their_dependencies() {
             );
         }
     }
+}
+
+/// Features only add up, so what holds for this package alone holds for it together with any other package.
+#[test]
+fn partial_builds_use_the_features_of_the_full_build() {
+    let crates_with_features = |selection: &[&str]| -> BTreeSet<String> {
+        let faults = format!("--features={FEATURES_PACKAGE}/faults");
+        let tree = cargo(&[&["tree", "--prefix=none", "--format={p} {f}", &faults], selection].concat());
+        tree.lines()
+            .map(|line| line.trim_end_matches(" (*)").to_owned())
+            .collect()
+    };
+    let full = crates_with_features(&["--workspace"]);
+    let partial = crates_with_features(&["--package", FEATURES_PACKAGE]);
+    let different: Vec<_> = partial.difference(&full).collect();
+    assert!(
+        different.is_empty(),
+        "the full build enables more features in {different:#?}; find the dependency that enables them with `cargo tree \
+         --workspace --edges features --invert CRATE`, and add it to tests/dependency-features/Cargo.toml"
+    );
 }

@@ -23,7 +23,7 @@ pub(super) const MADE_UP_REGION: &str = "made-up";
 /// How long Prometheus may take to see a change: some scrapes on a busy machine.
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 
-/// The folder of Prometheus's programs, if `scripts/test` has it.
+/// The folder of Prometheus's programs, if `scripts/install-test-tools` has unpacked them.
 pub(super) fn programs() -> Option<PathBuf> {
     std::env::var_os("CONCORD_PROMETHEUS").map(PathBuf::from)
 }

@@ -1,0 +1,28 @@
+//! `scripts/check-skips` keeps a missing tool from passing unnoticed in CI.
+
+use kms_tests::scratch::Scratch;
+use std::path::Path;
+use std::process::Command;
+
+#[test]
+fn only_listed_skips_pass() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("skips")?;
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let check = |summary: &str| -> anyhow::Result<(bool, String)> {
+        let file = scratch.path().join("summary");
+        std::fs::write(&file, summary)?;
+        let mut command = Command::new(tests.join("../scripts/check-skips"));
+        let output = command.arg(file).arg(tests.join("allowed-skips.txt")).output()?;
+        Ok((output.status.success(), String::from_utf8(output.stdout)?))
+    };
+    let listed = "failover: 1.2 s\n!!! SKIPPED: Ansible: it is not installed\n";
+    assert_eq!(check("")?, (true, String::new()));
+    assert_eq!(check(listed)?, (true, String::new()));
+    for unlisted in ["power cuts: they need root", "import: Ansible: no Python"] {
+        let (passed, output) = check(&format!("{listed}!!! SKIPPED: {unlisted}\n"))?;
+        assert!(!passed && output.trim_end().ends_with(unlisted), "{output}");
+        assert_eq!(output.lines().count(), 1, "{output}");
+    }
+    scratch.passed();
+    Ok(())
+}
