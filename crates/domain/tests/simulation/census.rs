@@ -78,6 +78,11 @@ impl Census {
         }
     }
 
+    /// Whether everything planned has happened.
+    pub(crate) fn is_complete(&self) -> bool {
+        PLANNED.iter().all(|what| self.0.contains_key(what))
+    }
+
     /// Panics if something planned never happened.
     pub(crate) fn assert_complete(&self) {
         self.assert_has(&PLANNED);

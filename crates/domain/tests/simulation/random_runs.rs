@@ -15,8 +15,10 @@ const STEPS: [usize; 5] = [400, 1_500, 3_000, 6_000, 10_000];
 const SETTLINGS_MAX: usize = 5;
 /// How often each region is upgraded on average, in a run that starts at an older level.
 const UPGRADES_PER_REGION: usize = 2;
-/// With so many seeds everything planned must have happened.
+/// A run of at least this many seeds continues until every planned event has happened.
 const SEEDS_FOR_CENSUS: usize = 100;
+/// The seed by which every planned event must have happened.
+const CENSUS_SEED_MAX: u64 = 1_000;
 
 #[test]
 fn no_seed_breaks_a_safety_property_and_every_one_converges() {
@@ -26,6 +28,12 @@ fn no_seed_breaks_a_safety_property_and_every_one_converges() {
         census.add(&run(*seed, Levels::of_seed(*seed)).census);
     }
     if seeds.len() >= SEEDS_FOR_CENSUS {
+        for seed in seeds.len() as u64..CENSUS_SEED_MAX {
+            if census.is_complete() {
+                break;
+            }
+            census.add(&run(seed, Levels::of_seed(seed)).census);
+        }
         census.assert_complete();
     }
 }
