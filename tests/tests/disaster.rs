@@ -217,11 +217,16 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
 
     let aws = client(&cluster, THIRD, &cluster.make_administrator(ACCOUNT).await?)?;
 
-    // What is foretold changes nothing.
-    let before = cluster.same_state_hash(HEIR, SETTLED).await?;
+    // A dry run writes nothing. It is repeated if background work, such as a pulse, wrote to the log meanwhile.
     let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
-    let foretold = disaster(&cluster, HEIR, &[&ask[..], &["--dry-run"]].concat())?;
-    assert_eq!(before, cluster.same_state_hash(HEIR, SETTLED).await?);
+    let foretold = until("a dry run that leaves the log unchanged", SETTLED, || async {
+        let before = cluster.same_state_hash(HEIR, SETTLED).await?;
+        let foretold = disaster(&cluster, HEIR, &[&ask[..], &["--dry-run"]].concat()).unwrap();
+        let after = cluster.same_state_hash(HEIR, SETTLED).await?;
+        anyhow::ensure!(before == after, "the state went from {before:?} to {after:?}");
+        Ok(foretold)
+    })
+    .await?;
     assert_eq!(foretold["Successors"][0]["Keys"], keys.len() + 1, "{foretold}");
     let refused = disaster(&cluster, HEIR, &[&ask[..], &["--yes"]].concat()).unwrap_err();
     assert!(

@@ -148,7 +148,7 @@ async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> a
 /// The region is restored alone, on a new node, with nothing but its root key and the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
-    let store = Store::read("76a2c35")?;
+    let mut store = Store::read("76a2c35")?;
     let backup = &store.expected["rights"]["backup"];
     let file = store.folder.join(text(&backup["file"])).display().to_string();
     let mut cluster = TestCluster::make("released", &[EAST], 1, |plan| plan.cluster = "local".into()).await?;
@@ -173,6 +173,15 @@ async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
     restore_on(&cluster, EAST, &node, ["--from", &file]).await?;
     add_operator(&cluster)?;
     two_operators(&cluster, EAST, &["region", "unfence"])?;
+    // A restore restarts the waiting period of a pending deletion. Everything else is as it was.
+    for (id, key) in store.expected["east"].as_object_mut().into_iter().flatten() {
+        if let Some(due) = time(&key["key"]["DeletionDate"]) {
+            let shown = kmsctl_json(&cluster, EAST, &["keys", "describe", id])?;
+            let restarted = &shown["KeyMetadata"]["DeletionDate"];
+            assert!(time(restarted) > Some(due), "{restarted} is not after {due}");
+            key["key"]["DeletionDate"] = restarted.clone();
+        }
+    }
     check_contents(&cluster, &store, EAST).await?;
     cluster.passed();
     Ok(())
