@@ -1,11 +1,13 @@
 //! One flipped bit in any file of a node: it is found and named, or without effect. No key and no plaintext is ever another one.
 
+use crate::support::SETTLED;
 use anyhow::Context;
 use kms_tests::cluster::Cluster;
 use kms_tests::ledger::{Promise, Writers, decrypt, verify};
 use kms_tests::names::NodeName;
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{TestCluster, rounds};
+use kms_tests::wait::until;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -85,7 +87,16 @@ async fn a_flipped_bit_is_named_or_without_effect_and_never_gives_another_plaint
     .await?;
     let node = &cluster.nodes_of(REGION)[0];
     let writers = Writers::start(&cluster, REGION, 4).await?;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    let snapshots = cluster.node(node).data().join("snapshots");
+    until("the load to cause a snapshot", SETTLED, || async {
+        let mut files = files_of(&snapshots)?.into_keys();
+        anyhow::ensure!(
+            files.any(|file| file.extension().is_some_and(|e| e == "snapshot")),
+            "there is none"
+        );
+        Ok(())
+    })
+    .await?;
     let promises = writers.stop().await?;
     cluster.stop(node)?;
     let folder = cluster.folder().join(REGION);

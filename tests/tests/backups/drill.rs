@@ -60,10 +60,11 @@ async fn go_on(cluster: &Cluster, work: &Work) -> anyhow::Result<(Vec<u8>, (Stri
         };
         kms.schedule_key_deletion(within(request, CALL)).await?;
     }
-    let hours = AtomicU64::new(0);
+    let began = Instant::now();
     until("the other region to know of all that", SETTLED, || async {
         // The waiting period begins when the region's clock next ticks: the jump that ends it is one after that.
-        let ahead = hours.fetch_add(1, Ordering::Relaxed) * HOUR_MS + PAST_DELETION_MS;
+        // The clock advances with real time rather than with each poll, so a slow machine gets there too.
+        let ahead = PAST_DELETION_MS + began.elapsed().as_secs() * 8 * HOUR_MS;
         for node in cluster.nodes_of(LOST) {
             std::fs::write(
                 cluster.node(&node).data().join("fault-clock-offset-ms"),
