@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 const RELEASES_WITHIN: Duration = Duration::from_secs(300);
 
 /// Nodes of the clusters that run side by side in one process.
-const NODES_AT_ONCE: u32 = 9;
+const NODES_AT_ONCE: u32 = 6;
 
 static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
 
