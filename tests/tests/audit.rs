@@ -114,10 +114,17 @@ async fn one_call(kms: &mut Kms, key_id: &str, id: &str, call: u64) -> Result<()
 }
 
 /// Saves all trails of the region, which `kmsctl` verifies meanwhile, and reads them.
-pub(crate) fn events(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow::Result<Vec<Event<'static>>> {
-    let path = cluster.folder().join(name);
-    let out = path.display().to_string();
+pub(crate) fn export(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow::Result<Vec<Event<'static>>> {
+    let out = cluster.folder().join(name).display().to_string();
     cluster.kmsctl(&[&["--context", REGION, "audit", "export", "--out", &out], options].concat())?;
+    let text = fs::read_to_string(out)?;
+    text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
+}
+
+/// Exports all trails, and verifies the file without the region.
+fn events(cluster: &Cluster, name: &str) -> anyhow::Result<Vec<Event<'static>>> {
+    let events = export(cluster, name, &[])?;
+    let out = cluster.folder().join(name).display().to_string();
     // As an auditor does who has the file and nothing else.
     let verified = |more: &[&str]| {
         let mut kmsctl = std::process::Command::new(&cluster.binaries().kmsctl);
@@ -131,8 +138,7 @@ pub(crate) fn events(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow:
         (verified(&[])?, verified(&["--signed-by", "00"])?),
         (Some(0), Some(8))
     );
-    let text = fs::read_to_string(path)?;
-    text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
+    Ok(events)
 }
 
 /// Whether each answered call has one record, and each change its intent.
@@ -206,7 +212,7 @@ async fn every_answered_call_has_one_record_and_every_change_its_intent_whatever
         "only {} calls were answered",
         answered.len()
     );
-    complete(&events(&cluster, "all.jsonl", &[])?, &answered)?;
+    complete(&events(&cluster, "all.jsonl")?, &answered)?;
     figure(
         PROMISE,
         &format!("{} answered calls, each with its record", answered.len()),
@@ -255,7 +261,7 @@ async fn what_is_done_to_a_trail_while_its_node_is_down_is_found_and_named() -> 
         encrypt(&mut kms, &key_id, b"audited").await?;
     }
     cluster.kmsctl(&["keys", "disable", &key_id])?;
-    let all = events(&cluster, "whole.jsonl", &[])?;
+    let all = events(&cluster, "whole.jsonl")?;
     // An outcome that is not known is a copy of its intent, and has to be found by the key.
     let intent = all
         .iter()
@@ -453,7 +459,7 @@ async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> any
     fs::remove_file(&fault)?;
     answered_again("calls to be answered when the disk does not fail").await?;
     let answered = callers.end().await?;
-    let events = events(cluster, "full.jsonl", &[])?;
+    let events = events(cluster, "full.jsonl")?;
     complete(&events, &answered)?;
     figure(
         PROMISE,

@@ -3,7 +3,7 @@
 
 mod access;
 
-use crate::audit::{Callers, complete, events};
+use crate::audit::{Callers, complete, export};
 use crate::clocks::lead;
 use crate::releases::RELEASES;
 use crate::support::{any_kms, create_key, replicate, rotation_reaches, same_state_hash, status};
@@ -123,7 +123,7 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     anyhow::ensure!(answered.len() > 10, "only {} calls were answered", answered.len());
     // The trail of the node that was replaced went with its disk.
     let without_replaced = ["--without", &third.to_string()];
-    complete(&events(&cluster, "upgraded.jsonl", &without_replaced)?, &answered)?;
+    complete(&export(&cluster, "upgraded.jsonl", &without_replaced)?, &answered)?;
 
     // The other region follows as it is, and when it is new itself.
     let west = cluster.nodes_of(WEST).remove(0);
