@@ -70,8 +70,8 @@ pub(crate) async fn create(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::
     answer.key_metadata.context("CreateKey answers metadata")
 }
 
-/// Repeats a call that makes an RSA key while there is no time for it, in which case nothing was done: such keys are
-/// made at the lowest priority, and on a busy machine one may take longer than a call.
+/// Repeats a call that makes an RSA key while there is no time for it, in which case nothing was done: the search for
+/// primes is random, and on a slow machine it may take longer than a call.
 pub(crate) async fn patiently<T>(mut call: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
     let deadline = Instant::now() + RSA_KEY_WITHIN;
     loop {

@@ -51,7 +51,8 @@ pub async fn encrypt_beside_generation(
     let figure = beside.map(|measured| {
         Figure::rate("Encrypt 1 KiB while RSA-4096 keys are made", &measured)
             .by("without", median(&ratios))
-            .ratio_must_be(Threshold::AtLeast(0.9))
+            // Key generation may use half of the processors.
+            .ratio_must_be(Threshold::AtLeast(0.5))
     });
     let keys = f64::from(made.load(Ordering::Relaxed));
     let made = Figure::plain("RSA-4096 keys made meanwhile", keys, "keys");

@@ -6,7 +6,7 @@ use super::work_pool::WorkPool;
 use crate::errors::OperationError;
 use kms_crypto::CryptoError;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// One of each spec at most; nobody has been given it.
 pub(crate) struct LateKeys<Spec, Key>(Arc<Mutex<BTreeMap<Spec, Key>>>);
@@ -17,8 +17,14 @@ impl<Spec, Key> Default for LateKeys<Spec, Key> {
     }
 }
 
+impl<Spec, Key> Clone for LateKeys<Spec, Key> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
 impl<Spec: Ord + Copy + Send + 'static, Key: Send + 'static> LateKeys<Spec, Key> {
-    /// The one that is there, or one made now.
+    /// Returns the kept key of this spec, or generates one in `pool`.
     pub(crate) async fn take_or_make(
         &self,
         call: &Call,
@@ -26,29 +32,44 @@ impl<Spec: Ord + Copy + Send + 'static, Key: Send + 'static> LateKeys<Spec, Key>
         spec: Spec,
         generate: impl FnOnce() -> Result<Key, CryptoError> + Send + 'static,
     ) -> Result<Key, OperationError> {
-        let late = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&spec);
-        if let Some(late) = late {
+        if let Some(late) = self.take(spec) {
             return Ok(late);
         }
-        let keys = Arc::clone(&self.0);
+        // A retry may wait in the queue while the key of its first attempt is finished.
+        let keys = self.clone();
+        let work = move || keys.take(spec).map_or_else(generate, Ok);
+        let keys = self.clone();
         let keep = move |late: Result<Key, CryptoError>| {
             if let Ok(late) = late {
-                let mut keys = keys.lock().unwrap_or_else(PoisonError::into_inner);
-                keys.entry(spec).or_insert(late);
+                keys.keep(spec, late);
             }
         };
-        Ok(pool.run_or_keep(call, generate, keep).await??)
+        Ok(pool.run_or_keep(call, work, keep).await??)
+    }
+
+    /// Keeps a key for the next caller, unless one of this spec is already kept.
+    pub(crate) fn keep(&self, spec: Spec, key: Key) {
+        self.lock().entry(spec).or_insert(key);
+    }
+
+    /// Whether a key of this spec is kept.
+    pub(crate) fn contains(&self, spec: Spec) -> bool {
+        self.lock().contains_key(&spec)
+    }
+
+    fn take(&self, spec: Spec) -> Option<Key> {
+        self.lock().remove(&spec)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Spec, Key>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::work_pool::GENERATION;
+    use crate::service::work_pool::{GENERATION, SPARE_GENERATION};
     use crate::testing;
     use kms_crypto::KeyMaterial;
     use kms_domain::Operation;
@@ -76,5 +97,26 @@ mod tests {
         let never = || panic!("one is there");
         assert!(keys.take_or_make(&patient, &pool, spec, never).await.is_ok());
         assert!(keys.0.lock().unwrap().is_empty(), "nobody else gets it");
+    }
+
+    #[tokio::test]
+    async fn a_queued_retry_receives_the_key_of_its_first_attempt() {
+        // This pool has one thread on every machine.
+        let (keys, pool) = (LateKeys::default(), WorkPool::new(SPARE_GENERATION));
+        let (finish, may_finish) = std::sync::mpsc::channel::<()>();
+        let (started, has_started) = tokio::sync::oneshot::channel();
+        let call = testing::call(Operation::CreateKey, Duration::from_secs(60));
+        let slowly = move || {
+            started.send(()).unwrap();
+            may_finish.recv().unwrap();
+            Ok("first")
+        };
+        tokio::select! {
+            _ = keys.take_or_make(&call, &pool, (), slowly) => panic!("it cannot finish yet"),
+            _ = has_started => {}
+        }
+        let retry = keys.take_or_make(&call, &pool, (), || Ok("second"));
+        let (key, ()) = tokio::join!(biased; retry, async { finish.send(()).unwrap() });
+        assert_eq!(key, Ok("first"));
     }
 }

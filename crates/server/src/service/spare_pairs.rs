@@ -1,55 +1,53 @@
-//! RSA pairs that wrap key material for import, made ahead of need: whoever asks for one should not wait for it to be
-//! made. One is kept of each spec that was asked for before.
+//! RSA pairs that wrap key material for import. One pair of each requested spec is generated in advance, so
+//! that the next caller does not wait.
 
 use super::call::Call;
-use super::work_pool::WorkPool;
+use super::late_keys::LateKeys;
+use super::work_pool::{SPARE_GENERATION, WorkPool};
 use crate::errors::OperationError;
 use kms_crypto::import::ImportKeyPair;
 use kms_domain::vocabulary::WrappingKeySpec;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-type Spares = BTreeMap<WrappingKeySpec, ImportKeyPair>;
-
-/// Pairs that nobody has been given yet.
-#[derive(Default)]
+/// Pairs that no caller has received yet.
 pub struct SparePairs {
-    spares: Arc<Mutex<Spares>>,
+    spares: LateKeys<WrappingKeySpec, ImportKeyPair>,
+    /// Separate from the callers' pool, so that no caller waits behind a low-priority thread.
+    background: WorkPool,
+}
+
+impl Default for SparePairs {
+    fn default() -> Self {
+        Self {
+            spares: LateKeys::default(),
+            background: WorkPool::new(SPARE_GENERATION),
+        }
+    }
 }
 
 impl SparePairs {
-    /// A pair that nobody else has: the spare one, or one made now. The next is made behind the caller's back.
+    /// Returns the spare pair, or generates one in `pool`, and starts to generate the next spare.
     ///
     /// # Errors
-    /// Those of the pool, when none is spare; when the cryptographic library fails.
+    /// Those of the pool, when there is no spare; when the cryptographic library fails.
     pub(crate) async fn take(
         &self,
         call: &Call,
         pool: &WorkPool,
         spec: WrappingKeySpec,
     ) -> Result<ImportKeyPair, OperationError> {
-        let spare = lock(&self.spares).remove(&spec);
-        let pair = match spare {
-            Some(pair) => pair,
-            None => pool.run(call, move || ImportKeyPair::generate(spec)).await??,
-        };
-        let spares = Arc::clone(&self.spares);
-        // A full queue means that callers wait: then none is made for nobody.
-        let _ = pool.try_enqueue(Box::new(move || refill(&spares, spec)));
+        let generate = move || ImportKeyPair::generate(spec);
+        let pair = self.spares.take_or_make(call, pool, spec, generate).await?;
+        let spares = self.spares.clone();
+        // With a full queue, the next caller generates its own pair.
+        let _ = self.background.try_enqueue(Box::new(move || {
+            if spares.contains(spec) {
+                return;
+            }
+            match generate() {
+                Ok(pair) => spares.keep(spec, pair),
+                Err(error) => tracing::warn!(%error, %spec, "no spare pair for imports"),
+            }
+        }));
         Ok(pair)
     }
-}
-
-fn refill(spares: &Mutex<Spares>, spec: WrappingKeySpec) {
-    if lock(spares).contains_key(&spec) {
-        return;
-    }
-    match ImportKeyPair::generate(spec) {
-        Ok(pair) => drop(lock(spares).insert(spec, pair)),
-        Err(error) => tracing::warn!(%error, %spec, "no spare pair for imports"),
-    }
-}
-
-fn lock(spares: &Mutex<Spares>) -> MutexGuard<'_, Spares> {
-    spares.lock().unwrap_or_else(PoisonError::into_inner)
 }

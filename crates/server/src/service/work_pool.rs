@@ -26,8 +26,10 @@ pub struct Bounds {
 enum Threads {
     /// One for each processor.
     Processors,
-    /// One for every two processors, since even the lowest priority costs the others some of their time.
+    /// One for every two processors, which leaves the other half to all other calls.
     HalfOfProcessors,
+    /// A single thread.
+    One,
 }
 
 impl Threads {
@@ -36,15 +38,25 @@ impl Threads {
         match self {
             Self::Processors => processors,
             Self::HalfOfProcessors => processors.div_ceil(2),
+            Self::One => 1,
         }
     }
 }
 
-/// Making RSA keys, which gives way to everything else.
+/// Generating RSA keys for waiting callers. At a lower priority, these threads would get too little processor
+/// time on a busy machine to meet a deadline.
 pub const GENERATION: Bounds = Bounds {
     name: "rsa-generation",
     threads: Threads::HalfOfProcessors,
     waiting_max: 16,
+    nice: 0,
+};
+
+/// Generating RSA keys that no caller is waiting for.
+pub const SPARE_GENERATION: Bounds = Bounds {
+    name: "rsa-spares",
+    threads: Threads::One,
+    waiting_max: 4,
     nice: 15,
 };
 
@@ -182,6 +194,17 @@ mod tests {
             .run(&call(Duration::from_secs(4)), || 7)
             .await;
         assert_eq!(made, Ok(7));
+    }
+
+    #[tokio::test]
+    async fn work_for_a_waiting_caller_runs_at_normal_priority() {
+        let priority = || rustix::process::getpriority_process(None).expect("a thread has a priority");
+        for bounds in [GENERATION, PRIVATE_OPERATIONS] {
+            let found = WorkPool::new(bounds)
+                .run(&call(Duration::from_secs(4)), priority)
+                .await;
+            assert_eq!(found, Ok(priority()), "{}", bounds.name);
+        }
     }
 
     /// Calls that keep a pool busy until they are let go.
