@@ -11,6 +11,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-crypto", &["kms-domain"]),
     ("kms-proto", &[]),
     ("kms-memory", &[]),
+    ("kms-text", &[]),
     ("kms-encoding", &["kms-domain", "kms-proto"]),
     ("kms-storage", &[]),
     ("kms-backup", &["kms-crypto"]),
@@ -36,12 +37,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kms-storage",
             "kms-raft",
             "kms-replication",
+            "kms-text",
             "kms-trail",
             "kms-local-cluster",
         ],
     ),
-    ("kms-setup", &[]),
-    ("kms-cli", &["kms-backup", "kms-proto", "kms-setup", "kms-trail"]),
+    ("kms-setup", &["kms-text"]),
+    (
+        "kms-cli",
+        &["kms-backup", "kms-proto", "kms-setup", "kms-text", "kms-trail"],
+    ),
     ("kms-local-cluster", &["kms-proto", "kms-setup"]),
 ];
 

@@ -47,6 +47,7 @@ mod no_plaintext;
 mod observing;
 mod older_region;
 mod operations;
+mod operator_files;
 mod operators;
 mod other_region;
 mod packages;

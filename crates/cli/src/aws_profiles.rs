@@ -123,7 +123,7 @@ fn read(path: &Path) -> Result<String, Failure> {
             "{} is no file of AWS profiles",
             path.display()
         ))),
-        Ok(_) => fs::read_to_string(path).map_err(Failure::local(doing())),
+        Ok(_) => kms_text::read(path).map_err(Failure::local(doing())),
     }
 }
 

@@ -1,8 +1,8 @@
 //! kmsctl.toml: which regions there are, where their nodes listen, and with which certificates to go there.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use serde::Deserialize;
 
@@ -50,7 +50,7 @@ pub(crate) struct Context {
 impl Config {
     /// Reads the file at `path`. Relative paths in it are taken from its folder.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = fs::read_to_string(path).map_err(|error| {
+        let text = kms_text::read(path).map_err(|error| {
             Failure::Usage(format!(
                 "cannot read the configuration {}: {error}",
                 path.display()

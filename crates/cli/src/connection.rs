@@ -3,7 +3,6 @@
 
 use std::cell::Cell;
 use std::error::Error;
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -90,7 +89,12 @@ impl Connection {
         invocation_id: Option<String>,
     ) -> Result<Self, Failure> {
         let read = |path: &Path| {
-            fs::read(path).map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))
+            let cannot_read = |reason| Failure::Usage(format!("cannot read {}: {reason}", path.display()));
+            match kms_text::read_pem(path) {
+                Ok(pem) if pem.is_empty() => Err(cannot_read("it contains no PEM section".to_owned())),
+                Ok(pem) => Ok(pem),
+                Err(error) => Err(cannot_read(error.to_string())),
+            }
         };
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(read(files.server_ca)?))

@@ -5,14 +5,13 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kms_text::TextError;
 use rustls_pki_types::pem::{Error, PemObject, SectionKind};
 use zeroize::Zeroizing;
 
 use crate::failure::Failure;
 use crate::{input, payload};
 
-/// Where PEM begins.
-const BEGIN: &[u8] = b"-----BEGIN ";
 /// Base64 letters in a line of PEM.
 const LINE_LETTERS: usize = 64;
 /// The DER tag of SEQUENCE.
@@ -56,11 +55,11 @@ fn write(path: Option<&Path>, label: &str, der: &[u8], form: Form) -> Result<(),
 pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>, Failure> {
     let bytes = payload::read_plain(path, &input::PUBLIC_KEY)?;
     let refuse = |reason: &str| Failure::Usage(format!("{} {reason}", path.display()));
-    let is_pem = bytes.windows(BEGIN.len()).any(|part| part == BEGIN);
-    let der = if is_pem {
-        from_pem(&bytes).map_err(refuse)?
-    } else {
-        bytes.to_vec()
+    let der = match kms_text::normalize_pem(&bytes) {
+        Ok(pem) if !pem.is_empty() => from_pem(pem.as_bytes()).map_err(refuse)?,
+        Ok(_) | Err(TextError::Der) => bytes.to_vec(),
+        Err(TextError::EncryptedKey(_)) => return Err(refuse(PRIVATE_KEY)),
+        Err(error) => return Err(refuse(&format!("is damaged PEM: {error}"))),
     };
     if is_public_key(&der) {
         Ok(der)

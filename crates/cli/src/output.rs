@@ -6,6 +6,7 @@ use std::io::{self, Write};
 
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
+use kms_text::escape_for_terminal;
 use serde_json::Value;
 
 use crate::failure::Failure;
@@ -49,8 +50,9 @@ pub(crate) fn done(format: Format, sentence: &str) -> Result<(), Failure> {
     print(format, &serde_json::json!({}), || sentence.to_owned())
 }
 
-/// Prints `text` and a line end.
+/// Prints `text` and a line end, with terminal controls escaped.
 pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
+    let text = escape_for_terminal(text);
     print_bytes(format!("{}\n", text.trim_end_matches('\n')).as_bytes())
 }
 
@@ -68,7 +70,7 @@ pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
 /// Tells a person something on standard error, which is also where questions and failures go.
 pub(crate) fn tell(text: &str) {
     // Nobody is left to be told when standard error itself fails.
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", escape_for_terminal(text));
 }
 
 /// JSON as kmsctl prints it.
@@ -117,8 +119,8 @@ fn cell(value: Option<&Value>) -> String {
     if text.is_empty() {
         "-".to_owned()
     } else {
-        // Whoever named a key or a program has not to say what a terminal does.
-        text.replace(char::is_control, " ")
+        // A cell stays on one line, and is escaped before the table measures its width.
+        escape_for_terminal(&text.replace(char::is_control, " ")).into_owned()
     }
 }
 

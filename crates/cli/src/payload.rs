@@ -40,8 +40,8 @@ pub(crate) fn read_plain(path: &Path, input: &Input) -> Result<Zeroizing<Vec<u8>
 /// Reads `input` in its encoding from `path`, or from standard input if it is `-`.
 pub(crate) fn read_blob(path: &Path, input: &Input, encoding: Encoding) -> Result<Vec<u8>, Failure> {
     let bytes_max = match encoding {
-        // With room for line ends.
-        Encoding::Base64 => 2 * input.bytes_max,
+        // With room for line ends, and for UTF-16.
+        Encoding::Base64 => 4 * input.bytes_max,
         Encoding::Raw => input.bytes_max,
     };
     let bytes = read(path, bytes_max)?.ok_or_else(|| input.too_long(path))?;
@@ -49,10 +49,11 @@ pub(crate) fn read_blob(path: &Path, input: &Input, encoding: Encoding) -> Resul
         Encoding::Raw => bytes.to_vec(),
         Encoding::Base64 => decode_base64(&bytes).ok_or_else(|| input.not_base64(path))?,
     };
-    if blob.is_empty() {
-        return Err(input.missing(path));
+    match blob.len() {
+        0 => Err(input.missing(path)),
+        length if length > input.bytes_max => Err(input.too_long(path)),
+        _ => Ok(blob),
     }
-    Ok(blob)
 }
 
 /// Refuses to read two things from standard input. `inputs` are the options and where they read from.
@@ -163,11 +164,11 @@ fn new_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
         .map_err(Failure::local(format!("cannot write {}", path.display())))
 }
 
-/// Decodes base64, whatever white space it has.
+/// Decodes base64, whatever white space and text encoding it has.
 fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
-    let letters: Vec<u8> = text
-        .iter()
-        .copied()
+    let letters: Vec<u8> = kms_text::decode(text)
+        .ok()?
+        .bytes()
         .filter(|byte| !byte.is_ascii_whitespace())
         .collect();
     STANDARD.decode(letters).ok()

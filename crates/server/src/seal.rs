@@ -16,6 +16,9 @@ use zeroize::Zeroizing;
 /// Stands before the root key in a file that was made for development; production refuses such a file.
 const DEVELOPMENT_MARK: &[u8] = b"CONCORD KMS DEVELOPMENT ROOT KEY\n";
 
+/// How much of a root key file is read. A valid file is much shorter.
+const READ_BYTES_MAX: usize = 1_024;
+
 /// Why a root key was not made or not loaded. The text never holds key bytes.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
@@ -45,7 +48,10 @@ pub enum SealError {
     #[error("root key file {0} was made for development; production mode refuses it")]
     Development(PathBuf),
     /// The bytes are no root key.
-    #[error("root key file {path}: {source}")]
+    #[error(
+        "root key file {path}: {source}. A root key file is binary: copy it unchanged from another node of \
+         the region, without an editor, a shell variable or base64"
+    )]
     Unusable {
         /// The file.
         path: PathBuf,
@@ -105,13 +111,17 @@ pub fn load(config: &Config) -> Result<RootKey, SealError> {
             mode,
         });
     }
-    // One byte more than the longest file: a longer one is seen, and none is read without end.
-    let mut bytes = Zeroizing::new(vec![0; DEVELOPMENT_MARK.len() + ROOT_FILE_BYTES + 1].into_boxed_slice());
+    let mut bytes = Zeroizing::new(vec![0; READ_BYTES_MAX].into_boxed_slice());
     let length = read_up_to(&mut file, &mut bytes).map_err(io)?;
-    let sealed = match bytes[..length].strip_prefix(DEVELOPMENT_MARK) {
+    let content = match bytes[..length].strip_prefix(DEVELOPMENT_MARK) {
         Some(_) if config.mode == Mode::Production => return Err(SealError::Development(path.to_owned())),
         Some(rest) => rest,
         None => &bytes[..length],
+    };
+    // Editors and `echo` append a line end. The checksum shows whether they changed anything else.
+    let sealed = match content.split_at_checked(ROOT_FILE_BYTES) {
+        Some((sealed, rest)) if rest.trim_ascii().is_empty() => sealed,
+        _ => content,
     };
     FileSeal.unseal(sealed).map_err(|source| SealError::Unusable {
         path: path.to_owned(),
@@ -248,6 +258,18 @@ mod tests {
         init(&config(folder.path(), "development")).unwrap();
         let refusal = load(&config(folder.path(), "production"));
         assert!(matches!(refusal, Err(SealError::Development(_))));
+    }
+
+    #[test]
+    fn a_root_key_file_with_an_added_line_end_loads() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = config(folder.path(), "production");
+        let id = init(&config).unwrap();
+        let intact = std::fs::read(config.seal.path()).unwrap();
+        for line_end in ["\n", "\r\n", "\n\n"] {
+            std::fs::write(config.seal.path(), [&intact, line_end.as_bytes()].concat()).unwrap();
+            assert_eq!(load(&config).unwrap().id(), id);
+        }
     }
 
     #[test]

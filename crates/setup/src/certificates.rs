@@ -60,7 +60,7 @@ impl CertificateFiles {
 
 /// When a certificate in a file expires; `None` if there is none, or none for this name and URI.
 pub fn expires(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
-    let der = CertificateDer::from_pem_file(file).ok()?;
+    let der = read_certificate(file).ok()?;
     let (_, certificate) = X509Certificate::from_der(&der).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
     let address: Option<IpAddr> = dns.parse().ok();
@@ -76,8 +76,14 @@ pub fn expires(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
 
 /// When a certificate in a file expires, whoever it is for; `None` if it cannot be read.
 pub fn ends(file: &Path) -> Option<SystemTime> {
-    let der = CertificateDer::from_pem_file(file).ok()?;
+    let der = read_certificate(file).ok()?;
     Some(end_of(&X509Certificate::from_der(&der).ok()?.1))
+}
+
+fn read_certificate(file: &Path) -> anyhow::Result<CertificateDer<'static>> {
+    Ok(CertificateDer::from_pem_slice(
+        kms_text::read_pem(file)?.as_bytes(),
+    )?)
 }
 
 fn end_of(certificate: &X509Certificate<'_>) -> SystemTime {
@@ -110,8 +116,9 @@ impl Authority {
         let key_file = folder.join(format!("{name}-ca-key.pem"));
         let params = authority_params(name, mark, valid_for);
         let key = if key_file.exists() {
-            KeyPair::from_pem(&std::fs::read_to_string(&key_file)?)
-                .with_context(|| format!("cannot read {}", key_file.display()))?
+            let cannot_read = || format!("cannot read {}", key_file.display());
+            let pem = kms_text::read_pem(&key_file).with_context(cannot_read)?;
+            KeyPair::from_pem(&pem).with_context(cannot_read)?
         } else {
             anyhow::ensure!(
                 !certificate.exists(),
@@ -179,7 +186,7 @@ impl Authority {
     pub fn revoke(&self, revoked: &[&CertificateFiles], list: &Path) -> anyhow::Result<()> {
         let now = SystemTime::now();
         let revoked = revoked.iter().map(|files| {
-            let der = CertificateDer::from_pem_file(&files.certificate)?;
+            let der = read_certificate(&files.certificate)?;
             let (_, certificate) = X509Certificate::from_der(&der)?;
             Ok(RevokedCertParams {
                 serial_number: SerialNumber::from_slice(certificate.raw_serial()),

@@ -103,7 +103,7 @@ impl Plan {
     /// # Errors
     /// What is wrong, in words.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let text = std::fs::read_to_string(path).with_context(|| {
+        let text = kms_text::read(path).with_context(|| {
             format!(
                 "{} cannot be read; it looks like this:\n\n{EXAMPLE}",
                 path.display()

@@ -151,14 +151,14 @@ impl Writer<'_> {
             self.issue(&authority, &tls, listener, dns, &uri)?;
             let trusted = match listener {
                 "replication" => self.replication_authorities()?,
-                _ => std::fs::read_to_string(self.authority(&authority)?.certificate())?,
+                _ => kms_text::read(self.authority(&authority)?.certificate())?,
             };
             self.put(&tls.join(format!("{listener}-ca.pem")), &trusted)?;
         }
         let own_key = folder.join("root.key");
         if own_key.exists() {
             anyhow::ensure!(
-                std::fs::read(&own_key)? == std::fs::read(root_key)?,
+                std::fs::read(&own_key)?.trim_ascii_end() == std::fs::read(root_key)?.trim_ascii_end(),
                 "{} is another root key than {}: if the region is made anew, move the folders of its nodes aside",
                 own_key.display(),
                 root_key.display()
@@ -173,10 +173,11 @@ impl Writer<'_> {
     /// A configuration that an operator may have changed since: a new one comes beside it.
     fn put_beside(&mut self, folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
         let path = folder.join(name);
-        match std::fs::read_to_string(&path) {
-            Ok(there) if there != text => self.put(&folder.join(format!("{name}.new")), text),
+        match std::fs::read(&path) {
+            Ok(there) if there != text.as_bytes() => self.put(&folder.join(format!("{name}.new")), text),
             Ok(_) => Ok(()),
-            Err(_) => self.put(&path, text),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => self.put(&path, text),
+            Err(error) => anyhow::bail!("cannot read {}: {error}", path.display()),
         }
     }
 
@@ -185,7 +186,7 @@ impl Writer<'_> {
         let mut all = String::new();
         for region in self.plan.regions.keys() {
             let authority = self.authority(&format!("{region}-replication"))?;
-            all += &std::fs::read_to_string(authority.certificate())?;
+            all += &kms_text::read(authority.certificate())?;
         }
         Ok(all)
     }
@@ -234,7 +235,7 @@ impl Writer<'_> {
         let caller = format!("spiffe://{cluster}/account/{account}/user/{name}");
         for (authority, file, uri) in [("admin", "operator", operator), ("client", "caller", caller)] {
             self.issue(authority, &folder, file, "localhost", &uri)?;
-            let trusted = std::fs::read_to_string(self.authority(authority)?.certificate())?;
+            let trusted = kms_text::read(self.authority(authority)?.certificate())?;
             self.put(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
         }
         let mut text = "# Written by `kmsctl setup`.\n".to_owned();

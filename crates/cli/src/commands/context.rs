@@ -66,7 +66,7 @@ fn list(session: &Session) -> Result<(), Failure> {
 /// Changes the default in the file, in one step, keeping its mode and all else in it.
 fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
     let doing = || format!("cannot change {}", path.display());
-    let text = fs::read_to_string(path).map_err(Failure::local(doing()))?;
+    let text = kms_text::read(path).map_err(Failure::local(doing()))?;
     let changed = config::with_default_context(&text, name);
     let understood =
         Config::parse(&changed).is_ok_and(|config| config.default_context.as_deref() == Some(name));

@@ -2,7 +2,6 @@
 //! and with its parameters' names, so that AWS's documentation is this command's, too.
 
 use std::collections::BTreeMap;
-use std::fs;
 
 use clap::Args;
 use kms_proto::kms::v1::IamRequest;
@@ -32,7 +31,7 @@ pub(crate) struct Iam {
 fn parameter(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("a parameter is NAME=VALUE")?;
     let value = match value.strip_prefix('@') {
-        Some(file) => fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?,
+        Some(file) => kms_text::read(file).map_err(|error| format!("{file}: {error}"))?,
         None => value.to_owned(),
     };
     Ok((name.to_owned(), value))

@@ -1,6 +1,5 @@
 //! `kmsctl keys`: the life of a key.
 
-use std::fs;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -212,7 +211,7 @@ impl KeysCommand {
 /// Reads a key policy's file.
 pub(crate) fn read_policy(path: Option<&PathBuf>) -> Result<Option<String>, Failure> {
     path.map(|path| {
-        fs::read_to_string(path).map_err(Failure::local(format!(
+        kms_text::read(path).map_err(Failure::local(format!(
             "cannot read the policy {}",
             path.display()
         )))

@@ -137,7 +137,7 @@ fn main() -> ExitCode {
     let Err(error) = run_command() else {
         return ExitCode::SUCCESS;
     };
-    let text = format!("error: {}\n", in_words(&error));
+    let text = format!("error: {}\n", kms_text::escape_for_terminal(&in_words(&error)));
     let (written, done) = mpsc::channel();
     std::thread::spawn(move || written.send(std::io::stderr().write_all(text.as_bytes())));
     // Nobody is left who could be told that it failed.

@@ -350,7 +350,7 @@ impl Config {
     /// When the file cannot be read, has a setting that is unknown, missing or of the wrong type, or one that
     /// cannot be right.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+        let text = kms_text::read(path).map_err(|source| ConfigError::Read {
             path: path.to_owned(),
             source,
         })?;

@@ -104,8 +104,9 @@ impl Lines {
 impl Write for &Lines {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         // One event is one line: nobody who chooses a value in it can make up another.
-        let line = String::from_utf8_lossy(event).trim_end().replace('\n', "\\n");
-        self.enter(line + "\n");
+        let event_text = String::from_utf8_lossy(event);
+        let line = event_text.trim_end().replace('\n', "\\n").replace('\r', "\\r");
+        self.enter(format!("{}\n", kms_text::escape_for_terminal(&line)));
         Ok(event.len())
     }
 
@@ -147,6 +148,14 @@ mod tests {
 
     fn log(mut lines: &Lines, text: &str) {
         lines.write_all(text.as_bytes()).unwrap();
+    }
+
+    #[test]
+    fn control_characters_in_an_event_are_escaped() {
+        let (lines, permit, written) = stalled();
+        log(lines, "agent=\u{9b}2J\u{202e}\rforged\n");
+        permit.send(()).unwrap();
+        assert_eq!(written.recv().unwrap(), "agent=\\u009b2J\\u202e\\rforged\n");
     }
 
     #[test]

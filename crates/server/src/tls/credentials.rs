@@ -108,7 +108,7 @@ impl Credentials {
         let validity = parsed(&files.certificate, &chain[0])?.validity().clone();
         refuse_foreign(files, &chain)?;
         refuse_open_mode(&files.key)?;
-        let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|e| file(&files.key, e.to_string()))?;
+        let key = read_pem(&files.key, "private key")?.swap_remove(0);
         Ok(Self {
             chain,
             key,
@@ -328,13 +328,18 @@ fn refuse_foreign(files: &TlsFiles, chain: &[CertificateDer<'_>]) -> Result<(), 
     Err(file(&files.certificate, problem))
 }
 
-pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let certificates = CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|e| file(path, e.to_string()))?;
-    match certificates.is_empty() {
-        true => Err(file(path, "holds no certificate")),
-        false => Ok(certificates),
+/// Reads the certificates in a PEM file. There is at least one.
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    read_pem(path, "certificate")
+}
+
+/// Reads all sections of one kind from a PEM file. There is at least one; `kind` names them in the error.
+pub(super) fn read_pem<T: PemObject>(path: &Path, kind: &str) -> Result<Vec<T>, TlsError> {
+    let pem = kms_text::read_pem(path).map_err(|error| file(path, error.to_string()))?;
+    let sections: Result<Vec<T>, _> = T::pem_slice_iter(pem.as_bytes()).collect();
+    match sections.map_err(|error| file(path, error.to_string()))? {
+        none if none.is_empty() => Err(file(path, format!("holds no {kind}"))),
+        sections => Ok(sections),
     }
 }
 

@@ -16,6 +16,7 @@ mod term;
 mod tests;
 
 pub use accept::{Connection, Identify, incoming};
+pub(crate) use credentials::certificates;
 pub use credentials::{Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, is_development_ca};
 pub use dial::{NodeDialler, RegionDialler};
 pub use reload::{ReloadingTls, check, reload_periodically};

@@ -3,9 +3,8 @@
 //! One that is out of date goes on counting: what it revokes stays revoked, and nobody else is kept out. One that none of the
 //! CAs has signed makes the files unusable, since whoever put it there believes that it keeps somebody out.
 
-use super::credentials::{TlsError, certificates, file, parsed, provider};
+use super::credentials::{TlsError, certificates, file, parsed, provider, read_pem};
 use rustls_pki_types::CertificateRevocationListDer;
-use rustls_pki_types::pem::PemObject;
 use std::cmp::Reverse;
 use std::path::Path;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
@@ -21,15 +20,10 @@ pub(super) struct RevocationList {
 /// The lists in `path`, which the CAs in `ca` have signed. The newest comes first, because the first one that fits a
 /// certificate decides about it.
 pub(super) fn load(path: &Path, ca: &Path) -> Result<Vec<RevocationList>, TlsError> {
-    let mut lists = CertificateRevocationListDer::pem_file_iter(path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|e| file(path, e.to_string()))?
+    let mut lists = read_pem(path, "revocation list")?
         .into_iter()
         .map(|der| read(path, der))
         .collect::<Result<Vec<_>, _>>()?;
-    if lists.is_empty() {
-        return Err(file(path, "holds no revocation list"));
-    }
     let authorities = certificates(ca)?;
     let authorities = authorities
         .iter()

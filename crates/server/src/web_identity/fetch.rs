@@ -13,7 +13,6 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use kms_domain::limits::KEY_SET_BYTES_MAX;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use serde::Deserialize;
@@ -126,10 +125,7 @@ impl Fetcher {
 /// The authorities that issue certificates to providers: those of a file, or those that the machine trusts.
 fn authorities(file: Option<&Path>) -> Result<RootCertStore, String> {
     let certificates: Vec<CertificateDer<'static>> = match file {
-        Some(path) => {
-            let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-            read.map_err(|error| format!("{}: {error}", path.display()))?
-        }
+        Some(path) => crate::tls::certificates(path).map_err(|error| error.to_string())?,
         None => rustls_native_certs::load_native_certs().certs,
     };
     let mut store = RootCertStore::empty();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -186,7 +186,7 @@ pub(super) async fn export(session: &Session, sources: &Sources, out: &Path) -> 
 fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
     let cannot = || Failure::local(format!("cannot read {}", path.display()));
     let file = File::open(path).map_err(cannot())?;
-    for line in BufReader::new(file).split(b'\n') {
+    for line in kms_text::lines(BufReader::new(file)) {
         verifier.line(&line.map_err(cannot())?);
     }
     Ok(())

@@ -1,0 +1,48 @@
+//! Text at the edges of the programs: files as editors and shells save them, and output for terminals.
+//!
+//! Files may hold secrets, so intermediate buffers are zeroized and errors never quote a file's content.
+
+mod encoding;
+mod pem;
+mod terminal;
+
+pub use encoding::{decode, lines, read};
+pub use pem::{normalize_pem, read_pem};
+pub use terminal::escape_for_terminal;
+
+/// The reason why a file cannot be read as text or as PEM. Line numbers start at 1.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TextError {
+    /// The file has bytes that are not UTF-8, and no byte-order mark for UTF-16.
+    #[error("line {0} is not UTF-8 text; save the file as UTF-8")]
+    NotUtf8(usize),
+    /// The file starts with a byte-order mark for UTF-16, but is not valid UTF-16.
+    #[error("the file starts as UTF-16 but is not valid UTF-16; save it as UTF-8")]
+    DamagedUtf16,
+    /// The file is UTF-16, which [`lines`] does not convert.
+    #[error("the file is UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`")]
+    Utf16,
+    /// The file is binary DER.
+    #[error(
+        "the file is DER, but PEM is needed; convert it with `openssl x509`, `pkey` or `crl` and `-inform DER`"
+    )]
+    Der,
+    /// A PEM section has no first line, so parsers would skip it.
+    #[error("the PEM section that ends in line {0} has no intact -----BEGIN line")]
+    MissingBegin(usize),
+    /// A PEM section has no last line.
+    #[error("the PEM section that begins in line {0} has no intact -----END line")]
+    MissingEnd(usize),
+    /// A certificate is in OpenSSL's own format with trust settings, which parsers would skip.
+    #[error("line {0} begins a TRUSTED CERTIFICATE; convert it to a plain one with `openssl x509`")]
+    TrustedCertificate(usize),
+    /// A private key is protected by a passphrase.
+    #[error("the private key in line {0} is encrypted; remove its passphrase with `openssl pkey`")]
+    EncryptedKey(usize),
+}
+
+impl From<TextError> for std::io::Error {
+    fn from(error: TextError) -> Self {
+        Self::new(std::io::ErrorKind::InvalidData, error)
+    }
+}

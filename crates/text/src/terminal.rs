@@ -1,0 +1,53 @@
+//! Output that may contain text chosen by callers, such as descriptions, tags and user agents.
+
+use std::borrow::Cow;
+
+/// Replaces the characters that control a terminal or reorder a line by `\uXXXX`.
+///
+/// Tabs, line feeds and CRLF stay, and a lone carriage return becomes a line feed. JSON keeps its meaning,
+/// because the other characters can occur only inside its strings.
+pub fn escape_for_terminal(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_unsafe) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    let mut characters = text.chars().peekable();
+    while let Some(character) = characters.next() {
+        match character {
+            '\r' if characters.peek() == Some(&'\n') => escaped.push('\r'),
+            '\r' => escaped.push('\n'),
+            _ if is_unsafe(character) => escaped.push_str(&format!("\\u{:04x}", u32::from(character))),
+            _ => escaped.push(character),
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+fn is_unsafe(character: char) -> bool {
+    match character {
+        '\t' | '\n' => false,
+        // Unicode's Bidi_Control characters, and the line and paragraph separators.
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
+        // C0, DEL and C1.
+        _ => character.is_control(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn controls_are_escaped() {
+        assert_eq!(
+            escape_for_terminal("\u{1b}[2J \u{7f} \u{9b}2J \u{202e}txt \u{2066} over\rwritten"),
+            "\\u001b[2J \\u007f \\u009b2J \\u202etxt \\u2066 over\nwritten"
+        );
+    }
+
+    #[test]
+    fn ordinary_text_in_any_script_is_unchanged() {
+        let text = "מפתח\tمفتاح 鍵 👩\u{200d}💻\r\nsecond line\n";
+        assert_eq!(escape_for_terminal(text), text);
+    }
+}
