@@ -95,12 +95,26 @@ groups:
           summary: "{{ $labels.region }} goes on from an older state than it has had, and uses no key."
           runbook: "`kmsctl --context {{ $labels.region }} region unfence --dry-run` says what it waits for: BACKUP.md."
       - alert: KmsBackupOld
-        expr: min by (region) (kms_backup_age_seconds) > 2 * 86400
+        expr: min by (region) (kms_backup_age_seconds) > 2 * 86400 < +Inf
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "The newest backup of {{ $labels.region }} is {{ $value | humanizeDuration }} old."
           runbook: "The log of the node that leads says why: a full disk, or a folder that is not there. BACKUP.md."
+      - alert: KmsBackupsNotConfigured
+        expr: count by (region) (kms_region_fenced) unless count by (region) (kms_backup_age_seconds)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "No node of {{ $labels.region }} is configured to write backups."
+          runbook: "Add a [backup] section to the configuration of every node: BACKUP.md. Silence this alert if you schedule `kmsctl backup create` yourself."
+      - alert: KmsBackupMissing
+        expr: min by (region) (kms_backup_age_seconds) == +Inf
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup folders of {{ $labels.region }} contain no backup."
+          runbook: "Check that the folder is mounted, and read the leader's log for the reason: BACKUP.md."
       - alert: KmsConnectionsRefused
         expr: sum by (region, instance, listener) (increase(kms_connections_refused_total{reason="identity"}[10m])) > 0
         for: 1m

@@ -28,6 +28,42 @@ async fn a_node_that_does_not_lead_makes_no_backup() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_backup_folder_is_reported_and_created_only_if_allowed() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("missing-folder", &[LOST], 1).await?;
+    let node = cluster.nodes_of(LOST)[0].clone();
+    let config = cluster.node(&node).config().display().to_string();
+    let check = || kmsd(&cluster, &["check-config", "--files", "--config", &config]);
+    let logged = async |text: &str| {
+        until(text, SETTLED, || async {
+            anyhow::ensure!(
+                !crate::support::log_lines(&cluster, &node, text)?.is_empty(),
+                "not logged"
+            );
+            Ok(())
+        })
+        .await
+    };
+    let folder = keep_backups(&cluster, &node, "create_folder = false")?;
+    logged("backup.create_folder is false").await?;
+    assert!(!folder.exists());
+    assert!(gauge(&cluster, &node, "kms_backup_age_seconds")?.is_infinite());
+    let error = check().unwrap_err().to_string();
+    assert!(error.contains("backup.create_folder is false"), "{error}");
+
+    cluster.stop(&node)?;
+    std::fs::write(
+        &config,
+        std::fs::read_to_string(&config)?.replace("create_folder = false", ""),
+    )?;
+    assert!(check()?.contains("warning: backup: the folder"));
+    cluster.start(&node)?;
+    logged("creating the missing backup folder").await?;
+    logged("the region was backed up").await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()> {
     let cluster = TestCluster::start("kept", &[LOST], 1).await?;
     let node = cluster.nodes_of(LOST)[0].clone();

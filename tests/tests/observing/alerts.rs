@@ -55,9 +55,9 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
         return Ok(());
     };
     let cluster = TestCluster::start("alerts", &[HERE, THERE], 3).await?;
-    for node in cluster.nodes_of(HERE) {
+    for node in cluster.nodes() {
         keep_backups(&cluster, &node, "")?;
-        cluster.region_ready(HERE).await?;
+        cluster.region_ready(&node.region).await?;
     }
     let prometheus = Prometheus::start(&programs, &cluster).await?;
     until("regions that are well to raise no alert", SETTLED, || async {
@@ -104,6 +104,15 @@ async fn made_up(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
         }
         prometheus.wait_for(alert, MADE_UP_REGION).await?;
         fired.push(*alert);
+    }
+    // These exclude each other and KmsBackupOld.
+    for (alert, metrics) in [
+        ("KmsBackupsNotConfigured", "kms_region_fenced 0\n"),
+        ("KmsBackupMissing", "kms_backup_age_seconds inf\n"),
+    ] {
+        prometheus.make_up(metrics);
+        prometheus.wait_for(alert, MADE_UP_REGION).await?;
+        fired.push(alert);
     }
     prometheus.make_up("");
     Ok(fired)

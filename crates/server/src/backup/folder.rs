@@ -33,6 +33,7 @@ struct Kept {
     folder: PathBuf,
     prefix: String,
     node_id: u64,
+    create_folder: bool,
 }
 
 impl Kept {
@@ -41,6 +42,7 @@ impl Kept {
             folder: backup.folder.clone(),
             prefix: format!("{}-{}-", running.config.cluster, running.config.region),
             node_id: running.config.node_id,
+            create_folder: backup.create_folder,
         }
     }
 
@@ -64,9 +66,26 @@ impl Kept {
         Some(self.made_until(now).ok()?.pop()?.0)
     }
 
+    /// Creates the folder if it is missing and that is allowed. A missing folder often means a missing mount.
+    fn ensure_folder(&self) -> io::Result<()> {
+        if self.folder.try_exists()? {
+            return Ok(());
+        }
+        if !self.create_folder {
+            let reason = "the folder does not exist, and backup.create_folder is false: mount or create it";
+            return Err(io::Error::new(io::ErrorKind::NotFound, reason));
+        }
+        tracing::warn!(
+            folder = %self.folder.display(),
+            "creating the missing backup folder; if a mount is absent, backups now go to the local disk. \
+             Set backup.create_folder = false to prevent that"
+        );
+        fs::create_dir_all(&self.folder)
+    }
+
     /// Writes one. It has its name only when it is whole and durable.
     fn write(&self, mut pieces: Pieces, now: Timestamp, keep: usize) -> io::Result<PathBuf> {
-        fs::create_dir_all(&self.folder)?;
+        self.ensure_folder()?;
         let path = self
             .folder
             .join(format!("{}{}{EXTENSION}", self.prefix, now.strftime(TIME)));
@@ -196,6 +215,7 @@ mod tests {
             folder: folder.to_owned(),
             prefix: format!("concord-{region}-"),
             node_id: 1,
+            create_folder: true,
         }
     }
 

@@ -209,8 +209,11 @@ fn load(path: &std::path::Path) -> anyhow::Result<Config> {
 fn check_files(config: &Config) -> anyhow::Result<()> {
     memory::protect(Mode::Development)?;
     let found = config.look_at_files();
+    let mut out = std::io::stdout().lock();
+    for warning in &found.warnings {
+        writeln!(out, "warning: {warning}")?;
+    }
     if found.is_running {
-        let mut out = std::io::stdout().lock();
         writeln!(out, "the node runs: its root key was not tried on its data")?;
     }
     anyhow::ensure!(found.problems.is_empty(), "{}", found.problems.join("\n"));

@@ -12,6 +12,8 @@ use kms_storage::{DataFolder, FolderOwner, LogOptions, StorageError};
 pub struct Findings {
     /// What keeps the node from starting, or others from talking to it.
     pub problems: Vec<String>,
+    /// Conditions that do not stop the node, but that the operator may not intend.
+    pub warnings: Vec<String>,
     /// A node runs with the data folder, so that the root key could not be tried on it.
     pub is_running: bool,
 }
@@ -37,6 +39,25 @@ impl Config {
                 && let Err(error) = tls::check(&files, self.mode)
             {
                 found.problems.push(format!("{listener}: {error}"));
+            }
+        }
+        if let Some(ca) = self
+            .web_identity
+            .as_ref()
+            .and_then(|providers| providers.ca.as_ref())
+            && let Err(error) = tls::certificates(ca)
+        {
+            found.problems.push(format!("web_identity: {error}"));
+        }
+        if let Some(backup) = self.backup.as_ref().filter(|backup| !backup.folder.is_dir()) {
+            let missing = format!("backup: the folder {} does not exist", backup.folder.display());
+            match backup.create_folder {
+                true => found
+                    .warnings
+                    .push(format!("{missing}, and the first backup will create it")),
+                false => found
+                    .problems
+                    .push(format!("{missing}, and backup.create_folder is false")),
             }
         }
         match seal::load(self) {

@@ -164,9 +164,16 @@ pub struct Backup {
     /// How many are kept.
     #[serde(default = "Backup::keep")]
     pub keep: usize,
+    /// Whether a missing folder is created, with a warning. Otherwise backups fail until it exists.
+    #[serde(default = "Backup::create_folder")]
+    pub create_folder: bool,
 }
 
 impl Backup {
+    const fn create_folder() -> bool {
+        true
+    }
+
     const fn every_h() -> u32 {
         24
     }
