@@ -15,8 +15,8 @@ use crate::failure::Failure;
 
 /// The metadata entry with the request id.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
-/// A node that does not finish connection and handshake in this time is passed over.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// How long the first round waits for a node's connection and handshake. It doubles with each round.
+const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The pause after all nodes were tried; doubled each round up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -67,6 +67,8 @@ enum Attempt {
         reason: String,
         certificate_refused: bool,
     },
+    /// Connection or handshake timed out: the node has not seen the call, and may only be slow.
+    NotConnected,
     /// The connection broke during the call.
     Broken {
         reason: String,
@@ -104,8 +106,7 @@ impl Connection {
             let wrong = |error: tonic::transport::Error| Failure::Usage(format!("{url}: {}", chain(&error)));
             let endpoint = Endpoint::from_shared(url.clone())
                 .and_then(|endpoint| endpoint.tls_config(tls.clone()))
-                .map_err(wrong)?
-                .connect_timeout(CONNECT_TIMEOUT);
+                .map_err(wrong)?;
             nodes.push(Node {
                 url: url.clone(),
                 endpoint,
@@ -157,7 +158,7 @@ impl Connection {
     }
 
     /// Sends `request` with `send` to the first node that can serve it. Goes round the nodes until the deadline
-    /// while they are unavailable, but only once if none can be reached at all.
+    /// while they are slow or unavailable, but stops after a round in which all of them reject the connection.
     pub(crate) async fn call<Q, R>(
         &self,
         repeat: Repeat,
@@ -173,7 +174,9 @@ impl Connection {
             .unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
         let deadline = Instant::now() + self.timeout;
         let mut pause = FIRST_PAUSE;
+        let mut connect_timeout = FIRST_CONNECT_TIMEOUT;
         let mut last_answer = None;
+        let mut may_be_applied = false;
         loop {
             let mut round = Round::default();
             for (place, node) in self.nodes.iter().enumerate() {
@@ -184,7 +187,10 @@ impl Connection {
                 // Half of what is left for each node but the last, so that one that hangs does not use it all.
                 let more = place + 1 < self.nodes.len() && repeat != Repeat::Unsafe;
                 let share = if more { left / 2 } else { left };
-                match node.attempt(share, &id, request.clone(), &send).await {
+                match node
+                    .attempt(share, connect_timeout, &id, request.clone(), &send)
+                    .await
+                {
                     Ok(answer) => return Ok(answer),
                     Err(Attempt::Answered(status)) => {
                         let failure = Failure::from_status(&status, &node.url, &id, repeat);
@@ -192,25 +198,32 @@ impl Connection {
                         if settled || !is_for_another_node(&failure) {
                             return Err(failure);
                         }
-                        round.somebody_there = true;
+                        round.worth_repeating = true;
                         last_answer = Some(failure);
                     }
                     Err(attempt) => {
-                        let may_have_happened = attempt.may_have_happened();
+                        may_be_applied |= attempt.may_have_happened();
                         round.note(&node.url, attempt);
-                        if may_have_happened && repeat == Repeat::Unsafe {
+                        if may_be_applied && repeat == Repeat::Unsafe {
                             return Err(self.timed_out(id, repeat));
                         }
                     }
                 }
             }
-            if !round.somebody_there && !round.attempts.is_empty() {
-                return Err(self.unreachable(round));
-            }
-            if Instant::now() + pause >= deadline {
-                return Err(last_answer.unwrap_or_else(|| self.timed_out(id, repeat)));
+            let all_rejected = !round.worth_repeating && !round.attempts.is_empty();
+            if all_rejected || Instant::now() + pause >= deadline {
+                return Err(match last_answer {
+                    Some(answer) if !all_rejected => answer,
+                    _ if all_rejected && (round.certificate_refused || repeat == Repeat::Reads) => {
+                        self.unreachable(round)
+                    }
+                    // The caller needs the request id to repeat a change that a node may have applied.
+                    _ if may_be_applied || round.attempts.is_empty() => self.timed_out(id, repeat),
+                    _ => self.unreachable(round),
+                });
             }
             sleep(pause).await;
+            connect_timeout = (connect_timeout * 2).min(self.timeout);
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
@@ -238,24 +251,30 @@ struct Round {
     /// One line for each node that could not be reached.
     attempts: Vec<String>,
     certificate_refused: bool,
-    /// Whether a node was reached, so that another round may help.
-    somebody_there: bool,
+    /// Whether a node was reached or was only slow, so that another round may succeed.
+    worth_repeating: bool,
 }
 
 impl Round {
     fn note(&mut self, url: &str, attempt: Attempt) {
-        self.somebody_there |= attempt.may_have_happened();
-        if let Attempt::NotSent {
-            reason,
-            certificate_refused,
-        }
-        | Attempt::Broken {
-            reason,
-            certificate_refused,
-        } = attempt
-        {
-            self.attempts.push(format!("  {url}: {reason}"));
-            self.certificate_refused |= certificate_refused;
+        self.worth_repeating |= attempt.may_have_happened();
+        match attempt {
+            Attempt::NotConnected => {
+                self.attempts.push(format!("  {url}: no connection in time"));
+                self.worth_repeating = true;
+            }
+            Attempt::NotSent {
+                reason,
+                certificate_refused,
+            }
+            | Attempt::Broken {
+                reason,
+                certificate_refused,
+            } => {
+                self.attempts.push(format!("  {url}: {reason}"));
+                self.certificate_refused |= certificate_refused;
+            }
+            Attempt::TimedOut | Attempt::Answered(_) => {}
         }
     }
 }
@@ -265,13 +284,14 @@ impl Node {
     async fn attempt<Q, R>(
         &self,
         share: Duration,
+        connect_timeout: Duration,
         id: &str,
         message: Q,
         send: &impl AsyncFn(Channel, Request<Q>) -> Result<Response<R>, Status>,
     ) -> Result<R, Attempt> {
         let started = Instant::now();
         let connecting = self.channel.get_or_try_init(|| self.endpoint.connect());
-        let channel = match timeout(share.min(CONNECT_TIMEOUT), connecting).await {
+        let channel = match timeout(share.min(connect_timeout), connecting).await {
             Ok(Ok(channel)) => channel.clone(),
             Ok(Err(error)) => {
                 return Err(Attempt::NotSent {
@@ -279,13 +299,7 @@ impl Node {
                     certificate_refused: is_about_certificates(&error),
                 });
             }
-            Err(_) => {
-                let reason = "no connection in time".to_owned();
-                return Err(Attempt::NotSent {
-                    reason,
-                    certificate_refused: false,
-                });
-            }
+            Err(_) => return Err(Attempt::NotConnected),
         };
         let left = share.saturating_sub(started.elapsed());
         let mut request = Request::new(message);
@@ -324,7 +338,7 @@ impl Attempt {
     /// Whether the node may have received the call, and done it. A refused certificate means that it has not.
     fn may_have_happened(&self) -> bool {
         match self {
-            Self::NotSent { .. } => false,
+            Self::NotSent { .. } | Self::NotConnected => false,
             Self::Broken {
                 certificate_refused, ..
             } => !certificate_refused,
