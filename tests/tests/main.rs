@@ -69,6 +69,7 @@ mod skips;
 mod speaker;
 mod strange_messages;
 mod support;
+mod systemd;
 mod under_way;
 mod upgrade;
 mod web_identity;

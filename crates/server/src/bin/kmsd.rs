@@ -159,6 +159,7 @@ fn in_words(error: &anyhow::Error) -> String {
 fn run_command() -> anyhow::Result<()> {
     match Arguments::parse().command {
         Command::Run { config, while_stdin } => {
+            node::defer_hangup().context("cannot block SIGHUP during startup")?;
             if while_stdin {
                 end_with_stdin();
             }

@@ -10,11 +10,14 @@ mod readiness;
 mod region_time;
 mod run;
 mod shutdown;
+mod signals;
 mod start;
+mod systemd;
 
 pub use error::NodeError;
 pub use readiness::{Readiness, ReadinessStatus};
 pub use run::run;
+pub use signals::defer_hangup;
 pub(crate) use start::{open_copy_of_disk, open_disk_to_restore};
 
 use crate::audit::Audit;

@@ -7,7 +7,7 @@ use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 
 /// The files' modification times and sizes; another stamp means that they are worth reading again.
@@ -152,11 +152,7 @@ fn stamp(files: &TlsFiles) -> Stamp {
 }
 
 /// Looks at the files of all listeners every `period`, and at SIGHUP, for ever.
-///
-/// # Errors
-/// When the signal cannot be subscribed to.
-pub async fn reload_periodically(all: Vec<Arc<ReloadingTls>>, period: Duration) -> std::io::Result<()> {
-    let mut hangup = signal(SignalKind::hangup())?;
+pub async fn reload_periodically(all: Vec<Arc<ReloadingTls>>, period: Duration, mut hangup: Signal) {
     let mut tick = tokio::time::interval(period);
     loop {
         tokio::select! {
