@@ -1,8 +1,11 @@
 //! Sessions: what somebody does with temporary credentials, in the name of a role or of a user.
 
+use crate::Caller;
+use kms_domain::identity::IdentityId;
 use kms_domain::policy_text::PolicyText;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, IamId, Principal, Timestamp};
+use kms_domain::{Guard, State};
 use kms_policy::Fact;
 
 /// A service that acts for a caller who has asked it for something.
@@ -54,6 +57,53 @@ pub struct Lasting {
     pub tag_keys: Vec<String>,
     /// Who has begun the first of them, in that caller's words.
     pub source_identity: Option<String>,
+    /// The access keys, users, roles and accounts that started this session or an earlier one in its chain.
+    /// Blocking any of them ends the session. Deactivating or deleting them does not, as in AWS.
+    pub origins: Vec<IdentityId>,
+}
+
+impl Lasting {
+    /// Records that `caller` starts the session.
+    pub fn add_origin(&mut self, state: &State, caller: &Caller) {
+        match caller {
+            Caller::AccessKey { id, .. } => {
+                let user = state.access_key(id).and_then(|row| row.user);
+                self.origins.push(IdentityId::AccessKey(*id));
+                self.origins.extend(user.map(IdentityId::IamResource));
+            }
+            Caller::Session(session) => {
+                self.origins.push(IdentityId::IamResource(session.of));
+                self.origins.extend(&session.lasting.origins);
+            }
+            Caller::Administrator(_) | Caller::WebIdentity(_) | Caller::Operator(_) => {}
+        }
+        self.origins
+            .push(IdentityId::Account(caller.principal().account()));
+        self.origins.sort_unstable();
+        self.origins.dedup();
+    }
+
+    /// Whether this region has blocked one of the session's origins.
+    pub(crate) fn has_blocked_origin(&self, state: &State) -> bool {
+        self.origins.iter().any(|origin| state.block(origin).is_some())
+    }
+
+    /// Names the origins in a guard, so that a change authorized before a block is not applied after it.
+    pub(crate) fn guard_origins(&self, state: &State, guard: &mut Guard) {
+        for origin in self.origins.iter().copied() {
+            match origin {
+                IdentityId::Account(id) => guard
+                    .accounts
+                    .push((id, state.account(id).map(|row| row.revision))),
+                IdentityId::AccessKey(id) => guard
+                    .access_keys
+                    .push((id, state.access_key(&id).map(|row| row.revision))),
+                IdentityId::IamResource(id) => guard
+                    .iam
+                    .push((id, state.iam_resource(&id).map(|row| row.revision))),
+            }
+        }
+    }
 }
 
 /// A session, as its token says. The role or user in whose name it is must still be there.

@@ -1,14 +1,14 @@
 //! ActForCaller: a service that somebody has asked for something uses keys in that caller's name. It shows the caller's own signed request,
 //! and gets credentials for as long as that request is fresh.
 
-use super::sessions::shown;
+use super::sessions::issue;
 use super::{Answer, Form};
 use crate::errors::OperationError;
 use crate::http::Forwarded;
 use crate::service::authorization::Asked;
 use crate::service::change::Decided;
 use crate::service::{Call, Service, sessions};
-use kms_authz::{Action, Authorized, Caller, Context, Session, Via};
+use kms_authz::{Action, Authorized, Caller, Context, Lasting, Session, Via};
 use kms_crypto::{KeyMaterial, SecretBytes};
 use kms_domain::command::{CreateKey, CreateServiceKey, NewMaterial};
 use kms_domain::identity::IdentityId;
@@ -70,12 +70,14 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
             source_arn: source_arn.clone(),
             source_account: source_account.map(str::to_owned),
         };
-        let session = Session {
+        let mut session = Session {
             id: AccessKeyId::temporary(service.keyring.random_bytes()),
             via: Some(via),
             ends: caller.ends.min(Timestamp(until)),
             ..caller
         };
+        // A block of the service ends the session, too.
+        session.lasting.add_origin(state, &call.context.caller);
         // Nobody is vouched for who is blocked or gone.
         let as_caller = Context {
             caller: Caller::Session(session.clone().into()),
@@ -83,7 +85,8 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         };
         asked.under(&as_caller).caller().map_err(|_| unproven())?;
         let account = session.principal.account();
-        let answer = Answer::one("Credentials", shown(service, state, &session)?)
+        let answer = issue(service, state, &session, 0)?
+            .response
             .with("CallerArn", session.principal.to_string())
             .with("CallerAccount", account.to_string());
         Ok((answer, name, account))
@@ -137,9 +140,9 @@ fn caller_of(
             Some(_) => Err(unproven()),
         };
     }
-    let row = state.access_key(&id).filter(|row| {
-        row.status == AccessKeyStatus::Active && state.block(&IdentityId::AccessKey(id)).is_none()
-    });
+    let row = state
+        .access_key(&id)
+        .filter(|row| row.status == AccessKeyStatus::Active);
     let row = row.ok_or_else(unproven)?;
     let secret = service.keyring.open_access_key_secret(state, row)?;
     let session = Session {
@@ -149,7 +152,10 @@ fn caller_of(
         name: String::new(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
-        lasting: Default::default(),
+        lasting: Lasting {
+            origins: vec![IdentityId::AccessKey(id)],
+            ..Lasting::default()
+        },
         tags: Default::default(),
         federated: None,
         via: None,

@@ -1,12 +1,16 @@
 //! STS: AssumeRole, AssumeRoleWithWebIdentity and GetSessionToken, which begin sessions.
 
+mod parameters;
+
+pub(crate) use parameters::{check_sts_parameters, role_arn};
+
 use super::acting::{ACT_FOR_CALLER, act_for_caller};
 use super::attached_policies::policy_with_arn;
 use super::editing::no_policy;
 use super::{Answer, Form};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use crate::service::sessions::{SESSION_SECONDS_MAX, credentials};
+use crate::service::sessions::{SESSION_SECONDS_MAX, TOKEN_CHARS_MAX, credentials};
 use crate::service::{Call, Service};
 use kms_authz::key_policy::{principal_named, read_policy};
 use kms_authz::{Action, Caller, Lasting, Parameter, Parameters, Session};
@@ -17,6 +21,7 @@ use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_policy::{Kind, counted_length};
+use parameters::{SESSION_NAME_CHARS, SOURCE_IDENTITY_CHARS, check_name, minimum_token_size};
 
 /// Characters of a session policy.
 const POLICY_CHARS_MAX: usize = 2_048;
@@ -58,13 +63,10 @@ pub(crate) async fn begin_session(
     call: &Call<StsOperation>,
     form: &Form,
 ) -> Result<Answer, OperationError> {
-    form.check_lists()?;
+    check_sts_parameters(call.action.0, form)?;
     match (call.action.0, &call.context.caller) {
         (ACT_FOR_CALLER, _) => act_for_caller(service, call, form).await,
         ("GetSessionToken", _) => get_session_token(service, call, form).await,
-        (_, Caller::WebIdentity(_)) if form.get("SourceIdentity").is_some() => {
-            Err(KmsError::Validation("SourceIdentity is a parameter of AssumeRole alone".into()).into())
-        }
         (_, Caller::WebIdentity(identity)) => {
             let tags: Vec<_> = identity.tags.clone().into_iter().collect();
             let begun = assume_role(service, call, form, tags_from_list(&tags)?).await?;
@@ -73,8 +75,16 @@ pub(crate) async fn begin_session(
                 .with("Provider", identity.provider.to_string())
                 .with("Audience", identity.audience.as_str()))
         }
-        _ => assume_role(service, call, form, form.tags()?).await,
+        _ => assume_role(service, call, form, requested_tags(form)?).await,
     }
+}
+
+/// The session tags of an AssumeRole request. STS reports bad tags under another code than IAM does.
+fn requested_tags(form: &Form) -> Result<Tags, OperationError> {
+    form.tags().map_err(|error| match error {
+        OperationError::Kms(KmsError::Tag(text)) => OperationError::InvalidParameterValue(text.to_string()),
+        other => other,
+    })
 }
 
 async fn assume_role(
@@ -83,8 +93,9 @@ async fn assume_role(
     form: &Form,
     mut tags: Tags,
 ) -> Result<Answer, OperationError> {
-    let (arn, name) = (form.required("RoleArn")?, form.required("RoleSessionName")?);
-    check_name("RoleSessionName", name)?;
+    let (arn, name) = (role_arn(form)?, form.required("RoleSessionName")?);
+    check_name("roleSessionName", name, SESSION_NAME_CHARS)?;
+    let token_chars_min = minimum_token_size(form)?;
     let chained = match &call.context.caller {
         Caller::Session(session) if session.of.kind() == IamKind::Role => Some(&**session),
         _ => None,
@@ -98,7 +109,7 @@ async fn assume_role(
     let own_policy = session_policy(form)?;
     let mut parameters = Parameters::default();
     parameters.add("sts:rolesessionname", Parameter::One(name.to_owned().into()));
-    if let Some(id) = form.get("ExternalId") {
+    if let Some(id) = form.get("ExternalId").filter(|id| !id.is_empty()) {
         parameters.add("sts:externalid", Parameter::One(id.to_owned().into()));
     }
     if let Some(identity) = &lasting.source_identity {
@@ -121,11 +132,16 @@ async fn assume_role(
         let state = allowed.state();
         let role = principal_named(state, arn).filter(|row| row.kind() == IamKind::Role);
         let role = role.ok_or_else(|| KmsError::AccessDenied("There is no such role.".into()))?;
-        let longest = chained.map_or(role.session_seconds_max, |_| ROLE_SECONDS.1);
-        if seconds > longest {
+        if chained.is_some() && seconds > ROLE_SECONDS.1 {
+            let text = "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.";
+            return Err(KmsError::Validation(text.into()).into());
+        }
+        if seconds > role.session_seconds_max {
             let text = "The requested DurationSeconds exceeds the MaxSessionDuration set for this role.";
             return Err(KmsError::Validation(text.into()).into());
         }
+        let mut lasting = lasting.clone();
+        lasting.add_origin(state, &call.context.caller);
         let principal = role.session_arn(name);
         let session = Session {
             id,
@@ -137,7 +153,7 @@ async fn assume_role(
             policies: own_policy.iter().cloned().collect(),
             managed_policies: managed_policies(state, role, form)?,
             tags: tags.clone(),
-            lasting: lasting.clone(),
+            lasting,
             federated: match &call.context.caller {
                 Caller::WebIdentity(identity) => Some(identity.federated()),
                 _ => None,
@@ -147,31 +163,20 @@ async fn assume_role(
             ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
         let role_user = Answer::one("AssumedRoleId", format!("{}:{name}", role.id)).with("Arn", principal);
-        let mut answer = Answer::one("Credentials", shown(service, state, &session)?);
+        let issued = issue(service, state, &session, token_chars_min)?;
+        let mut answer = issued.response.with("PackedPolicySize", issued.token_percent);
         if let Some(identity) = session.lasting.source_identity {
             answer = answer.with("SourceIdentity", identity);
         }
-        Ok(answer
-            .with("AssumedRoleUser", role_user)
-            .with("PackedPolicySize", 0_usize))
+        Ok(answer.with("AssumedRoleUser", role_user))
     };
     service.look(call, begin).await
 }
 
-fn check_name(parameter: &str, name: &str) -> Result<(), KmsError> {
-    let is_name = |b: u8| b.is_ascii_alphanumeric() || b"_+=,.@-".contains(&b);
-    match (2..=64).contains(&name.len()) && name.bytes().all(is_name) {
-        true => Ok(()),
-        false => Err(KmsError::Validation(format!(
-            "{parameter} has 2 to 64 letters, digits and _ + = , . @ -"
-        ))),
-    }
-}
-
 /// What a new session passes on: what is asked for, and what it gets from the one in which it is `chained`, which it cannot change. Those tags
 /// are added to its own.
-fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<Lasting, KmsError> {
-    let refused = |text: &str| KmsError::Validation(text.into());
+fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<Lasting, OperationError> {
+    let refused = |text: &str| OperationError::InvalidParameterValue(text.into());
     let keys: Vec<_> = tags.keys().map(|own| (own.to_lowercase(), own)).collect();
     let own = |name: &str| {
         let small = name.to_lowercase();
@@ -180,7 +185,8 @@ fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<La
     let mut lasting = chained.map(|before| before.lasting.clone()).unwrap_or_default();
     if lasting.tag_keys.iter().any(|name| own(name).is_some()) {
         return Err(refused(
-            "A tag has the key of a transitive tag of the calling session.",
+            "One of the specified transitive tag keys can't be set because it conflicts with a transitive tag key \
+             from the calling session.",
         ));
     }
     let before = chained.into_iter().flat_map(|before| before.tags.clone());
@@ -188,15 +194,18 @@ fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<La
         .filter(|(name, _)| lasting.tag_keys.contains(name))
         .collect();
     for name in form.list("TransitiveTagKeys") {
-        let name = own(name)
-            .ok_or_else(|| refused("A transitive tag key must be included in the requested tags."))?;
+        let name = own(name).ok_or_else(|| {
+            refused("The specified transitive tag key must be included in the requested tags.")
+        })?;
         lasting.tag_keys.push(name.clone());
     }
     tags.extend(inherited);
     if let Some(given) = form.get("SourceIdentity") {
-        check_name("SourceIdentity", given)?;
+        check_name("sourceIdentity", given, SOURCE_IDENTITY_CHARS)?;
         if lasting.source_identity.get_or_insert_with(|| given.to_owned()) != given {
-            return Err(refused("The calling session has another source identity."));
+            return Err(
+                KmsError::Validation("The calling session has another source identity.".into()).into(),
+            );
         }
     }
     Ok(lasting)
@@ -209,6 +218,7 @@ async fn get_session_token(
     form: &Form,
 ) -> Result<Answer, OperationError> {
     let seconds = form.number("DurationSeconds", USER_SECONDS, USER_SECONDS_DEFAULT)?;
+    let token_chars_min = minimum_token_size(form)?;
     let id = AccessKeyId::temporary(service.keyring.random_bytes());
     let begin = |asked: &Asked<'_, StsOperation>| {
         let allowed = asked.caller()?;
@@ -220,6 +230,8 @@ async fn get_session_token(
         let user = user.ok_or_else(|| {
             KmsError::AccessDenied("Cannot call GetSessionToken with session credentials".into())
         })?;
+        let mut lasting = Lasting::default();
+        lasting.add_origin(state, &call.context.caller);
         let session = Session {
             id,
             principal: call.principal().clone(),
@@ -227,24 +239,46 @@ async fn get_session_token(
             name: String::new(),
             policies: Vec::new(),
             managed_policies: Vec::new(),
-            lasting: Default::default(),
+            lasting,
             tags: Default::default(),
             federated: None,
             via: None,
             begun: call.context.time,
             ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
-        Ok(Answer::one("Credentials", shown(service, state, &session)?))
+        Ok(issue(service, state, &session, token_chars_min)?.response)
     };
     service.look(call, begin).await
 }
 
-pub(super) fn shown(service: &Service, state: &State, session: &Session) -> Result<Answer, OperationError> {
-    let made = credentials(&service.keyring, state, session)?;
-    Ok(Answer::one("AccessKeyId", session.id.to_string())
-        .with("SecretAccessKey", made.secret.as_str())
-        .with("SessionToken", made.token)
-        .with("Expiration", Timestamp(session.ends.0)))
+/// The credentials of a new session.
+pub(super) struct Issued {
+    /// The members that every response with credentials has.
+    pub(super) response: Answer,
+    /// The token's size, as a percentage of the largest allowed size.
+    token_percent: usize,
+}
+
+pub(super) fn issue(
+    service: &Service,
+    state: &State,
+    session: &Session,
+    token_chars_min: usize,
+) -> Result<Issued, OperationError> {
+    let created = credentials(&service.keyring, state, session, token_chars_min)?;
+    let token_chars = created.token.len();
+    let token_percent = (token_chars * 100).div_ceil(TOKEN_CHARS_MAX);
+    let credentials = Answer::one("AccessKeyId", session.id.to_string())
+        .with("SecretAccessKey", created.secret.as_str())
+        .with("SessionToken", created.token)
+        .with("Expiration", Timestamp(session.ends.0));
+    let response = Answer::one("Credentials", credentials)
+        .with("SessionTokenUtilization", token_percent)
+        .with("SessionTokenSize", token_chars);
+    Ok(Issued {
+        response,
+        token_percent,
+    })
 }
 
 fn session_policy(form: &Form) -> Result<Option<PolicyText>, OperationError> {

@@ -9,6 +9,7 @@ use kms_authz::{Federated, Lasting, Session, Via};
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::generate_access_key_secret;
 use kms_domain::iam::BuiltInPolicy;
+use kms_domain::identity::IdentityId;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 use kms_domain::{KmsError, State};
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 /// Bytes of a token, and the characters that they make in base64. Its header has to pass.
 const TOKEN_BYTES_MAX: usize = 7_500;
-const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
+pub(crate) const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
 
 /// Bytes of managed policies that a token carries for programs that do not know their ids. More would take the room of other regions: such
 /// programs are given [`NOTHING`] then.
@@ -51,6 +52,9 @@ struct Sealed {
     /// Provider, subject, audience and methods of the web identity that has begun it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     federated: Option<(String, String, String, Vec<String>)>,
+    /// The ids in [`Lasting::origins`]. Tokens from earlier versions have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    origins: Vec<String>,
     begun: u64,
     ends: u64,
     /// The digest of the rest of its token; earlier programs have given none.
@@ -69,7 +73,7 @@ pub(crate) struct Credentials {
     pub(crate) token: String,
 }
 
-/// Makes the credentials of a session.
+/// Creates the credentials of a session. The token is padded to at least `token_chars_min` characters.
 ///
 /// # Errors
 /// [`OperationError::SessionTooLarge`] when policies and tags make the token too long. [`KmsError::Fenced`]: the caller's access key or right may
@@ -78,6 +82,7 @@ pub(crate) fn credentials(
     keyring: &Keyring,
     state: &State,
     session: &Session,
+    token_chars_min: usize,
 ) -> Result<Credentials, OperationError> {
     state.check_fence()?;
     let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
@@ -110,28 +115,33 @@ pub(crate) fn credentials(
             .federated
             .clone()
             .map(|known| (known.provider, known.subject, known.audience, known.methods)),
+        origins: session.lasting.origins.iter().map(origin_id).collect(),
         begun: session.begun.0,
         ends: session.ends.0,
         rest: None,
-    };
-    let json = |rest: &[u8]| {
-        sealed.rest = Some(STANDARD.encode(rest));
-        let json =
-            serde_json::to_vec(&sealed).map_err(|_| KmsError::Internal("a session has no JSON".into()))?;
-        Ok(Zeroizing::new(json))
     };
     // A region vouches elsewhere only for those whose home it is.
     let home = state.iam_resource(&session.of).map(|row| &row.home);
     let is_of_service = session.via.is_some();
     let everywhere =
         !is_of_service && home.is_some_and(|home| state.region().is_some_and(|region| region.name == *home));
-    let token = keyring.seal_session(
-        state,
-        session.id,
-        json,
-        (everywhere, is_of_service, TOKEN_BYTES_MAX),
-    )?;
-    let token = STANDARD.encode(token);
+    let mut seal = |padding: usize| -> Result<String, OperationError> {
+        let json = |rest: &[u8]| {
+            sealed.rest = Some(STANDARD.encode(rest));
+            // JSON may start with white space.
+            let mut json = Zeroizing::new(vec![b' '; padding]);
+            serde_json::to_writer(&mut *json, &sealed)
+                .map_err(|_| KmsError::Internal("a session has no JSON".into()))?;
+            Ok(json)
+        };
+        let scope = (everywhere, is_of_service, TOKEN_BYTES_MAX);
+        Ok(STANDARD.encode(keyring.seal_session(state, session.id, json, scope)?))
+    };
+    let mut token = seal(0)?;
+    if token.len() < token_chars_min {
+        // Base64 turns 3 bytes into 4 characters.
+        token = seal((token_chars_min - token.len()).div_ceil(4) * 3)?;
+    }
     match token.len() > TOKEN_CHARS_MAX {
         true => Err(OperationError::SessionTooLarge),
         false => Ok(Credentials { secret, token }),
@@ -158,6 +168,7 @@ pub(crate) fn open(
     let mut sealed: Sealed = serde_json::from_slice(opened.session.expose()).map_err(|_| ended())?;
     let own = sealed.policies.len().saturating_sub(sealed.managed.len());
     let managed: Result<_, _> = sealed.managed.iter().map(|id| id.parse()).collect();
+    let origins: Option<_> = sealed.origins.iter().map(|id| parse_origin(id)).collect();
     let session = Session {
         id,
         principal: sealed.principal.parse().map_err(|_| ended())?,
@@ -174,6 +185,7 @@ pub(crate) fn open(
         lasting: Lasting {
             tag_keys: std::mem::take(&mut sealed.transitive),
             source_identity: sealed.source_identity.take(),
+            origins: origins.ok_or_else(ended)?,
         },
         federated: sealed
             .federated
@@ -200,6 +212,21 @@ pub(crate) fn open(
         true => Ok((session, SecretBytes::copy_of(sealed.secret.as_bytes()))),
         false => Err(ended()),
     }
+}
+
+fn origin_id(origin: &IdentityId) -> String {
+    match origin {
+        IdentityId::Account(id) => id.to_string(),
+        IdentityId::AccessKey(id) => id.to_string(),
+        IdentityId::IamResource(id) => id.to_string(),
+    }
+}
+
+fn parse_origin(id: &str) -> Option<IdentityId> {
+    let account = id.parse().map(IdentityId::Account).ok();
+    account
+        .or_else(|| id.parse().map(IdentityId::AccessKey).ok())
+        .or_else(|| id.parse().map(IdentityId::IamResource).ok())
 }
 
 /// Whether another region is the home of a session's role or user, or was when the session began and has been named lost since. Whatever it
@@ -232,7 +259,14 @@ mod tests {
             name: "one".into(),
             policies: vec!["{}".into()],
             managed_policies: Vec::new(),
-            lasting: Default::default(),
+            lasting: Lasting {
+                origins: vec![
+                    IdentityId::Account("111122223333".parse().unwrap()),
+                    IdentityId::AccessKey(AccessKeyId::from_random([3; 10])),
+                    IdentityId::IamResource("AIDAAAAAAAAAAAAAAAAAA".parse().unwrap()),
+                ],
+                ..Lasting::default()
+            },
             tags: BTreeMap::from([("a".into(), "b".into())]),
             federated: Some(Federated {
                 provider: "arn:aws:iam::111122223333:oidc-provider/issuer.example".into(),
@@ -245,9 +279,11 @@ mod tests {
             ends: Timestamp(10),
         };
         let fenced = state.in_new_life(&keyring.new_life(&state, Timestamp(1)).ok().unwrap());
-        let refused = credentials(&keyring, &fenced.unwrap(), &session).err().unwrap();
+        let refused = credentials(&keyring, &fenced.unwrap(), &session, 0)
+            .err()
+            .unwrap();
         assert!(refused.to_string().contains("is fenced"), "{refused}");
-        let made = credentials(&keyring, &state, &session).ok().unwrap();
+        let made = credentials(&keyring, &state, &session, 0).ok().unwrap();
         let opens = |id, token: &str, now| open(&keyring, &state, (id, token), Timestamp(now)).ok();
         let (opened, secret) = opens(session.id, &made.token, 9).unwrap();
         assert_eq!(

@@ -1,0 +1,141 @@
+//! Validation of STS parameters. Where AWS's error message is known, it is used.
+
+use crate::errors::OperationError;
+use crate::iam::Form;
+use kms_domain::KmsError;
+
+const ROLE_ARN_CHARS: (usize, usize) = (20, 2_048);
+pub(super) const SESSION_NAME_CHARS: (usize, usize) = (2, 64);
+pub(super) const SOURCE_IDENTITY_CHARS: (usize, usize) = (2, 256);
+
+const MINIMUM_TOKEN_SIZE: &str = "MinimumSessionTokenSize";
+const MINIMUM_TOKEN_SIZE_MAX: usize = 4_096;
+
+/// The most characters of a caller's text that an error message repeats.
+const ECHO_CHARS_MAX: usize = 256;
+
+/// The parameters that an operation reads. `N` stands for the position in a list.
+fn parameters_of(operation: &str) -> &'static [&'static str] {
+    match operation {
+        "AssumeRole" => &[
+            "DurationSeconds",
+            "ExternalId",
+            MINIMUM_TOKEN_SIZE,
+            "Policy",
+            "PolicyArns.member.N.arn",
+            "RoleArn",
+            "RoleSessionName",
+            "SourceIdentity",
+            "Tags.member.N.Key",
+            "Tags.member.N.Value",
+            "TransitiveTagKeys.member.N",
+        ],
+        "AssumeRoleWithWebIdentity" => &[
+            "DurationSeconds",
+            MINIMUM_TOKEN_SIZE,
+            "Policy",
+            "PolicyArns.member.N.arn",
+            "RoleArn",
+            "RoleSessionName",
+            "WebIdentityToken",
+        ],
+        "GetSessionToken" => &["DurationSeconds", MINIMUM_TOKEN_SIZE],
+        "ActForCaller" => &["SignedRequest", "SourceAccount", "SourceArn", "WithKey"],
+        _ => &[],
+    }
+}
+
+/// Rejects every parameter that an STS operation would not act on. Empty values pass, because that is how
+/// SDKs send an empty list.
+///
+/// # Errors
+/// A validation error that names the first such parameter.
+pub(crate) fn check_sts_parameters(operation: &str, form: &Form) -> Result<(), OperationError> {
+    form.check_lists()?;
+    let is_read = |name: &str| {
+        let is_position = |part: &str| part.parse::<usize>().is_ok();
+        let parts: Vec<_> = name
+            .split('.')
+            .map(|part| if is_position(part) { "N" } else { part })
+            .collect();
+        parameters_of(operation).contains(&parts.join(".").as_str())
+    };
+    let mut given = form.parameters().iter();
+    let Some((name, _)) = given.find(|(name, value)| !value.is_empty() && !is_read(name)) else {
+        return Ok(());
+    };
+    let text = match name.split('.').next().unwrap_or_default() {
+        "SerialNumber" | "TokenCode" => {
+            "Multi-factor authentication (MFA) is not supported. Omit SerialNumber and TokenCode.".to_owned()
+        }
+        "ProvidedContexts" => {
+            "Trusted context assertions are not supported. Omit ProvidedContexts.".to_owned()
+        }
+        "ProviderId" => "Only OpenID Connect tokens are supported. Omit ProviderId.".to_owned(),
+        _ => format!("{} is not a parameter of {operation}.", echo(name)),
+    };
+    Err(KmsError::Validation(text).into())
+}
+
+/// Reads `RoleArn`. Like AWS, this checks only the general form of an ARN: a well-formed ARN that names no
+/// role is denied later, so that callers cannot discover which roles exist.
+///
+/// # Errors
+/// A validation error if it is missing or malformed.
+pub(crate) fn role_arn(form: &Form) -> Result<&str, OperationError> {
+    let arn = form.required("RoleArn")?;
+    check_length("roleArn", arn, ROLE_ARN_CHARS)?;
+    match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
+        ["arn", partition, service, _, _, resource] if ![partition, service, resource].contains(&"") => {
+            Ok(arn)
+        }
+        _ => Err(KmsError::Validation(format!("{} is invalid", echo(arn))).into()),
+    }
+}
+
+/// Checks a session name or a source identity.
+pub(super) fn check_name(member: &str, name: &str, chars: (usize, usize)) -> Result<(), KmsError> {
+    if !name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte))
+    {
+        return Err(violation(
+            member,
+            name,
+            r"satisfy regular expression pattern: [\w+=,.@-]*",
+        ));
+    }
+    check_length(member, name, chars)
+}
+
+/// Reads the size, in characters, to which the session token must be padded.
+pub(super) fn minimum_token_size(form: &Form) -> Result<usize, KmsError> {
+    let Some(text) = form.parameters().get(MINIMUM_TOKEN_SIZE) else {
+        return Ok(0);
+    };
+    let size = text.parse().ok().filter(|size| *size <= MINIMUM_TOKEN_SIZE_MAX);
+    size.ok_or_else(|| {
+        let constraint = format!("have value between 0 and {MINIMUM_TOKEN_SIZE_MAX}");
+        violation("minimumSessionTokenSize", text, &constraint)
+    })
+}
+
+fn check_length(member: &str, value: &str, (min, max): (usize, usize)) -> Result<(), KmsError> {
+    let constraint = match value.chars().count() {
+        length if length < min => format!("have length greater than or equal to {min}"),
+        length if length > max => format!("have length less than or equal to {max}"),
+        _ => return Ok(()),
+    };
+    Err(violation(member, value, &constraint))
+}
+
+fn violation(member: &str, value: &str, constraint: &str) -> KmsError {
+    KmsError::Validation(format!(
+        "1 validation error detected: Value '{}' at '{member}' failed to satisfy constraint: Member must {constraint}",
+        echo(value)
+    ))
+}
+
+fn echo(text: &str) -> String {
+    text.chars().take(ECHO_CHARS_MAX).collect()
+}
