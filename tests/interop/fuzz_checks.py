@@ -19,6 +19,7 @@ STS_CODES = {
     "IncompleteSignature",
     "SignatureDoesNotMatch",
     "InvalidClientTokenId",
+    "ValidationError",
 }
 STS_STATUSES = {"MissingAuthenticationToken": 403, "SignatureDoesNotMatch": 403, "InvalidClientTokenId": 403}
 

@@ -35,9 +35,4 @@ impl Bucket {
         }
         is_enough
     }
-
-    /// Puts one back.
-    pub(crate) fn give_back(&mut self, rate: Rate) {
-        self.left = (self.left + 1.0).min(rate.burst);
-    }
 }

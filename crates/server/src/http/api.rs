@@ -11,16 +11,16 @@ use super::refusal::Refusal;
 use super::sigv4::{self, Claim, Replays, Scoped, Signed};
 use super::{json, kms, query, request, sts};
 use crate::errors::OperationError;
-use crate::iam::{Form, Iam, IamOperation, begin_session, sts_operation};
+use crate::iam::{Form, Iam, IamOperation, begin_session, check_sts_parameters, sts_operation};
 use crate::operations::caller_identity::GetCallerIdentity;
 use crate::service::answer::answer;
 use crate::service::call::{CALL_DURATION_MAX, REQUEST_ID_HEADER};
 use crate::service::{Call, RequestId, Seen, Service};
 use bytes::Bytes;
 use futures_util::FutureExt;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body::Body;
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -105,14 +105,15 @@ impl AwsApi {
         }
         let (parts, body) = request.into_parts();
         let request_id = id_of(&parts.headers);
-        let protocol = request::protocol(&parts.headers);
+        let protocol = request::protocol(&parts.headers, parts.uri.query());
+        let is_get = parts.method == Method::GET;
         let mut to_known = false;
         let elsewhere = self.other_regions.as_ref().filter(|_| handed_on.is_none());
         let is_secure = handed_on.and_then(|way| way.is_secure).unwrap_or(self.is_secure);
         let elsewhere =
             elsewhere.and_then(|others| others.named_by(&self.authenticator, &parts.headers, protocol));
         let elsewhere = elsewhere.as_deref();
-        let response = match self
+        let mut response = match self
             .carry_out(
                 (&request_id, from, is_secure),
                 elsewhere,
@@ -128,6 +129,12 @@ impl AwsApi {
             Ok(Answered::Elsewhere(response)) => response,
             Err(refusal) => refused(&refusal, protocol, &request_id),
         };
+        if is_get {
+            // Proxies may cache the response to a GET, and it can hold credentials.
+            response
+                .headers_mut()
+                .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        }
         Answer { response, to_known }
     }
 
@@ -190,7 +197,7 @@ impl AwsApi {
                 answer.map(Answered::Here)
             }
             Scoped::Sts => {
-                let asked = query::read(protocol, &signed.body)?;
+                let asked = request::parameters(protocol, &signed.parts, &signed.body)?;
                 if asked.action != sts::GET_CALLER_IDENTITY {
                     let operation = sts_operation(&asked.action)
                         .ok_or_else(|| query::unknown_action(protocol, asked.action.clone()))?;
@@ -206,7 +213,8 @@ impl AwsApi {
                 }
                 let call = Ok(arrived.call(GetCallerIdentity, None));
                 let carry_out = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
-                let caller = answer(&self.service.audit, call, Ok(()), carry_out).await?;
+                let checked = check_sts_parameters(&asked.action, &Form::new(asked.parameters));
+                let caller = answer(&self.service.audit, call, checked, carry_out).await?;
                 let identity = sts::caller_identity(&caller);
                 let identity = query::answer(protocol, &asked.action, &identity, request_id);
                 Ok(Answered::Here(identity.into()))
@@ -258,7 +266,7 @@ impl AwsApi {
         mut arrived: Arrived<'_>,
         signed: &Signed,
     ) -> Result<Bytes, Refusal> {
-        let asked = query::read(Scoped::Iam, &signed.body)?;
+        let asked = request::parameters(Scoped::Iam, &signed.parts, &signed.body)?;
         let request_id = arrived.request_id;
         let operation = IamOperation::named(&asked.action)
             .ok_or_else(|| query::unknown_action(Scoped::Iam, asked.action.clone()))?;
@@ -356,7 +364,7 @@ pub(super) fn claim_of(
     region: &RegionName,
     now: Timestamp,
 ) -> Result<Claim, Refusal> {
-    request::refuse_other_places(parts)?;
+    request::refuse_other_places(parts, protocol)?;
     request::name_the_host(parts)?;
     sigv4::claim(&parts.headers, protocol, region, now)
 }

@@ -1,5 +1,8 @@
-//! How often an address may show tokens that prove nobody. Anyone can send them, and each costs a look at the state and a signature's
-//! check; whoever has good ones is never held up.
+//! Slows down an address whose web identity tokens keep being rejected.
+//!
+//! Anyone can send a token, and each one costs a read of the state and a signature check. Many callers can
+//! share one address behind NAT or a load balancer, so no request is turned away unchecked. Instead, rejections
+//! beyond the address's allowance are delayed, which limits what each connection can cost.
 
 use crate::bucket::{Bucket, Rate};
 use ipnet::Ipv6Net;
@@ -9,7 +12,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Failures that an address may have.
+/// How long a rejection beyond the allowance is delayed.
+pub(super) const REJECTION_DELAY: Duration = Duration::from_secs(1);
+/// The rejections that an address receives without delay.
 const FAILURES: Rate = Rate {
     burst: 100.0,
     per_second: 10.0,
@@ -33,20 +38,12 @@ impl FailedTokens {
         Self { left }
     }
 
-    /// Takes a failure in advance; `false` if there is none left.
-    pub(super) fn begin(&self, from: IpAddr, now: Instant) -> bool {
-        self.of(from, now, |left| left.take(FAILURES, now))
-    }
-
-    /// Gives it back to whoever has shown a good token.
-    pub(super) fn succeeded(&self, from: IpAddr, now: Instant) {
-        self.of(from, now, |left| left.give_back(FAILURES));
-    }
-
-    fn of<T>(&self, from: IpAddr, now: Instant, change: impl FnOnce(&mut Bucket) -> T) -> T {
+    /// Counts a rejection, and returns whether it is within the address's allowance.
+    pub(super) fn allows_another(&self, from: IpAddr, now: Instant) -> bool {
         let full = || Arc::new(Mutex::new(Bucket::full(FAILURES, now)));
         let left = self.left.get_with(neighbourhood(from), full);
-        change(&mut left.lock().unwrap_or_else(PoisonError::into_inner))
+        let mut left = left.lock().unwrap_or_else(PoisonError::into_inner);
+        left.take(FAILURES, now)
     }
 }
 
@@ -63,17 +60,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_fails_so_often_and_good_tokens_cost_nothing() {
+    fn each_address_has_its_own_allowance_of_rejections() {
         let (failed, now) = (FailedTokens::new(), Instant::now());
         let [one, other]: [IpAddr; 2] = ["2001:db8::1", "2001:db8:0:1::1"].map(|ip| ip.parse().unwrap());
-        for _ in 0..1_000 {
-            assert!(failed.begin(one, now));
-            failed.succeeded(one, now);
-        }
-        let failures = (0..1_000).filter(|_| failed.begin(one, now)).count();
+        let failures = (0..1_000).filter(|_| failed.allows_another(one, now)).count();
         assert_eq!(failures, FAILURES.burst as usize);
-        assert!(!failed.begin("2001:db8::2".parse().unwrap(), now));
-        assert!(failed.begin(other, now));
-        assert!(failed.begin(one, now + Duration::from_secs(1)));
+        assert!(!failed.allows_another("2001:db8::2".parse().unwrap(), now));
+        assert!(failed.allows_another(other, now));
+        assert!(failed.allows_another(one, now + Duration::from_secs(1)));
     }
 }

@@ -29,7 +29,7 @@ pub fn comes_back(operation: Operation, body: &[u8]) -> Option<bool> {
 
 /// Which access key the headers claim to be signed with, at this time in this region.
 pub fn claimed_key(headers: &HeaderMap, region: &RegionName, now: Timestamp) -> Option<AccessKeyId> {
-    let claim = sigv4::claim(headers, request::protocol(headers), region, now).ok()?;
+    let claim = sigv4::claim(headers, request::protocol(headers, None), region, now).ok()?;
     Some(claim.access_key)
 }
 

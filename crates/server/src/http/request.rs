@@ -1,24 +1,27 @@
 //! What kind of request arrived, by its first line and headers.
 
+use super::query;
 use super::refusal::Refusal;
 use super::sigv4::{Scoped, scope_service};
 use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
 use kms_domain::Operation;
+use zeroize::Zeroizing;
 
 const TARGET: &str = "x-amz-target";
 const TARGET_PREFIX: &str = "TrentService.";
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// Which protocol a request speaks, and so which service it means. A form without a target is the query protocol; whatever
-/// has a target is AWS JSON, so that a signed target always counts.
-pub(crate) fn protocol(headers: &HeaderMap) -> Scoped {
+/// Selects the protocol, and with it the service. A form body or an `Action` in the query string means the
+/// query protocol. A request with a target is always AWS JSON, so that a signed target always counts.
+pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> Scoped {
     let is_form = headers.get(CONTENT_TYPE).is_some_and(|value| {
         let media_type = value.as_bytes().split(|b| *b == b';').next().unwrap_or_default();
         media_type.trim_ascii().eq_ignore_ascii_case(FORM.as_bytes())
     });
-    match is_form && !headers.contains_key(TARGET) {
+    let has_action = query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("Action=")));
+    match (is_form || has_action) && !headers.contains_key(TARGET) {
         true if scope_service(headers) == Some(Scoped::Iam.as_str()) => Scoped::Iam,
         true => Scoped::Sts,
         false if is_of_cloudtrail(headers) => Scoped::CloudTrail,
@@ -46,12 +49,14 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
 }
 
-/// Everything is `POST /` without a query, and so are signatures in a query refused.
+/// Accepts `POST /`. The query protocol may also have parameters in the query string, and may then use GET.
+/// A signature in the query string is never accepted.
 ///
 /// # Errors
 /// What is different.
-pub(crate) fn refuse_other_places(parts: &Parts) -> Result<(), Refusal> {
-    if parts.method != Method::POST {
+pub(crate) fn refuse_other_places(parts: &Parts, protocol: Scoped) -> Result<(), Refusal> {
+    let has_parameters = !protocol.is_json() && parts.uri.query().is_some();
+    if parts.method != Method::POST && !(parts.method == Method::GET && has_parameters) {
         return Err(Refusal::NotHere("The method is POST."));
     }
     if parts.uri.path() != "/" {
@@ -62,7 +67,19 @@ pub(crate) fn refuse_other_places(parts: &Parts) -> Result<(), Refusal> {
         Some(query) if query.contains("X-Amz-Signature") => Err(Refusal::Incomplete(
             "A signature in the query is not accepted; sign the headers.".to_owned(),
         )),
+        Some(_) if has_parameters => Ok(()),
         Some(_) => Err(Refusal::NotHere("There is no query.")),
+    }
+}
+
+/// Reads a request of the query protocol, whose parameters may be in the query string, the body, or both.
+///
+/// # Errors
+/// Those of [`query::read`]. A parameter that is in both places counts as repeated.
+pub(super) fn parameters(protocol: Scoped, parts: &Parts, body: &[u8]) -> Result<query::Asked, Refusal> {
+    match parts.uri.query() {
+        None => query::read(protocol, body),
+        Some(query) => query::read(protocol, &Zeroizing::new([query.as_bytes(), b"&", body].concat())),
     }
 }
 
@@ -117,7 +134,7 @@ mod tests {
 
     #[test]
     fn only_a_form_without_a_target_is_the_query_protocol() {
-        let of = |headers: &[(&str, &str)]| protocol(&parts("POST", "/", headers).headers);
+        let of = |headers: &[(&str, &str)]| protocol(&parts("POST", "/", headers).headers, None);
         let form = ("content-type", "application/x-www-form-urlencoded; charset=utf-8");
         assert_eq!(of(&[form]), Scoped::Sts);
         assert_eq!(
@@ -131,7 +148,7 @@ mod tests {
 
     #[test]
     fn anything_but_post_to_the_root_is_refused_by_what_differs() {
-        let refused = |method, uri| refuse_other_places(&parts(method, uri, &[]));
+        let refused = |method, uri| refuse_other_places(&parts(method, uri, &[]), Scoped::Kms);
         assert_eq!(refused("POST", "/"), Ok(()));
         assert_eq!(refused("GET", "/"), Err(Refusal::NotHere("The method is POST.")));
         assert_eq!(refused("POST", "/x"), Err(Refusal::NotHere("The path is /.")));

@@ -2,14 +2,16 @@
 
 use super::{AwsApi, user_agent};
 use crate::errors::OperationError;
+use crate::http::failed_tokens::REJECTION_DELAY;
 use crate::http::query;
 use crate::http::refusal::Refusal;
 use crate::http::request;
 use crate::http::sigv4::Scoped;
-use crate::iam::{Form, WITH_WEB_IDENTITY, begin_session};
+use crate::iam::{Form, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn};
 use crate::service::Call;
 use crate::service::answer::answer;
 use crate::service::call::CALL_DURATION_MAX;
+use crate::web_identity::UnverifiedToken;
 use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
@@ -34,34 +36,41 @@ impl AwsApi {
     where
         B: Body<Data = Bytes>,
     {
-        request::refuse_other_places(parts)?;
-        if !self.failed_tokens.begin(from.ip(), Instant::now()) {
-            return Err(OperationError::Throttled("Rate exceeded".to_owned()).into());
-        }
+        request::refuse_other_places(parts, Scoped::Sts)?;
         let body = self.bodies_of_strangers.read(&parts.headers, body).await?;
-        let deadline = Instant::now() + CALL_DURATION_MAX;
-        let asked = query::read(Scoped::Sts, &body.bytes)?;
+        let asked = request::parameters(Scoped::Sts, parts, &body.bytes)?;
+        // Release the body's memory quota before any wait for a provider.
+        drop(body);
         if asked.action != WITH_WEB_IDENTITY.0 {
             return Err(Refusal::Unsigned);
         }
         let form = Form::new(asked.parameters);
-        let account = account_of(form.required("RoleArn")?)?;
-        let token = form.required("WebIdentityToken")?;
-        let identity = self
-            .service
-            .web_identities
-            .prove(token, account, deadline)
-            .await?;
-        let caller = Caller::WebIdentity(Arc::new(identity));
-        let context = self
-            .service
-            .context(caller, (from, self.is_secure), user_agent(&parts.headers));
-        let mut call = Call::new(WITH_WEB_IDENTITY, context, None, deadline);
-        call.answer_id = Some(request_id.to_owned());
-        let begin = async |call: Arc<Call<_>>, form| begin_session(&self.service, &call, &form).await;
-        let begun = answer(&self.service.audit, Ok(call), Ok(form), begin).await?;
-        self.failed_tokens.succeeded(from.ip(), Instant::now());
-        let xml = query::answer(Scoped::Sts, &asked.action, &begun, request_id);
+        check_sts_parameters(WITH_WEB_IDENTITY.0, &form)?;
+        let role = role_arn(&form)?.to_owned();
+        let account = account_of(&role)?;
+        let token =
+            UnverifiedToken::parse(form.required("WebIdentityToken")?).map_err(OperationError::from)?;
+        let assume = async {
+            let deadline = Instant::now() + CALL_DURATION_MAX;
+            let identity = self
+                .service
+                .web_identities
+                .prove(token, account, &role, deadline)
+                .await?;
+            let caller = Caller::WebIdentity(Arc::new(identity));
+            let context = self
+                .service
+                .context(caller, (from, self.is_secure), user_agent(&parts.headers));
+            let mut call = Call::new(WITH_WEB_IDENTITY, context, None, deadline);
+            call.answer_id = Some(request_id.to_owned());
+            let begin = async |call: Arc<Call<_>>, form| begin_session(&self.service, &call, &form).await;
+            answer(&self.service.audit, Ok(call), Ok(form), begin).await
+        };
+        let begun = assume.await;
+        if begun.is_err() && !self.failed_tokens.allows_another(from.ip(), Instant::now()) {
+            tokio::time::sleep(REJECTION_DELAY).await;
+        }
+        let xml = query::answer(Scoped::Sts, &asked.action, &begun?, request_id);
         Ok(Bytes::from_owner(Zeroizing::new(xml.into_bytes())))
     }
 }

@@ -4,6 +4,7 @@
 //! S3 (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>): the path as it was sent, and the body by the
 //! hash that the caller gives of it.
 
+use super::query_string;
 use super::usual::{sha256_hex, signature_bytes};
 use aws_lc_rs::hmac;
 use chrono::{DateTime, NaiveDateTime, Utc};
@@ -15,6 +16,15 @@ use std::str::FromStr;
 
 const BODY_HASH: &str = "x-amz-content-sha256";
 
+/// Headers that would be ambiguous if they were repeated.
+const AT_MOST_ONCE: [&str; 5] = [
+    "authorization",
+    "host",
+    "x-amz-date",
+    "x-amz-security-token",
+    BODY_HASH,
+];
+
 /// Headers that are looked at; more have no meaning for any service.
 const HEADERS_MAX: usize = 200;
 
@@ -22,7 +32,8 @@ const HEADERS_MAX: usize = 200;
 pub(crate) struct Forwarded<'a> {
     method: &'a str,
     target: &'a str,
-    headers: BTreeMap<String, &'a str>,
+    /// The values of each header, in the order in which they were sent.
+    headers: BTreeMap<String, Vec<&'a str>>,
     signed_headers: &'a str,
     signature: &'a str,
     /// The access key that is said to have signed.
@@ -40,17 +51,20 @@ impl<'a> Forwarded<'a> {
     /// Reads a request's head; `None` if it is none that is signed in its headers.
     pub(crate) fn read(text: &'a str) -> Option<Self> {
         let mut lines = text.lines();
-        let mut first = lines.next()?.split(' ');
-        let (method, target) = (first.next()?, first.next()?);
-        let mut headers = BTreeMap::new();
-        for line in lines.take_while(|line| !line.is_empty()) {
+        let mut request_line = lines.next()?.split(' ');
+        let (method, target) = (request_line.next()?, request_line.next()?);
+        let mut headers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (index, line) in lines.take_while(|line| !line.is_empty()).enumerate() {
             let (name, value) = line.split_once(':')?;
-            let is_new = headers.insert(name.to_ascii_lowercase(), value.trim()).is_none();
-            if !is_new || headers.len() > HEADERS_MAX {
+            let name = name.to_ascii_lowercase();
+            if index >= HEADERS_MAX || (AT_MOST_ONCE.contains(&name.as_str()) && headers.contains_key(&name))
+            {
                 return None;
             }
+            headers.entry(name).or_default().push(value.trim());
         }
-        let authorization = *headers.get("authorization")?;
+        let first = |name: &str| headers.get(name)?.first().copied();
+        let authorization = first("authorization")?;
         let parameters = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?;
         let parameter = |name: &str| {
             let mut given = parameters
@@ -61,7 +75,7 @@ impl<'a> Forwarded<'a> {
         let mut scope = parameter("Credential")?.split('/');
         let (access_key, date) = (scope.next()?.parse().ok()?, scope.next()?);
         let (region, service) = (scope.next()?, scope.next()?);
-        let sent = *headers.get("x-amz-date")?;
+        let sent = first("x-amz-date")?;
         let signed_at = NaiveDateTime::parse_from_str(sent, "%Y%m%dT%H%M%SZ")
             .ok()?
             .and_utc();
@@ -74,7 +88,7 @@ impl<'a> Forwarded<'a> {
             signed_headers: parameter("SignedHeaders")?,
             signature: parameter("Signature")?,
             access_key,
-            token: headers.get("x-amz-security-token").copied(),
+            token: first("x-amz-security-token"),
             region,
             service,
             signed_at,
@@ -90,48 +104,44 @@ impl<'a> Forwarded<'a> {
             let key = secret.to_ksigning(self.signed_at.date_naive(), self.region, self.service);
             let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_ref());
             let signature = signature_bytes(self.signature)?;
-            hmac::verify(&key, self.to_sign()?.as_bytes(), &signature).ok()
+            let (path, query) = self.target.split_once('?').unwrap_or((self.target, ""));
+            let verify =
+                |query: String| hmac::verify(&key, self.to_sign(path, &query)?.as_bytes(), &signature).ok();
+            verify(query_string::canonical(query)).or_else(|| verify(query_string::sorted_as_sent(query)))
         };
         check().is_some()
     }
 
-    fn to_sign(&self) -> Option<String> {
-        let date = self.headers.get("x-amz-date")?;
+    fn to_sign(&self, path: &str, query: &str) -> Option<String> {
+        let date = self.signed_value("x-amz-date")?;
         let day = date.get(..8)?;
-        let canonical = sha256_hex(self.canonical()?.as_bytes());
+        let canonical = sha256_hex(self.canonical(path, query)?.as_bytes());
         let scope = format!("{day}/{}/{}/aws4_request", self.region, self.service);
         Some(format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{canonical}"))
     }
 
     /// What the signature covers: where and when at least, and what the body is.
-    fn canonical(&self) -> Option<String> {
+    fn canonical(&self, path: &str, query: &str) -> Option<String> {
         let names: Vec<&str> = self.signed_headers.split(';').collect();
-        if !["host", "x-amz-date", BODY_HASH]
+        let is_complete = ["host", "x-amz-date", BODY_HASH]
             .iter()
-            .all(|name| names.contains(name))
-        {
+            .all(|name| names.contains(name));
+        if !is_complete || names.len() > HEADERS_MAX {
             return None;
         }
-        let (path, query) = self.target.split_once('?').unwrap_or((self.target, ""));
-        let mut pairs: Vec<String> = query
-            .split('&')
-            .filter(|pair| !pair.is_empty())
-            .map(|pair| {
-                if pair.contains('=') {
-                    pair.to_owned()
-                } else {
-                    format!("{pair}=")
-                }
-            })
-            .collect();
-        pairs.sort_unstable();
-        let mut canonical = format!("{}\n{path}\n{}\n", self.method, pairs.join("&"));
+        let mut canonical = format!("{}\n{path}\n{query}\n", self.method);
         for name in &names {
-            let value: Vec<&str> = self.headers.get(*name)?.split_ascii_whitespace().collect();
-            canonical += &format!("{name}:{}\n", value.join(" "));
+            canonical += &format!("{name}:{}\n", self.signed_value(name)?);
         }
-        let body = self.headers.get(BODY_HASH)?;
+        let body = self.signed_value(BODY_HASH)?;
         Some(format!("{canonical}\n{}\n{body}", self.signed_headers))
+    }
+
+    /// A header's canonical value: runs of spaces are collapsed, and repeated headers are joined by commas.
+    fn signed_value(&self, name: &str) -> Option<String> {
+        let collapse = |value: &&str| value.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
+        let values: Vec<String> = self.headers.get(name)?.iter().map(collapse).collect();
+        Some(values.join(","))
     }
 }
 

@@ -7,7 +7,8 @@
 //! | the library | here |
 //! |---|---|
 //! | does not ask that `X-Amz-Target` is signed: a signature of DescribeKey would do for ScheduleKeyDeletion | [`verify`]: `host`, `x-amz-date` and `x-amz-target` are signed, so is `content-type` if present, so is every `x-amz-*` |
-//! | takes presigned queries | no query is accepted (`request.rs`), and the Authorization header is required ([`claim`]) |
+//! | takes presigned queries | `request.rs` rejects a signature in the query, and the Authorization header is required ([`claim`]) |
+//! | sorts `name=value` pairs as whole strings | [`usual`] sorts by name, as the specification says |
 //! | takes the first of several headers, and the last of several parameters | [`claim`]: exactly one of each |
 //! | falls back to the Date header | [`claim`]: X-Amz-Date only |
 //! | accepts 15 minutes | [`claim`]: 5, by the node's clock |
@@ -21,6 +22,7 @@
 
 mod claim;
 mod forwarded;
+mod query_string;
 mod replays;
 mod signing_keys;
 #[cfg(test)]

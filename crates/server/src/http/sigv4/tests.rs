@@ -256,7 +256,7 @@ impl Arrived {
     }
 
     async fn verified_at(mut self, now: Timestamp) -> Result<(), Refusal> {
-        let protocol = protocol(&self.parts.headers);
+        let protocol = protocol(&self.parts.headers, self.parts.uri.query());
         let claim = claim_of(&mut self.parts, protocol, &region(), now)?;
         if claim.access_key != access_key() {
             return Err(Refusal::UnknownClient);
@@ -498,7 +498,7 @@ async fn a_signature_that_leaves_out_what_it_must_cover_is_refused_although_it_i
 async fn both_judge(signing: &Signing, alter: fn(&mut Arrived)) -> (bool, bool) {
     let mut request = signing.sign();
     alter(&mut request);
-    let protocol = protocol(&request.parts.headers);
+    let protocol = protocol(&request.parts.headers, request.parts.uri.query());
     let Ok(claim) = claim_of(&mut request.parts, protocol, &region(), VECTORS_AT) else {
         return (false, false);
     };

@@ -1,11 +1,11 @@
 //! Requests in the form in which every SDK sends them, verified in one pass over their bytes. Only a signature that is right
 //! counts here: whatever this does not vouch for is the library's to judge, which finds the words for a refusal, too.
 
-use super::Claim;
 use super::verify::Expected;
+use super::{Claim, query_string};
 use aws_lc_rs::hmac;
+use http::HeaderMap;
 use http::request::Parts;
-use http::{HeaderMap, Method};
 use scratchstack_aws_signature::{KSigningKey, SignedHeaderRequirements};
 use std::fmt::Write;
 
@@ -41,13 +41,13 @@ pub(super) fn is_right(
 /// The canonical request, if nothing in it needs to be brought into canonical form and all is signed that must be.
 fn canonical(parts: &Parts, body_sha256: &str, claim: &Claim, expected: &Expected<'_>) -> Option<String> {
     let names: Vec<&str> = claim.signed_headers.split(';').collect();
-    let plain = parts.method == Method::POST && parts.uri.path() == "/" && parts.uri.query().is_none();
     let in_order = names.is_sorted_by(|before, name| before < name);
-    if !plain || !in_order || !covers(&names, expected.required, &parts.headers) {
+    if parts.uri.path() != "/" || !in_order || !covers(&names, expected.required, &parts.headers) {
         return None;
     }
     let mut canonical = String::with_capacity(CANONICAL_BYTES_USUAL);
-    canonical.push_str("POST\n/\n\n");
+    let query = parts.uri.query().map(query_string::canonical).unwrap_or_default();
+    writeln!(canonical, "{}\n/\n{query}", parts.method).ok()?;
     for name in names {
         let mut values = parts.headers.get_all(name).iter();
         let value = values.next()?.to_str().ok()?;
@@ -80,16 +80,10 @@ pub(super) fn sha256_hex(bytes: &[u8]) -> String {
     base16ct::lower::encode_string(digest.as_ref())
 }
 
-/// Decodes a signature of 64 hexadecimal digits. Forwarded requests may use either case, and `+` for the
-/// leading zero of a byte.
+/// Decodes a signature of 64 lower-case hexadecimal digits.
 pub(super) fn signature_bytes(hex: &str) -> Option<[u8; 32]> {
-    let mut digits: [u8; 64] = hex.as_bytes().try_into().ok()?;
-    for high in digits.iter_mut().step_by(2).filter(|high| **high == b'+') {
-        *high = b'0';
-    }
     let mut bytes = [0; 32];
-    base16ct::mixed::decode(digits, &mut bytes).ok()?;
-    Some(bytes)
+    base16ct::lower::decode(hex, &mut bytes).ok()?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -97,12 +91,12 @@ mod tests {
     use super::signature_bytes;
 
     #[test]
-    fn signature_is_32_pairs_of_hex_digits_in_either_case() {
+    fn signature_is_32_pairs_of_lower_case_hex_digits() {
         for (pair, byte) in [
             ("00", Some(0)),
             ("af", Some(0xaf)),
-            ("Af", Some(0xaf)),
-            ("+f", Some(0x0f)),
+            ("Af", None),
+            ("+f", None),
             ("f+", None),
             ("++", None),
             ("-0", None),
