@@ -3,10 +3,11 @@
 //! Whoever manages providers says which address is asked. So nodes ask only hosts that their configuration names, by TLS, and follow
 //! nobody elsewhere.
 
-use super::usable_keys;
+use super::key_set::{verification_keys, without_byte_order_mark};
 use crate::config::WebIdentity;
 use bytes::Bytes;
 use http::header::{ACCEPT, HOST, USER_AGENT};
+use http::uri::Authority;
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1;
@@ -26,6 +27,8 @@ use tokio_rustls::TlsConnector;
 /// Time for both questions to a provider.
 const FETCH_TIME: Duration = Duration::from_secs(4);
 const HTTPS_PORT: u16 = 443;
+/// Kubernetes serves its discovery document only as the first type, and its key set only as the second.
+const MEDIA_TYPES: &str = "application/json, application/jwk-set+json";
 
 /// Fetches key sets from the hosts that a node may ask.
 pub(crate) struct Fetcher {
@@ -56,7 +59,7 @@ impl Fetcher {
         })
     }
 
-    /// The keys of the provider at this address, as JSON.
+    /// The keys of the provider at this address, as JSON. The set is empty if it has withdrawn them all.
     ///
     /// # Errors
     /// In words, why there are none.
@@ -64,6 +67,7 @@ impl Fetcher {
         let asking = async {
             #[derive(Deserialize)]
             struct Discovered {
+                issuer: String,
                 jwks_uri: String,
             }
             let place = format!(
@@ -71,11 +75,20 @@ impl Fetcher {
                 address.trim_end_matches('/')
             );
             let discovered = self.get(&place).await?;
-            let discovered: Discovered = serde_json::from_slice(&discovered)
-                .map_err(|_| format!("{place} does not say where its keys are"))?;
-            let key_set = self.get(&discovered.jwks_uri).await?;
-            let usable = std::str::from_utf8(&key_set).ok().and_then(usable_keys);
-            usable.ok_or_else(|| format!("{} has no key that could sign a token", discovered.jwks_uri))
+            let Discovered { issuer, jwks_uri } =
+                serde_json::from_slice(without_byte_order_mark(&discovered)).map_err(|_| {
+                    format!("{place} is not a JSON object with the members issuer and jwks_uri")
+                })?;
+            // OpenID Connect Discovery 1.0, section 4.3.
+            if issuer.strip_prefix("https://") != Some(address) {
+                let issuer: String = issuer.chars().take(256).collect();
+                return Err(format!(
+                    "{place} names the issuer {issuer:?}, which differs from the provider's URL"
+                ));
+            }
+            let keys = verification_keys(&self.get(&jwks_uri).await?);
+            let keys = keys.ok_or_else(|| format!("{jwks_uri} is not a JSON Web Key Set"))?;
+            serde_json::to_string(&keys).map_err(|error| error.to_string())
         };
         let told = tokio::time::timeout(FETCH_TIME, asking).await;
         told.unwrap_or_else(|_| Err(format!("no answer within {} s", FETCH_TIME.as_secs())))
@@ -89,7 +102,7 @@ impl Fetcher {
         let tls = self
             .tls
             .as_ref()
-            .filter(|_| self.hosts.iter().any(|host| host == authority.as_str()));
+            .filter(|_| self.hosts.iter().any(|host| is_same_server(host, authority)));
         let tls = tls.ok_or_else(|| {
             format!("this node may not ask {authority}: [web_identity] in its configuration does not name it")
         })?;
@@ -104,7 +117,7 @@ impl Fetcher {
         tokio::spawn(connection);
         let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
             .header(HOST, authority.as_str())
-            .header(ACCEPT, "application/json")
+            .header(ACCEPT, MEDIA_TYPES)
             .header(USER_AGENT, concat!("concord-kms/", env!("CARGO_PKG_VERSION")))
             .body(Empty::<Bytes>::new())
             .map_err(|error| failed(&error))?;
@@ -112,14 +125,28 @@ impl Fetcher {
             .send_request(request)
             .await
             .map_err(|error| failed(&error))?;
-        if answer.status() != StatusCode::OK {
-            return Err(format!("{place} answers {}", answer.status()));
+        match answer.status() {
+            StatusCode::OK => {}
+            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                return Err(format!(
+                    "{place} returned {status}; it must be readable without credentials"
+                ));
+            }
+            status => return Err(format!("{place} returned {status}")),
         }
         let body = Limited::new(answer.into_body(), KEY_SET_BYTES_MAX)
             .collect()
             .await;
         Ok(body.map_err(|error| failed(&error))?.to_bytes())
     }
+}
+
+/// Whether a configured `host` or `host:port` names a URL's server. Case and the default port do not matter.
+fn is_same_server(configured: &str, authority: &Authority) -> bool {
+    let port = |authority: &Authority| authority.port_u16().unwrap_or(HTTPS_PORT);
+    configured.parse().is_ok_and(|configured: Authority| {
+        configured.host().eq_ignore_ascii_case(authority.host()) && port(&configured) == port(authority)
+    })
 }
 
 /// The authorities that issue certificates to providers: those of a file, or those that the machine trusts.
@@ -171,6 +198,22 @@ mod tests {
         let nobody = Fetcher::new(None).unwrap();
         let refused = nobody.key_set("issuer.example").await.unwrap_err();
         assert!(refused.contains("may not ask issuer.example"), "{refused}");
+    }
+
+    #[test]
+    fn hosts_match_regardless_of_case_and_default_port() {
+        for (configured, authority, is_same) in [
+            ("issuer.example", "Issuer.Example:443", true),
+            ("issuer.example:443", "issuer.example", true),
+            ("issuer.example", "issuer.example:6443", false),
+            ("issuer.example", "issuer.example@other.example", false),
+        ] {
+            assert_eq!(
+                is_same_server(configured, &authority.parse().unwrap()),
+                is_same,
+                "{authority}"
+            );
+        }
     }
 
     #[test]

@@ -1,26 +1,31 @@
 //! Web identities: who shows a token of a provider that an account of this region knows.
 //!
 //! A provider's keys are fetched by whichever node needs them first, and kept in the region's log, so that every node knows them and goes on
-//! while the provider does not answer. No call waits for a provider whose keys are known.
+//! while the provider does not answer. A token that a stored key verifies waits at most [`REFRESH_PATIENCE`].
 
+mod claims;
 mod fetch;
+mod key_set;
 mod refused;
 mod signature;
 mod token;
 mod turns;
 
 pub(crate) use fetch::Fetcher;
+pub(crate) use key_set::usable_keys;
 pub use refused::TokenRefused;
-pub(crate) use token::usable_keys;
+pub(crate) use signature::UnverifiedToken;
 
 use crate::clock::Clock;
 use crate::errors::OperationError;
-use jsonwebtoken::jwk::JwkSet;
+use key_set::read_keys;
 use kms_authz::WebIdentity;
+use kms_authz::key_policy::principal_named;
 use kms_domain::iam::{IamResource, ProviderKeys};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_raft::Node;
+use serde_json::{Map, Value};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -30,6 +35,9 @@ use turns::{Told, Turn, Turns};
 const FRESH_MS: u64 = 3_600_000;
 /// Keys that were fetched this long ago are used no more: the provider may have given them up long since.
 const KEPT_MS: u64 = 24 * 3_600_000;
+/// How long the call that starts a refresh waits for it, before it falls back to the stored keys. Without
+/// this wait, the first call after an idle period would accept a key that was withdrawn hours ago.
+const REFRESH_PATIENCE: Duration = Duration::from_millis(500);
 /// Longest wait for the region to keep what a provider has told.
 const KEEPING_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -52,59 +60,82 @@ impl WebIdentities {
         }
     }
 
-    /// Whom a token proves to an account.
+    /// Verifies a token against the providers of `account`, for assuming the role with the ARN `role`.
     ///
     /// # Errors
     /// [`OperationError::Token`] when it proves nobody.
     pub(crate) async fn prove(
         &self,
-        token: &str,
+        token: UnverifiedToken,
         account: AccountId,
+        role: &str,
         deadline: Instant,
     ) -> Result<WebIdentity, OperationError> {
-        let claimed = token::claimed(token)?;
         let view = self.node.read(deadline).await?;
-        let address = claimed.issuer.strip_prefix("https://").unwrap_or_default();
+        let address = token.issuer().strip_prefix("https://").unwrap_or_default();
         let provider = view.state.iam_named(account, IamKind::Provider, address);
         let provider = provider.filter(|row| row.name == address).ok_or_else(|| {
-            let issuer: String = claimed.issuer.chars().take(256).collect();
+            let issuer: String = token.issuer().chars().take(256).collect();
             let text = format!("No OpenIDConnect provider found in your account for {issuer}");
             TokenRefused::Invalid(text)
         })?;
-        let keys = self.keys_of(&view.state, provider, claimed.key_id.as_deref());
-        let keys = tokio::time::timeout_at(deadline, keys).await.map_err(|_| {
-            TokenRefused::Provider(format!("https://{address} did not tell its keys in time"))
+        let claims = self.verify(&token, &view.state, provider);
+        let claims = tokio::time::timeout_at(deadline, claims).await.map_err(|_| {
+            TokenRefused::Provider(format!("Fetching the keys of https://{address} timed out"))
         })??;
-        Ok(token::proven(token, &keys, provider, self.clock.now())?)
+        let trust_policy = principal_named(&view.state, role).and_then(|role| role.trust.as_deref());
+        Ok(token::identity(
+            claims,
+            provider,
+            trust_policy.unwrap_or_default(),
+            self.clock.now(),
+        )?)
     }
 
-    /// The keys with which a provider signs, the one with this id among them if there is one.
-    async fn keys_of(
+    /// Checks a token's signature and returns its claims. If the stored keys do not verify it, the keys are
+    /// fetched again, because the provider may have added a key or replaced one under the same id.
+    async fn verify<'t>(
         &self,
+        token: &'t UnverifiedToken,
         state: &State,
         provider: &IamResource,
-        key_id: Option<&str>,
-    ) -> Result<JwkSet, TokenRefused> {
+    ) -> Result<&'t Map<String, Value>, TokenRefused> {
         let given = provider.provider.as_ref().map(|given| given.key_set.as_str());
         if let Some(given) = given.filter(|given| !given.is_empty()) {
-            return token::read_keys(given);
+            return token.claims_signed_by(&read_keys(given)?);
         }
-        let (id, address) = (provider.id, provider.name.as_str());
-        if let Some(known) = state.provider_keys(&id) {
-            let age = self.clock.now().since_ms(known.fetched);
-            let keys = token::read_keys(&known.key_set)?;
-            if age < KEPT_MS && key_id.is_none_or(|id| keys.find(id).is_some()) {
-                if age >= FRESH_MS
-                    && let Some(turn) = self.turns.if_due(id, Instant::now())
-                {
-                    let (this, address) = (self.clone(), address.to_owned());
-                    tokio::spawn(async move { this.ask(turn, id, &address).await });
-                }
-                return Ok(keys);
+        let mut bad_signature = None;
+        if let Some(stored) = self.stored_keys(state, provider).await {
+            let keys = read_keys(&stored)?;
+            match token.claims_signed_by(&keys) {
+                Ok(claims) => return Ok(claims),
+                Err(error) => bad_signature = Some(error).filter(|_| token.names_key_in(&keys)),
             }
         }
-        let turn = self.turns.wait(id, Instant::now()).await;
-        token::read_keys(&self.ask(turn, id, address).await?)
+        let turn = self.turns.wait(provider.id, Instant::now()).await;
+        match self.ask(turn, provider.id, &provider.name).await {
+            Ok(fetched) => token.claims_signed_by(&read_keys(&fetched)?),
+            Err(unreachable) => Err(bad_signature.unwrap_or(unreachable)),
+        }
+    }
+
+    /// The provider's stored key set, unless it has expired. Starts a refresh if one is due.
+    async fn stored_keys(&self, state: &State, provider: &IamResource) -> Option<Arc<str>> {
+        let stored = state.provider_keys(&provider.id)?;
+        let age_ms = self.clock.now().since_ms(stored.fetched);
+        if age_ms >= KEPT_MS {
+            return None;
+        }
+        if age_ms >= FRESH_MS
+            && let Some(turn) = self.turns.if_due(provider.id, Instant::now())
+        {
+            let (this, id, address) = (self.clone(), provider.id, provider.name.clone());
+            let refresh = tokio::spawn(async move { this.ask(turn, id, &address).await });
+            if let Ok(Ok(Ok(fetched))) = tokio::time::timeout(REFRESH_PATIENCE, refresh).await {
+                return Some(fetched);
+            }
+        }
+        Some(stored.key_set.as_str().into())
     }
 
     /// Asks a provider for its keys, unless somebody has just done so, and has the region keep them.
@@ -114,8 +145,8 @@ impl WebIdentities {
         }
         let told = self.fetcher.key_set(address).await;
         let told = told.map(Arc::<str>::from).map_err(|why| {
-            tracing::warn!(provider = address, %why, "a provider of web identities does not tell its keys");
-            TokenRefused::Provider(format!("https://{address} does not tell its keys: {why}"))
+            tracing::warn!(provider = address, %why, "cannot fetch the keys of a web identity provider");
+            TokenRefused::Provider(format!("Cannot fetch the keys of https://{address}: {why}"))
         });
         turn.note(told.clone(), Instant::now());
         if let Ok(key_set) = &told {
@@ -127,6 +158,12 @@ impl WebIdentities {
     /// Tells the region. If that fails, the next token that needs the keys leads here again.
     async fn keep(&self, id: IamId, key_set: &str) {
         let now = self.clock.now();
+        // Anyone can cause a fetch with a forged token, and that must not cost a log entry.
+        let is_current =
+            |stored: &Arc<ProviderKeys>| stored.key_set == key_set && now.since_ms(stored.fetched) < FRESH_MS;
+        if self.node.view().state.provider_keys(&id).is_some_and(is_current) {
+            return;
+        }
         let heard = ProviderKeys {
             id,
             key_set: key_set.to_owned(),

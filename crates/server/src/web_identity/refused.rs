@@ -24,6 +24,10 @@ impl TokenRefused {
         }
     }
 
+    pub(super) fn missing_claim(claim: &str) -> Self {
+        Self::Invalid(format!("Missing a required claim: {claim}"))
+    }
+
     pub(super) fn invalid(text: &str) -> Self {
         Self::Invalid(text.to_owned())
     }

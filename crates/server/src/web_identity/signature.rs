@@ -7,8 +7,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, JwkSet, KeyAlgorithm};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
+use zeroize::Zeroizing;
+
+/// The longest token, in characters, as in AWS STS.
+const TOKEN_CHARS_MAX: usize = 20_000;
 
 /// Signatures that anybody can check and only the provider can make.
 const ALGORITHMS: [&str; 9] = [
@@ -23,57 +27,85 @@ struct Header {
     crit: Option<IgnoredAny>,
 }
 
-/// A token of which nobody knows yet who has made it.
-pub(super) struct Unproven<'a> {
-    token: &'a str,
+/// A well-formed token whose signature has not been checked.
+pub(crate) struct UnverifiedToken {
+    token: Zeroizing<String>,
     header: Header,
+    issuer: String,
     claims: Map<String, Value>,
 }
 
-impl<'a> Unproven<'a> {
+impl UnverifiedToken {
+    /// Parses a token. SDKs send a token file as it is, so surrounding white space and a byte-order mark
+    /// are ignored.
+    ///
     /// # Errors
-    /// When it is no token, or nobody could check its signature.
-    pub(super) fn read(token: &'a str) -> Result<Self, TokenRefused> {
-        let mut parts = token.split('.');
-        let read: Option<(Header, _)> = json(parts.next()).zip(json(parts.next()));
-        match read {
-            Some((header, claims)) if ALGORITHMS.contains(&header.alg.as_str()) && header.crit.is_none() => {
-                Ok(Self {
-                    token,
-                    header,
-                    claims,
-                })
-            }
-            _ => Err(TokenRefused::invalid(
-                "Couldn't retrieve verification key from your identity provider: the token is no JSON Web Token signed with an accepted algorithm",
-            )),
+    /// If the text is not a JSON Web Token with an issuer and an accepted algorithm.
+    pub(crate) fn parse(text: &str) -> Result<Self, TokenRefused> {
+        let token = text.trim_start_matches('\u{feff}').trim_ascii();
+        if token.len() > TOKEN_CHARS_MAX {
+            let text = format!("The web identity token has more than {TOKEN_CHARS_MAX} characters");
+            return Err(TokenRefused::Invalid(text));
         }
+        let (header, claims) = decode_parts(token).ok_or_else(|| {
+            TokenRefused::invalid(
+                "The token is not a JSON Web Token: expected three base64url parts, separated by dots",
+            )
+        })?;
+        if !ALGORITHMS.contains(&header.alg.as_str()) {
+            let accepted = ALGORITHMS.join(", ");
+            return Err(TokenRefused::Invalid(format!(
+                "The token's signing algorithm must be one of {accepted}"
+            )));
+        }
+        if header.crit.is_some() {
+            return Err(TokenRefused::invalid(
+                "The token has a crit header, and no extensions are supported",
+            ));
+        }
+        let issuer = claims.get("iss").and_then(Value::as_str);
+        Ok(Self {
+            token: Zeroizing::new(token.to_owned()),
+            header,
+            issuer: issuer
+                .ok_or_else(|| TokenRefused::missing_claim("iss"))?
+                .to_owned(),
+            claims,
+        })
     }
 
-    /// Who would have to have signed it.
-    pub(super) fn claimed_issuer(&self) -> Option<&str> {
-        self.claims.get("iss")?.as_str()
+    /// The issuer that the token names.
+    pub(super) fn issuer(&self) -> &str {
+        &self.issuer
     }
 
-    /// And with which key.
-    pub(super) fn key_id(&self) -> Option<&str> {
-        self.header.kid.as_deref()
+    /// Whether the set has the key that the token names. A token without a key id matches every key.
+    pub(super) fn names_key_in(&self, keys: &JwkSet) -> bool {
+        keys.keys.iter().any(|key| self.names(key))
     }
 
-    /// What it claims.
+    fn names(&self, key: &Jwk) -> bool {
+        self.header.kid.is_none() || self.header.kid == key.common.key_id
+    }
+
+    /// Returns the token's claims.
     ///
     /// # Errors
     /// Unless one of these keys has signed it.
-    pub(super) fn claims_signed_by(self, keys: &JwkSet) -> Result<Map<String, Value>, TokenRefused> {
-        let is_named = |key: &&Jwk| self.header.kid.is_none() || self.header.kid == key.common.key_id;
+    pub(super) fn claims_signed_by(&self, keys: &JwkSet) -> Result<&Map<String, Value>, TokenRefused> {
+        if !self.names_key_in(keys) {
+            return Err(TokenRefused::invalid(
+                "Couldn't retrieve verification key from your identity provider: its key set lacks the token's key",
+            ));
+        }
         let has_signed = |key: &Jwk| match self.header.alg.parse() {
             Ok(algorithm) => self.verify(key, algorithm).is_some(),
             Err(_) => self.verify_es512(key).is_some(),
         };
-        match keys.keys.iter().filter(is_named).any(has_signed) {
-            true => Ok(self.claims),
+        match keys.keys.iter().filter(|key| self.names(key)).any(has_signed) {
+            true => Ok(&self.claims),
             false => Err(TokenRefused::invalid(
-                "The token's signature is of no key of its provider",
+                "The token's signature does not match the provider's key",
             )),
         }
     }
@@ -91,7 +123,9 @@ impl<'a> Unproven<'a> {
         validation.required_spec_claims.clear();
         (validation.validate_exp, validation.validate_aud) = (false, false);
         let key = DecodingKey::from_jwk(key).ok()?;
-        decode::<IgnoredAny>(self.token, &key, &validation).ok().map(drop)
+        decode::<IgnoredAny>(self.token.as_str(), &key, &validation)
+            .ok()
+            .map(drop)
     }
 
     /// A key on this curve is for nothing else.
@@ -111,6 +145,15 @@ impl<'a> Unproven<'a> {
     }
 }
 
-fn json<T: DeserializeOwned>(part: Option<&str>) -> Option<T> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part?).ok()?).ok()
+/// Decodes the header and the claims of a token in compact serialization.
+fn decode_parts(token: &str) -> Option<(Header, Map<String, Value>)> {
+    let mut parts = token.split('.');
+    let mut next = || URL_SAFE_NO_PAD.decode(parts.next()?).ok();
+    let (header, claims, _signature) = (next()?, next()?, next()?);
+    if parts.next().is_some() {
+        return None;
+    }
+    serde_json::from_slice(&header)
+        .ok()
+        .zip(serde_json::from_slice(&claims).ok())
 }

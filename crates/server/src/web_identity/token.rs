@@ -1,81 +1,46 @@
 //! JSON Web Tokens (RFC 7519): what one claims, and whom that proves, by the region's time.
 
 use super::TokenRefused;
-use super::signature::Unproven;
-use jsonwebtoken::jwk::{AlgorithmParameters, JwkSet, PublicKeyUse};
+use super::claims::{condition_keys, session_tags};
 use kms_authz::{Parameter, WebIdentity};
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::Timestamp;
-use serde::Deserialize;
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
 
-/// Characters of a token, as AWS STS bounds them.
-const TOKEN_CHARS_MAX: usize = 20_000;
 /// How far a provider's clock may be ahead, in milliseconds.
 const AHEAD_MS_MAX: u64 = 300_000;
-/// The claim that holds a session's tags; where a provider cannot nest claims, each is one of its own behind [`ONE_TAG`].
-const TAGS: &str = "https://aws.amazon.com/tags";
-const ONE_TAG: &str = "https://aws.amazon.com/tags/principal_tags/";
 
-/// What a token says of its origin, before anybody knows whether that is true.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Claimed {
-    pub(super) issuer: String,
-    pub(super) key_id: Option<String>,
-}
-
-/// Reads who would have to have signed a token.
+/// Validates the claims of a token whose signature is correct, and returns the identity that they describe.
+/// `trust_policy` is that of the role to assume.
 ///
 /// # Errors
-/// When it is none, or nobody could check its signature.
-pub(super) fn claimed(token: &str) -> Result<Claimed, TokenRefused> {
-    if token.len() > TOKEN_CHARS_MAX {
-        let text = format!("The web identity token has more than {TOKEN_CHARS_MAX} characters");
-        return Err(TokenRefused::Invalid(text));
-    }
-    let unproven = Unproven::read(token)?;
-    let issuer = unproven
-        .claimed_issuer()
-        .ok_or_else(|| missing("iss"))?
-        .to_owned();
-    Ok(Claimed {
-        issuer,
-        key_id: unproven.key_id().map(str::to_owned),
-    })
-}
-
-fn missing(claim: &str) -> TokenRefused {
-    TokenRefused::Invalid(format!("Missing a required claim: {claim}"))
-}
-
-/// Whom a token proves, if one of these keys signed it and it is meant for a client of the provider, now.
-///
-/// # Errors
-/// Whatever is wrong with it.
-pub(super) fn proven(
-    token: &str,
-    keys: &JwkSet,
+/// If a required claim is missing, or the token is not valid now or not meant for a client of the provider.
+pub(super) fn identity(
+    claims: &Map<String, Value>,
     provider: &IamResource,
+    trust_policy: &str,
     now: Timestamp,
 ) -> Result<WebIdentity, TokenRefused> {
-    let claims = Unproven::read(token)?.claims_signed_by(keys)?;
+    let missing = TokenRefused::missing_claim;
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let issuer = format!("https://{}", provider.name);
     if text("iss") != Some(&issuer) {
         return Err(TokenRefused::invalid("The token is of another issuer"));
     }
     let subject = text("sub").ok_or_else(|| missing("sub"))?;
-    let time = |name: &str| {
-        claims
-            .get(name)
-            .and_then(Value::as_f64)
-            .map(|seconds| Timestamp((seconds * 1_000.0) as u64))
+    let time = |name: &str| match claims.get(name) {
+        None | Some(Value::Null) => Ok(None),
+        Some(value) => match value.as_f64() {
+            Some(seconds) => Ok(Some(Timestamp((seconds * 1_000.0) as u64))),
+            None => Err(TokenRefused::Invalid(format!(
+                "The token's {name} claim must be a number"
+            ))),
+        },
     };
-    if time("exp").ok_or_else(|| missing("exp"))? <= now {
+    if time("exp")?.ok_or_else(|| missing("exp"))? <= now {
         return Err(TokenRefused::Expired);
     }
-    let begins = time("nbf").max(time("iat"));
+    let begins = time("nbf")?.max(time("iat")?);
     if begins.is_some_and(|begins| begins > now.plus_ms(AHEAD_MS_MAX)) {
         return Err(TokenRefused::invalid("The token is not valid yet"));
     }
@@ -94,10 +59,7 @@ pub(super) fn proven(
         .ok_or_else(|| TokenRefused::invalid("Incorrect token audience"))?
         .to_owned();
     let address = provider.name.to_lowercase();
-    let mut known: BTreeMap<String, Parameter> = claims
-        .iter()
-        .filter_map(|(name, value)| Some((format!("{address}:{}", name.to_lowercase()), parameter(value)?)))
-        .collect();
+    let mut known = condition_keys(claims, &address, trust_policy);
     // Whatever else the token is meant for, conditions see the client of this provider.
     if let Some(original) = known.insert(format!("{address}:aud"), Parameter::One(meant.clone().into())) {
         known.insert(format!("{address}:oaud"), original);
@@ -110,85 +72,16 @@ pub(super) fn proven(
         provider_id: provider.id,
         subject: subject.to_owned(),
         audience: meant,
-        tags: session_tags(&claims)?,
+        tags: session_tags(claims)?,
         claims: known,
     })
 }
 
-/// The tags that a token gives a session, as AWS STS has them in it.
-fn session_tags(claims: &Map<String, Value>) -> Result<BTreeMap<String, String>, TokenRefused> {
-    #[derive(Deserialize)]
-    struct Given {
-        principal_tags: BTreeMap<String, Vec<String>>,
-    }
-    let unreadable = || TokenRefused::invalid("The token's tags cannot be read");
-    let mut tags = BTreeMap::new();
-    if let Some(given) = claims.get(TAGS) {
-        let given = Given::deserialize(given)
-            .map_err(|_| unreadable())?
-            .principal_tags;
-        tags.extend(
-            given
-                .into_iter()
-                .map(|(name, values)| (name, values.into_iter().next().unwrap_or_default())),
-        );
-    }
-    for (name, value) in claims {
-        if let Some(name) = name.strip_prefix(ONE_TAG) {
-            let value = value.get(0).unwrap_or(value).as_str().ok_or_else(unreadable)?;
-            tags.insert(name.to_owned(), value.to_owned());
-        }
-    }
-    Ok(tags)
-}
-
-/// What conditions can read of a claim: a text, or a list of texts.
-fn parameter(value: &Value) -> Option<Parameter> {
-    match value {
-        Value::String(text) => Some(Parameter::One(text.clone().into())),
-        Value::Array(texts) => {
-            let texts = texts.iter().map(|text| text.as_str().map(str::to_owned));
-            texts.collect::<Option<_>>().map(Parameter::Many)
-        }
-        _ => None,
-    }
-}
-
-/// A key set as it is kept.
-pub(super) fn read_keys(key_set: &str) -> Result<JwkSet, TokenRefused> {
-    serde_json::from_str(key_set).map_err(|_| TokenRefused::invalid("The provider's keys cannot be read"))
-}
-
-/// The public keys of a set that can check a token's signature, as JSON; `None` if there are none.
-pub(crate) fn usable_keys(key_set: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Listed {
-        keys: Vec<Value>,
-    }
-    // One key of an unknown kind must not hide the others.
-    let listed: Listed = serde_json::from_str(key_set).ok()?;
-    let mut set = JwkSet {
-        keys: listed
-            .keys
-            .into_iter()
-            .filter_map(|key| serde_json::from_value(key).ok())
-            .collect(),
-    };
-    set.keys.retain(|key| {
-        let signs = matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature));
-        let is_public = matches!(
-            key.algorithm,
-            AlgorithmParameters::RSA(_) | AlgorithmParameters::EllipticCurve(_)
-        );
-        signs && is_public
-    });
-    (!set.keys.is_empty())
-        .then(|| serde_json::to_string(&set).ok())
-        .flatten()
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::UnverifiedToken;
+    use super::super::claims::{ONE_TAG, TAGS};
+    use super::super::key_set::{read_keys, usable_keys};
     use super::*;
     use aws_lc_rs::rand::SystemRandom;
     use aws_lc_rs::signature::{
@@ -247,13 +140,11 @@ mod tests {
     }
 
     fn prove(token: &str, key_set: &str) -> Result<WebIdentity, TokenRefused> {
-        claimed(token)?;
-        proven(
-            token,
-            &read_keys(&usable_keys(key_set).unwrap())?,
-            &provider(),
-            NOW,
-        )
+        let (token, keys) = (
+            UnverifiedToken::parse(token)?,
+            read_keys(&usable_keys(key_set).unwrap())?,
+        );
+        identity(token.claims_signed_by(&keys)?, &provider(), "", NOW)
     }
 
     #[test]
@@ -274,7 +165,10 @@ mod tests {
             identity.claims["issuer.example:groups"],
             Parameter::Many(_)
         ));
-        assert!(!identity.claims.contains_key("issuer.example:email_verified"));
+        assert_eq!(
+            identity.claims.get("issuer.example:email_verified").cloned(),
+            one("true")
+        );
     }
 
     #[test]
