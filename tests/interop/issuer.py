@@ -3,6 +3,7 @@
 import base64
 import datetime
 import http.server
+import ipaddress
 import json
 import ssl
 import threading
@@ -25,7 +26,7 @@ def number(value):
 
 
 def make_certificates(folder):
-    """An authority, `ca.pem`, and what it issues to `localhost`, `tls.pem`."""
+    """An authority, `ca.pem`, and what it issues to `localhost` and 127.0.0.1, `tls.pem`."""
     keys = [ec.generate_private_key(ec.SECP256R1()) for _ in range(2)]
     names = [x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]) for name in ("issuer CA", "localhost")]
     now = datetime.datetime.now(datetime.UTC)
@@ -36,7 +37,8 @@ def make_certificates(folder):
         )
         made = made.add_extension(x509.BasicConstraints(is_ca, None), critical=True)
         if not is_ca:
-            made = made.add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), critical=False)
+            hosts = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
+            made = made.add_extension(x509.SubjectAlternativeName(hosts), critical=False)
         certificates.append(made.sign(keys[0], hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
     private = keys[1].private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -81,18 +83,20 @@ class Issuer:
         if place == "openid-configuration":
             places = {"redirecting/": None, "plain/": "http://localhost/keys"}
             jwks = places.get(provider, f"{self.url}/{provider}keys")
-            return jwks and {"issuer": self.url, "jwks_uri": jwks}
-        return {"keys": [self.told(name, key) for name, key in self.keys.items()]}
+            issuer = self.url if provider == "impostor/" else f"{self.url}/{provider}".rstrip("/")
+            return jwks and {"issuer": issuer, "jwks_uri": jwks}
+        operations = {"key_ops": ["encrypt"]} if path == "/encrypting/keys" else {}
+        return {"keys": [self.told(name, key) | operations for name, key in self.keys.items()]}
 
     @staticmethod
     def told(name, key):
         numbers = key.public_key().public_numbers()
         return {"kty": "RSA", "use": "sig", "alg": "RS256", "kid": name, "n": number(numbers.n), "e": number(numbers.e)}
 
-    def renew(self):
+    def renew(self, key_id=None):
         """Another key in the place of all others."""
         self.signs_before = next(reversed(self.keys.items()), None)
-        self.keys = {f"key-{time.monotonic_ns()}": rsa.generate_private_key(65537, 2048)}
+        self.keys = {key_id or f"key-{time.monotonic_ns()}": rsa.generate_private_key(65537, 2048)}
 
     def token(self, subject, by=None, algorithm="RS256", **claims):
         """A token for AWS STS, signed with the newest key unless another is given."""

@@ -6,9 +6,9 @@ WITHIN_S = 30
 POLL_S = 0.1
 
 
-def until(what, ask, refusal):
+def until(what, ask, refusal, within_s=WITHIN_S):
     """Asks until the answer is true; a `refusal` means not yet, and the last one is told when it never becomes true."""
-    end, last = time.monotonic() + WITHIN_S, None
+    end, last = time.monotonic() + within_s, None
     while time.monotonic() < end:
         try:
             if ask():

@@ -1,5 +1,8 @@
 //! Jobs that have no stored secret: a provider vouches for them, and a role lets them in.
 
+mod kubernetes;
+mod sts;
+
 use crate::clocks::{DAY_MS, move_clock};
 use crate::hostile_http;
 use kms_tests::cluster::ACCOUNT;
@@ -9,11 +12,31 @@ use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
 use std::fs::OpenOptions;
 use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 const PROMISE: &str = "web identities";
 const DONE_WITHIN: Duration = Duration::from_secs(120);
+
+/// Lets every node fetch keys from these hosts, whose certificates are issued by `ca.pem` in `folder`.
+fn allow_issuer(cluster: &TestCluster, folder: &Path, hosts: &[String]) -> anyhow::Result<()> {
+    let ca = folder.join("ca.pem");
+    append_to_configs(
+        cluster,
+        &format!("[web_identity]\nhosts = {hosts:?}\nca = {ca:?}"),
+    )
+}
+
+fn append_to_configs(cluster: &TestCluster, section: &str) -> anyhow::Result<()> {
+    for node in &cluster.nodes() {
+        let mut config = OpenOptions::new()
+            .append(true)
+            .open(cluster.node(node).config())?;
+        writeln!(config, "\n{section}")?;
+    }
+    Ok(())
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_region() -> anyhow::Result<()>
@@ -34,13 +57,7 @@ async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_
         anyhow::Ok(said.unwrap_or_default().lines().count())
     };
     run("prepare", &[]).await?;
-    for node in &cluster.nodes() {
-        let mut config = OpenOptions::new()
-            .append(true)
-            .open(cluster.node(node).config())?;
-        let (ca, host) = (folder.join("ca.pem"), format!("localhost:{port}"));
-        write!(config, "\n[web_identity]\nhosts = [{host:?}]\nca = {ca:?}\n")?;
-    }
+    allow_issuer(&cluster, &folder, &[format!("localhost:{port}")])?;
     cluster.bring_up().await?;
     cluster.make_aws_profiles().await?;
     let [home, other] = REGIONS;
