@@ -417,7 +417,7 @@ def transitive_tags_and_the_source_identity_last_through_a_chain_of_roles():
     sts = sts_in(ADMINISTRATOR.client("sts", config=CLIENT).get_session_token())
     tags = [{"Key": "team", "Value": "shop"}, {"Key": "shift", "Value": "night"}]
     first = sts_in(sts.assume_role(**role, DurationSeconds=7_200, Tags=tags, TransitiveTagKeys=["Team"], SourceIdentity="alice"))
-    for other in ({"DurationSeconds": 7_200}, {"SourceIdentity": "bob"}, {"Tags": [{"Key": "TEAM", "Value": "bank"}]}):
+    for other in ({"DurationSeconds": 7_200}, {"SourceIdentity": "bob"}):
         refused("ValidationError", first.assume_role, **role, **other)
     third = sts_in(first.assume_role(**role)).assume_role(**role)
     assert third["SourceIdentity"] == "alice"

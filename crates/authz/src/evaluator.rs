@@ -85,6 +85,7 @@ fn is_blocked(state: &State, caller: &Caller) -> bool {
             let user = state.access_key(id).and_then(|row| row.user);
             (Some(IdentityId::AccessKey(*id)), user)
         }
+        Caller::Session(session) if session.lasting.has_blocked_origin(state) => return true,
         Caller::Session(session) => (None, Some(session.of)),
         Caller::Administrator(_) | Caller::WebIdentity(_) | Caller::Operator(_) => (None, None),
     };

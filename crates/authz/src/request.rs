@@ -53,7 +53,8 @@ impl Caller {
         match self {
             Self::Operator(_) => return,
             // Its role, user or provider is named with its policies.
-            Self::Administrator(_) | Self::Session(_) | Self::WebIdentity(_) => {}
+            Self::Administrator(_) | Self::WebIdentity(_) => {}
+            Self::Session(session) => session.lasting.guard_origins(state, guard),
             Self::AccessKey { id, .. } => {
                 let revision = state.access_key(id).map(|row| row.revision);
                 guard.access_keys.push((*id, revision));

@@ -119,12 +119,6 @@ impl Document {
         self.keys.iter().map(String::as_str)
     }
 
-    /// A provider of web identities that an Allow lets in whole: whoever has a token of its for this audience, whatever else that says.
-    pub fn provider_let_in_whole(&self) -> Option<&str> {
-        let mut allows = self.statements(Effect::Allow);
-        allows.find_map(|(_, statement)| statement.provider_let_in_whole())
-    }
-
     /// The Sid of a statement, by its place.
     pub fn sid(&self, statement: usize) -> Option<&str> {
         self.statements.get(statement)?.sid.as_deref()

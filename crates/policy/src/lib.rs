@@ -28,6 +28,7 @@ mod steps;
 mod template;
 #[cfg(test)]
 mod tests;
+mod web_identity;
 mod wildcard;
 
 pub use decide::decide;

@@ -8,7 +8,7 @@ use crate::malformed::quoted;
 use crate::principals::Principals;
 use crate::steps::{Context, Spent};
 use crate::template::{Comparison, Template, Variables};
-use crate::{Kind, Malformed, PrincipalName, key_policy};
+use crate::{Kind, Malformed, key_policy};
 
 /// Colons of an ARN before the part that names the resource.
 const COLONS_BEFORE_RESOURCE: usize = 5;
@@ -87,26 +87,6 @@ impl Statement {
             Kind::Key => key_policy::check(self),
             Kind::Identity | Kind::Trust => Ok(()),
         }
-    }
-
-    /// A provider of web identities whom it names, and of whose tokens it asks nothing but for whom they are meant.
-    pub(crate) fn provider_let_in_whole(&self) -> Option<&str> {
-        let names = self.principals.iter().flat_map(|principals| &principals.names);
-        let mut providers = names.filter_map(|name| match name {
-            PrincipalName::Federated(name) => Some(name.as_str()),
-            _ => None,
-        });
-        providers.find(|name| {
-            let address = name
-                .rsplit_once("oidc-provider/")
-                .map_or(*name, |(_, address)| address);
-            let claims = format!("{}:", address.to_lowercase());
-            let mut asked = self
-                .conditions
-                .iter()
-                .filter_map(|condition| condition.key().strip_prefix(&claims));
-            !asked.any(|claim| !matches!(claim, "aud" | "oaud"))
-        })
     }
 
     /// The condition keys and variables that it reads, in lower case.

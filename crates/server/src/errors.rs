@@ -38,6 +38,9 @@ pub enum OperationError {
     /// A session's policies and tags do not fit into its token.
     #[error("The session's policies and tags are too long.")]
     SessionTooLarge,
+    /// An STS parameter is well-formed but not acceptable, such as a duplicate session tag.
+    #[error("{0}")]
+    InvalidParameterValue(String),
     /// A session has had its time. Clients get new credentials on this refusal.
     #[error("The security token included in the request is expired")]
     SessionExpired,
@@ -81,6 +84,7 @@ impl OperationError {
             Self::InvalidGrantId => "InvalidGrantIdException",
             Self::InvalidGrantToken => "InvalidGrantTokenException",
             Self::SessionTooLarge => "PackedPolicyTooLarge",
+            Self::InvalidParameterValue(_) => "InvalidParameterValue",
             Self::SessionExpired => "ExpiredTokenException",
             Self::Token(refused) => refused.code(),
             Self::CloudTrail(exception, _) => exception,
@@ -106,6 +110,7 @@ impl OperationError {
             | Self::InvalidGrantId
             | Self::InvalidGrantToken
             | Self::SessionTooLarge
+            | Self::InvalidParameterValue(_)
             | Self::CloudTrail(..) => Code::InvalidArgument,
             Self::NotPrimary(..) => Code::FailedPrecondition,
             Self::ReservedAlias => Code::PermissionDenied,
@@ -144,6 +149,7 @@ impl OperationError {
             | Self::InvalidGrantToken
             | Self::NotPrimary(..)
             | Self::SessionTooLarge
+            | Self::InvalidParameterValue(_)
             | Self::SessionExpired
             | Self::Token(_)
             | Self::CloudTrail(..)

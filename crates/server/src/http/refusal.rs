@@ -11,7 +11,7 @@ const TOKEN_INVALID: &str = "The security token included in the request is inval
 /// A refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Another method than POST, another path than `/`, or a query.
+    /// A method, path or query string that the protocol does not use.
     NotHere(&'static str),
     /// No operation of the service model has this name.
     UnknownOperation,
@@ -95,6 +95,7 @@ impl Refusal {
                 "ExpiredTokenException" => ("ExpiredToken", StatusCode::FORBIDDEN),
                 "ValidationException" => ("ValidationError", StatusCode::BAD_REQUEST),
                 "PackedPolicyTooLarge" => ("PackedPolicyTooLarge", StatusCode::BAD_REQUEST),
+                "InvalidParameterValue" => ("InvalidParameterValue", StatusCode::BAD_REQUEST),
                 // Of IAM alone.
                 "NotFoundException" => ("NoSuchEntity", StatusCode::NOT_FOUND),
                 "AlreadyExistsException" => ("EntityAlreadyExists", StatusCode::CONFLICT),

@@ -35,14 +35,15 @@ impl Iam {
     pub(super) fn trust_policy(&self, state: &State, parameter: &str) -> Result<PolicyText, OperationError> {
         let text = self.form.required(parameter)?;
         let document = read_policy(text, Kind::Trust)?;
+        check_length(counted_length(text), TRUST_POLICY_CHARS_MAX)?;
         if let Some(provider) = document.provider_let_in_whole() {
             let provider: String = provider.chars().take(256).collect();
             return Err(KmsError::MalformedPolicyDocument(format!(
-                "The policy lets in whoever has a token of {provider}: a condition has to ask for a claim other than aud, such as sub"
+                "The trust policy admits any caller with a token from {provider}. Add a condition that only the \
+                 intended callers meet, such as StringEquals on the sub claim."
             ))
             .into());
         }
-        check_length(counted_length(text), TRUST_POLICY_CHARS_MAX)?;
         let kept =
             policy_kept(state, text, &document, self.service.keeps_sessions_by_id()).map_err(|_| {
                 KmsError::MalformedPolicyDocument(

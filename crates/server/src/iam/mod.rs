@@ -31,7 +31,7 @@ mod users;
 pub(crate) use acting::ACT_FOR_CALLER;
 pub(crate) use answer::Answer;
 pub(crate) use form::Form;
-pub(crate) use sessions::{WITH_WEB_IDENTITY, begin_session, sts_operation};
+pub(crate) use sessions::{WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn, sts_operation};
 
 use crate::errors::OperationError;
 use crate::service::{Call, Service};

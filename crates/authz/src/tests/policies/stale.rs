@@ -259,14 +259,20 @@ fn keto_1085_a_change_is_decided_on_old_data_of_a_role() {
         name: "s".to_owned(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
-        lasting: Default::default(),
+        lasting: crate::Lasting {
+            origins: vec![IdentityId::AccessKey(access_key_id())],
+            ..Default::default()
+        },
         tags: BTreeMap::new(),
         federated: None,
         via: None,
         begun: Timestamp(1),
         ends: Timestamp(9),
     }));
-    let ways: [(&str, Step); 3] = [
+    let ways: [(&str, Step); 4] = [
+        ("origin blocked", |it| {
+            it.block(IdentityId::AccessKey(access_key_id()))
+        }),
         ("default version", OTHER_VERSION),
         ("deleted", |it| it.edit(id(Role), |role| *role = role.ended())),
         ("blocked", |it| it.block(IdentityId::IamResource(id(Role)))),
