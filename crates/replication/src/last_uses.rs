@@ -1,0 +1,95 @@
+//! Reports to peer regions when access keys and roles were used here. Identities are valid in every region,
+//! so an access key is unused only if no region has seen it.
+
+use std::time::Duration;
+
+use kms_domain::identity::IdentityId;
+use kms_domain::last_use::{LastUse, RecordLastUses};
+use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::{Command, Guard, Proposal};
+use kms_proto::internal::replication::v1 as pb;
+use tonic::Status;
+
+use crate::ReplicationError;
+use crate::driver::{Handle, answer_within, client};
+use crate::frame::Route;
+use crate::reseal::{life_of_peer, life_of_region};
+
+/// The longest wait for one endpoint of a peer region.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Handle {
+    /// Has a peer region record `uses`, trying each of its endpoints in turn.
+    ///
+    /// # Errors
+    /// When the region is not paired, is unreachable, or is below the feature level that records uses.
+    pub async fn report_last_uses(
+        &self,
+        region: &RegionName,
+        uses: &[LastUse],
+    ) -> Result<(), ReplicationError> {
+        let shared = self.shared();
+        let state = shared.region.state();
+        let mut last_error = ReplicationError::Dial("the region is not paired with this one".to_owned());
+        let (Some(peer), Some(own)) = (state.peer(region), state.region()) else {
+            return Err(last_error);
+        };
+        if self.is_old_copy(peer) {
+            return Err(ReplicationError::OldCopy);
+        }
+        let route = Route {
+            cluster: own.cluster.clone(),
+            from: life_of_region(own),
+            to: life_of_peer(peer),
+        };
+        let request = route.last_uses_request(uses.iter().map(to_message).collect());
+        for endpoint in &peer.endpoints {
+            let mut client = client(peer, endpoint, shared.dial.as_ref())?;
+            match answer_within(REPORT_TIMEOUT, client.report_last_uses(request.clone())).await {
+                Ok(_) => return Ok(()),
+                Err(error) => last_error = error,
+            }
+        }
+        Err(last_error)
+    }
+}
+
+fn to_message(used: &LastUse) -> pb::ReportedUse {
+    pb::ReportedUse {
+        id: match used.of {
+            IdentityId::AccessKey(id) => id.to_string(),
+            IdentityId::IamResource(id) => id.to_string(),
+            IdentityId::Account(id) => id.to_string(),
+        },
+        at_ms: used.at.0,
+        service: used.service.clone(),
+    }
+}
+
+/// The proposal that records what `peer` reports. Times are capped at `now`, so that a peer with a fast clock
+/// cannot hide later uses.
+pub(crate) fn proposal(
+    peer: &RegionName,
+    reported: Vec<pb::ReportedUse>,
+    now: Timestamp,
+) -> Result<Proposal, Status> {
+    let uses = reported.into_iter().map(|used| {
+        let access_key = used.id.parse().map(IdentityId::AccessKey).ok();
+        Some(LastUse {
+            of: access_key.or_else(|| used.id.parse().map(IdentityId::IamResource).ok())?,
+            at: Timestamp(used.at_ms).min(now),
+            region: peer.clone(),
+            service: used.service,
+        })
+    });
+    let uses = uses.collect::<Option<_>>();
+    let uses =
+        uses.ok_or_else(|| Status::invalid_argument("a use names neither an access key nor a role"))?;
+    Ok(Proposal {
+        time: now,
+        principal: None,
+        request: None,
+        guard: Guard::default(),
+        command: Command::RecordLastUses(RecordLastUses { uses }),
+    })
+}

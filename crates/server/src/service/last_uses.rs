@@ -1,0 +1,102 @@
+//! The last use of access keys and roles. Requests only update memory; `node/last_uses.rs` writes the uses to
+//! the log and reports them to peer regions in batches.
+
+use super::Service;
+use kms_authz::Caller;
+use kms_domain::State;
+use kms_domain::identity::IdentityId;
+use kms_domain::last_use::{LastUse, SERVICE_NAME_BYTES_MAX};
+use kms_domain::vocabulary::{IamKind, RegionName};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The uses that this node has served and that some region has not recorded yet.
+#[derive(Default)]
+pub(crate) struct PendingUses {
+    /// Those for this region.
+    pub(crate) local: UseQueue,
+    peers: Mutex<BTreeMap<RegionName, Arc<UseQueue>>>,
+}
+
+impl PendingUses {
+    /// The queue of each paired region. Queues of regions that are no longer paired are dropped.
+    pub(crate) fn of_peers(&self, state: &State) -> BTreeMap<RegionName, Arc<UseQueue>> {
+        let mut queues = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|region, _| state.peer(region).is_some());
+        for peer in state.peers() {
+            queues.entry(peer.name.clone()).or_default();
+        }
+        queues.clone()
+    }
+}
+
+/// The uses that wait for one region. It holds one for each authenticated identity, so the limits on access
+/// keys and roles bound it.
+#[derive(Default)]
+pub(crate) struct UseQueue(Mutex<BTreeMap<IdentityId, LastUse>>);
+
+impl UseQueue {
+    /// Adds a use, which replaces an earlier one of the same identity.
+    pub(crate) fn add(&self, used: LastUse) {
+        self.uses().insert(used.of, used);
+    }
+
+    /// A copy of all waiting uses.
+    pub(crate) fn waiting(&self) -> Vec<LastUse> {
+        self.uses().values().cloned().collect()
+    }
+
+    /// Removes uses that were recorded, unless newer ones have replaced them.
+    pub(crate) fn remove(&self, recorded: &[LastUse]) {
+        let mut uses = self.uses();
+        for used in recorded {
+            if uses.get(&used.of) == Some(used) {
+                uses.remove(&used.of);
+            }
+        }
+    }
+
+    fn uses(&self) -> MutexGuard<'_, BTreeMap<IdentityId, LastUse>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Service {
+    /// Records a request to `service` whose signature was verified, whether or not it is then allowed.
+    pub(crate) fn record_use_by(&self, caller: &Caller, service: &str) {
+        match caller {
+            Caller::AccessKey { id, .. } => self.record_use(IdentityId::AccessKey(*id), service),
+            Caller::Session(session) => self.record_use(IdentityId::IamResource(session.of), service),
+            Caller::Administrator(_) | Caller::Operator(_) | Caller::WebIdentity(_) => {}
+        }
+    }
+
+    /// Records a use of an access key or role. Users have no last use, so their sessions are skipped.
+    pub(crate) fn record_use(&self, of: IdentityId, service: &str) {
+        if matches!(of, IdentityId::IamResource(id) if id.kind() != IamKind::Role) {
+            return;
+        }
+        self.pending_uses.local.add(LastUse {
+            of,
+            at: self.clock.now(),
+            region: self.region.clone(),
+            service: service
+                .get(..SERVICE_NAME_BYTES_MAX)
+                .unwrap_or(service)
+                .to_owned(),
+        });
+    }
+
+    /// The newest use that this region has recorded or this node has served.
+    pub(crate) fn last_use(&self, of: IdentityId) -> Option<LastUse> {
+        // In this order: a use leaves the queue only after it is in the state.
+        let pending = self.pending_uses.local.uses().get(&of).cloned();
+        let recorded = self
+            .node
+            .view()
+            .state
+            .last_use(&of)
+            .map(|row| LastUse::clone(row));
+        recorded.into_iter().chain(pending).max_by_key(|used| used.at)
+    }
+}
