@@ -8,6 +8,8 @@ use crate::service::change::Decided;
 use crate::service::new_access_key::NewAccessKey;
 use kms_domain::command::{CreateAccessKey, SetAccessKeyStatus};
 use kms_domain::iam::IamResource;
+use kms_domain::identity::IdentityId;
+use kms_domain::limits::ACCESS_KEYS_PER_PRINCIPAL_MAX;
 use kms_domain::rows::{AccessKey, AccessKeyStatus};
 use kms_domain::vocabulary::AccessKeyId;
 use kms_domain::{Command, KmsError, State};
@@ -29,6 +31,11 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let making = NewAccessKey::new(&iam.service.keyring);
     let decide = |found: &Found| {
         let user = found.row.as_ref().ok_or_else(|| no_such(target))?;
+        if found.allowed.state().access_keys_of_user(user.id).count() as u64 >= ACCESS_KEYS_PER_PRINCIPAL_MAX
+        {
+            let text = format!("Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_PER_PRINCIPAL_MAX}");
+            return Err(KmsError::LimitExceeded(text).into());
+        }
         let principal = format!("arn:aws:iam::{}:user/{}", user.account, user.name);
         let principal = principal
             .parse()
@@ -87,20 +94,30 @@ pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
     iam.change_key(Command::DeleteAccessKey).await
 }
 
-/// Tools show it. When an access key was last used is not remembered.
+/// As in AWS, a key that is unknown, deleted or in another account is AccessDenied.
 pub(super) async fn last_used(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, id) = (iam.account(), iam.key_id()?);
     let look = |asked: &Asked<'_, IamOperation>| {
         let owner = |state: &State| {
             let key = state.access_key(&id)?;
-            let is_own = key.principal.account() == account;
+            let is_own = key.principal.account() == account && key.status != AccessKeyStatus::Deleted;
             state.iam_resource(&key.user?).filter(|_| is_own).cloned()
         };
         let arn = |state: &State| owner(state).map_or_else(|| "*".to_owned(), |user| user.arn());
         let allowed = asked.iam(account, arn)?;
-        let user = owner(allowed.state()).ok_or_else(|| no_key(&id))?;
-        let never = Answer::one("ServiceName", "N/A").with("Region", "N/A");
-        Ok(Answer::one("UserName", user.name.as_str()).with("AccessKeyLastUsed", never))
+        let user = owner(allowed.state()).ok_or_else(|| {
+            KmsError::AccessDenied(format!(
+                "User: {} is not authorized to perform iam:GetAccessKeyLastUsed on resource: access key {id}",
+                iam.call.principal()
+            ))
+        })?;
+        let used = match iam.service.last_use(IdentityId::AccessKey(id)) {
+            Some(used) => Answer::one("LastUsedDate", used.at)
+                .with("ServiceName", used.service)
+                .with("Region", used.region.as_str()),
+            None => Answer::one("ServiceName", "N/A").with("Region", "N/A"),
+        };
+        Ok(Answer::one("UserName", user.name.as_str()).with("AccessKeyLastUsed", used))
     };
     iam.service.look(&iam.call, look).await
 }

@@ -1,20 +1,44 @@
 //! What an account has, and how much of it it may have.
 
+use super::documents::{MANAGED_POLICY_CHARS_MAX, TRUST_POLICY_CHARS_MAX, inline_policy_chars_max};
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
+use kms_domain::iam::BUILT_IN_POLICIES;
 use kms_domain::limits::{
     ACCESS_KEYS_PER_PRINCIPAL_MAX, ATTACHED_POLICIES_MAX, GROUPS_PER_ACCOUNT_MAX, GROUPS_PER_USER_MAX,
     POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, ROLES_PER_ACCOUNT_MAX, USERS_PER_ACCOUNT_MAX,
 };
 use kms_domain::vocabulary::IamKind;
+use std::collections::BTreeSet;
+
+/// The counts and quotas of what does not exist here, such as a root user. Auditing tools require them.
+const NOT_OFFERED: [&str; 11] = [
+    "AccountAccessKeysPresent",
+    "AccountMFAEnabled",
+    "AccountPasswordPresent",
+    "AccountSigningCertificatesPresent",
+    "InstanceProfiles",
+    "InstanceProfilesQuota",
+    "MFADevices",
+    "MFADevicesInUse",
+    "ServerCertificates",
+    "ServerCertificatesQuota",
+    "SigningCertificatesPerUserQuota",
+];
 
 pub(super) async fn summary(iam: &Iam) -> Result<Answer, OperationError> {
     let account = iam.account();
     let summary = |asked: &Asked<'_, IamOperation>| {
         let allowed = asked.iam(account, |_| "*".to_owned())?;
-        let count = |kind| allowed.state().iam_of(account, kind).count();
-        let entries = vec![
+        let state = allowed.state();
+        let count = |kind| state.iam_of(account, kind).count();
+        let holders = [IamKind::User, IamKind::Group, IamKind::Role].into_iter();
+        let in_use: BTreeSet<_> = holders
+            .flat_map(|kind| state.iam_of(account, kind))
+            .flat_map(|row| row.attached_policies.iter().chain(&row.boundary))
+            .collect();
+        let mut entries = vec![
             ("Users", count(IamKind::User)),
             ("UsersQuota", USERS_PER_ACCOUNT_MAX),
             ("Groups", count(IamKind::Group)),
@@ -30,7 +54,22 @@ pub(super) async fn summary(iam: &Iam) -> Result<Answer, OperationError> {
                 "AccessKeysPerUserQuota",
                 usize::try_from(ACCESS_KEYS_PER_PRINCIPAL_MAX).unwrap_or(usize::MAX),
             ),
+            ("AttachedPoliciesPerGroupQuota", ATTACHED_POLICIES_MAX),
+            ("AttachedPoliciesPerRoleQuota", ATTACHED_POLICIES_MAX),
+            ("PolicySizeQuota", MANAGED_POLICY_CHARS_MAX),
+            ("AssumeRolePolicySizeQuota", TRUST_POLICY_CHARS_MAX),
+            ("UserPolicySizeQuota", inline_policy_chars_max(IamKind::User)),
+            ("GroupPolicySizeQuota", inline_policy_chars_max(IamKind::Group)),
+            ("RolePolicySizeQuota", inline_policy_chars_max(IamKind::Role)),
+            ("PolicyVersionsInUse", in_use.len()),
+            (
+                "PolicyVersionsInUseQuota",
+                POLICIES_PER_ACCOUNT_MAX + BUILT_IN_POLICIES.len(),
+            ),
+            ("Providers", count(IamKind::Provider)),
+            ("GlobalEndpointTokenVersion", 1),
         ];
+        entries.extend(NOT_OFFERED.map(|name| (name, 0)));
         Ok(Answer::one("SummaryMap", Answer::Entries(entries)))
     };
     iam.service.look(&iam.call, summary).await

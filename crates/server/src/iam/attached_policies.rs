@@ -1,20 +1,37 @@
 //! Managed policies that are attached to users, groups and roles.
 
-use super::editing::no_policy;
+use super::editing::{is_policy_arn, no_policy};
+use super::form::invalid_input;
+use super::service_linked_roles::PATH_PREFIX;
 use super::{Answer, Iam};
 use crate::errors::OperationError;
-use kms_domain::iam::{BUILT_IN_POLICIES, BuiltInPolicy};
+use kms_domain::iam::BuiltInPolicy;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{KmsError, State};
 
 /// The managed policy with this ARN: one of the account's, or one that every account has.
 pub(super) fn policy_with_arn(state: &State, account: AccountId, arn: &str) -> Option<IamId> {
-    if let Some(built_in) = BUILT_IN_POLICIES.iter().find(|policy| policy.arn() == arn) {
+    if let Some(built_in) = BuiltInPolicy::with_arn(arn) {
         return built_in.id();
     }
     let name = arn.rsplit('/').next()?;
     let row = state.iam_named(account, IamKind::Policy, name)?;
     (row.arn() == arn).then_some(row.id)
+}
+
+/// The managed policy with this ARN, if a user, group or role can have it attached or as its boundary.
+pub(super) fn attachable(state: &State, account: AccountId, arn: &str) -> Result<IamId, OperationError> {
+    match BuiltInPolicy::with_arn(arn) {
+        Some(policy) if policy.path == PATH_PREFIX => Err(invalid_input(format!(
+            "Policy {arn} is reserved for a service-linked role."
+        ))),
+        Some(policy) if !state.has_level(policy.level) => Err(KmsError::UnsupportedOperation(format!(
+            "Policy {arn} needs feature level {}. Upgrade all nodes of this region and raise its level.",
+            policy.level
+        ))
+        .into()),
+        _ => policy_with_arn(state, account, arn).ok_or_else(|| no_policy(arn)),
+    }
 }
 
 /// The name and ARN of a managed policy.
@@ -29,7 +46,7 @@ pub(super) fn name_and_arn(state: &State, id: &IamId) -> Option<(String, String)
 pub(super) async fn attach(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
     let arn = iam.form.required("PolicyArn")?;
     iam.edit(iam.target(kind)?, |state, row| {
-        let policy = policy_with_arn(state, row.account, arn).ok_or_else(|| no_policy(arn))?;
+        let policy = attachable(state, row.account, arn)?;
         row.attached_policies.insert(policy);
         Ok(())
     })
@@ -43,6 +60,7 @@ pub(super) async fn detach(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
         let policy = policy_with_arn(state, row.account, arn);
         match policy.is_some_and(|policy| row.attached_policies.remove(&policy)) {
             true => Ok(()),
+            false if !is_policy_arn(arn) => Err(no_policy(arn)),
             false => Err(KmsError::NotFound(format!("Policy {arn} was not found.")).into()),
         }
     })
@@ -51,7 +69,7 @@ pub(super) async fn detach(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
 }
 
 pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
-    let prefix = iam.form.get("PathPrefix").unwrap_or("/");
+    let prefix = iam.form.path_prefix()?;
     let is_under = |(name, arn): &(String, String)| {
         let path = arn
             .split_once(":policy")

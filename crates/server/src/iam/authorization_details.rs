@@ -2,8 +2,10 @@
 
 use super::attached_policies::name_and_arn;
 use super::documents::document_shown;
+use super::form::violation;
 use super::managed_policies::{built_in_shown, shown as policy_shown, version_shown};
 use super::pages::place;
+use super::tags::tags_shown;
 use super::{Answer, Iam, IamOperation, groups, roles, users};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -30,6 +32,10 @@ enum Row<'s> {
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     let account = iam.account();
     let wanted = iam.form.list("Filter");
+    let names = KINDS.map(|(name, _)| name);
+    if !wanted.iter().all(|filter| names.contains(filter)) {
+        return Err(violation("filter", &format!("be one of {}", names.join(", "))));
+    }
     let details = |asked: &Asked<'_, IamOperation>| {
         let allowed = asked.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
@@ -59,7 +65,7 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
         let (entries, marker) = iam.cut(
             rows.into_iter(),
             |(number, place, _)| format!("{number} {place}"),
-            |(number, _, row)| (KINDS[number].1, shown(state, &row, account)),
+            |(number, _, row)| (KINDS[number].1, shown(iam, state, &row)),
         )?;
         let mut lists = [
             ("UserDetailList", vec![]),
@@ -74,30 +80,32 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
         let answer = lists
             .into_iter()
             .fold(Answer::none(), |answer, (name, list)| answer.with(name, list));
-        let answer = answer.with("IsTruncated", marker.is_some());
-        Ok(answer.with_some("Marker", marker))
+        Ok(answer.with_marker(marker))
     };
     iam.service.look(&iam.call, details).await
 }
 
-fn shown(state: &State, row: &Row<'_>, account: kms_domain::vocabulary::AccountId) -> Answer {
+fn shown(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
     let row = match row {
         Row::Own(row) => row,
         Row::BuiltIn(policy) => {
             let version = version_shown(1, 1, super::managed_policies::BUILT_IN_DATE);
             let version = version.with("Document", document_shown(policy.document));
-            return built_in_shown(state, account, policy).with("PolicyVersionList", vec![version]);
+            return built_in_shown(state, iam.account(), policy).with("PolicyVersionList", vec![version]);
         }
     };
     match row.kind() {
         IamKind::User => {
             let groups = row.groups.iter().filter_map(|id| state.iam_resource(id));
             let groups = groups.map(|group| group.name.as_str().into());
-            policies_of(state, row, "UserPolicyList", users::shown(state, row, true))
+            policies_of(state, row, "UserPolicyList", users::shown(state, row, false))
+                .with("Tags", tags_shown(row))
                 .with("GroupList", groups.collect::<Vec<Answer>>())
         }
         IamKind::Group => policies_of(state, row, "GroupPolicyList", groups::shown(row)),
-        IamKind::Role => policies_of(state, row, "RolePolicyList", roles::shown(state, row, false))
+        IamKind::Role => policies_of(state, row, "RolePolicyList", roles::shown(state, row, true))
+            .with("Tags", tags_shown(row))
+            .with("RoleLastUsed", roles::last_use_shown(iam, row))
             .with("InstanceProfileList", Vec::new()),
         IamKind::Policy => {
             let versions = row.versions.iter().map(|(number, version)| {

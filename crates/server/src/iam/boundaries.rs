@@ -1,7 +1,6 @@
 //! Permissions boundaries of users and roles.
 
-use super::attached_policies::{name_and_arn, policy_with_arn};
-use super::editing::no_policy;
+use super::attached_policies::{attachable, name_and_arn};
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_domain::iam::IamResource;
@@ -19,7 +18,7 @@ impl Iam {
     /// Bounds a resource by the managed policy that the request names, if it does.
     pub(super) fn give_boundary(&self, state: &State, row: &mut IamResource) -> Result<(), OperationError> {
         if let Some(arn) = self.form.get("PermissionsBoundary") {
-            row.boundary = Some(policy_with_arn(state, row.account, arn).ok_or_else(|| no_policy(arn))?);
+            row.boundary = Some(attachable(state, row.account, arn)?);
         }
         Ok(())
     }

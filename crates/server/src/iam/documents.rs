@@ -11,7 +11,7 @@ use kms_policy::{Kind, counted_length};
 /// Characters of a managed policy.
 pub(super) const MANAGED_POLICY_CHARS_MAX: usize = 6_144;
 /// Characters of a role's trust policy.
-const TRUST_POLICY_CHARS_MAX: usize = 2_048;
+pub(super) const TRUST_POLICY_CHARS_MAX: usize = 2_048;
 
 /// Characters of all inline policies of one user, group or role together.
 pub(super) const fn inline_policy_chars_max(kind: IamKind) -> usize {

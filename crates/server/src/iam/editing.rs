@@ -1,6 +1,8 @@
 //! How operations find, change and delete: the right to the resource first, then what is to become of it, then one command.
 
+use super::form::invalid_input;
 use super::row_size::check_growth;
+use super::tags::has_case_sensitive_tags;
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -51,13 +53,48 @@ impl Iam {
     fn policy_target(&self) -> Result<Target<'_>, OperationError> {
         let arn = self.form.required("PolicyArn")?;
         let start = format!("arn:aws:iam::{}:policy/", self.account());
-        let named = arn.strip_prefix(&start).ok_or_else(|| no_policy(arn))?;
+        let named = arn.strip_prefix(&start).ok_or_else(|| self.foreign_policy(arn))?;
         let name = named.rsplit('/').next().unwrap_or(named);
         // The path is what stands between, with its slashes.
         let from = start.len() - 1;
         let path = &arn[from..arn.len() - name.len()];
         let kind = IamKind::Policy;
         Ok(Target { kind, name, path })
+    }
+
+    /// The error for a `PolicyArn` that is not in the caller's account.
+    fn foreign_policy(&self, arn: &str) -> OperationError {
+        if !self.call.action.is_change || !is_policy_arn(arn) {
+            return no_policy(arn);
+        }
+        let verb = match self.call.action.name {
+            "DeletePolicy" => "delete",
+            "DeletePolicyVersion" => "delete policy versions for",
+            _ => "update",
+        };
+        KmsError::AccessDenied(format!("Cannot {verb} policies outside your own account.")).into()
+    }
+
+    /// The error for a missing resource. That of a policy names its ARN, and the version if one is requested.
+    pub(super) fn not_found(&self, target: Target<'_>) -> OperationError {
+        match (
+            target.kind,
+            self.form.get("PolicyArn"),
+            self.form.get("VersionId"),
+        ) {
+            (IamKind::Policy, Some(arn), Some(version)) => no_policy_version(arn, version),
+            (IamKind::Policy, Some(arn), None) => {
+                KmsError::NotFound(format!("Policy {arn:.256} was not found.")).into()
+            }
+            _ => no_such(target),
+        }
+    }
+
+    /// Authorizes an operation that names no resource.
+    pub(super) async fn authorize_on_account(&self) -> Result<(), OperationError> {
+        let account = self.account();
+        let authorize = |asked: &Asked<'_, IamOperation>| asked.iam(account, |_| "*".to_owned()).map(drop);
+        self.service.look(&self.call, authorize).await
     }
 
     /// A provider of web identities, by its ARN.
@@ -110,8 +147,12 @@ impl Iam {
         (is_new && !tags.is_empty()).then_some(Action::Iam(tag))
     }
 
-    /// Tags are replaced and removed in any case, and conditions compare `aws:TagKeys` exactly: they are shown the keys as they are kept, too.
+    /// Tags of users and roles are replaced and removed in any case, but conditions compare `aws:TagKeys`
+    /// exactly, so they are also evaluated with the stored spelling.
     fn tags_spelt_otherwise(&self, row: &IamResource) -> Option<Parameters> {
+        if has_case_sensitive_tags(row.kind()) {
+            return None;
+        }
         let mut named = self.form.list("TagKeys");
         named.extend(self.form.structures("Tags").filter_map(|tag| tag.get("Key")));
         let named: Vec<_> = named
@@ -153,7 +194,7 @@ impl Iam {
         target: Target<'_>,
     ) -> Result<(Authorized, Arc<IamResource>), OperationError> {
         let Found { allowed, row } = self.find(asked, target)?;
-        Ok((allowed, row.ok_or_else(|| no_such(target))?))
+        Ok((allowed, row.ok_or_else(|| self.not_found(target))?))
     }
 
     /// Looks at something that has to be there.
@@ -188,6 +229,9 @@ impl Iam {
                     self.find(&asked, target)
                 },
                 |found| {
+                    if let Some(held) = &found.row {
+                        self.check_modifiable(held)?;
+                    }
                     let row = decide(found.allowed.state(), found.row.as_deref())?;
                     check_growth(found.row.as_deref(), &row)?;
                     Ok(Decided::new(
@@ -206,7 +250,7 @@ impl Iam {
         edit: impl Fn(&State, &mut IamResource) -> Result<(), OperationError>,
     ) -> Result<Changed<Found>, OperationError> {
         self.put(target, &Tags::new(), |state, row| {
-            let mut row = row.ok_or_else(|| no_such(target))?.clone();
+            let mut row = row.ok_or_else(|| self.not_found(target))?.clone();
             edit(state, &mut row)?;
             Ok(row)
         })
@@ -279,8 +323,24 @@ fn no_provider(arn: &str) -> OperationError {
     KmsError::NotFound(format!("OpenIDConnect Provider not found for arn {arn}")).into()
 }
 
-/// The same for a managed policy's ARN.
+/// The error for an ARN that names no managed policy, or is malformed.
 pub(super) fn no_policy(arn: &str) -> OperationError {
-    let arn: String = arn.chars().take(256).collect();
-    KmsError::NotFound(format!("Policy {arn} does not exist or is not attachable.")).into()
+    if is_policy_arn(arn) {
+        return KmsError::NotFound(format!("Policy {arn:.256} does not exist or is not attachable.")).into();
+    }
+    let text = format!("ARN {arn:.256} is not valid.");
+    match arn.starts_with("arn:") {
+        true => invalid_input(text),
+        false => KmsError::Validation(text).into(),
+    }
+}
+
+pub(super) fn no_policy_version(arn: &str, version: &str) -> OperationError {
+    let text = format!("Policy {arn:.256} version {version:.64} does not exist or is not attachable.");
+    KmsError::NotFound(text).into()
+}
+
+pub(super) fn is_policy_arn(arn: &str) -> bool {
+    let parts: Vec<_> = arn.splitn(6, ':').collect();
+    matches!(parts[..], ["arn", _, "iam", "", _, resource] if resource.starts_with("policy/"))
 }

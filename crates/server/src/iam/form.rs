@@ -4,7 +4,7 @@ use crate::errors::OperationError;
 use kms_authz::{Parameter, Parameters, read_of_iam};
 use kms_domain::KmsError;
 use kms_domain::commands::rules::tags_from_list;
-use kms_domain::limits::TAGS_PER_REQUEST_MAX;
+use kms_domain::limits::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_PER_REQUEST_MAX};
 use kms_domain::vocabulary::tags::Tags;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,15 +12,23 @@ use std::fmt;
 /// Members of a list that are looked at.
 const MEMBERS_MAX: usize = 1_000;
 
+/// Characters in the description of a role or policy.
+const DESCRIPTION_CHARS_MAX: usize = 1_000;
+
 /// The parameters of all operations that there are.
 const PARAMETERS: &[&str] = &[
+    "AWSServiceName",
     "AccessKeyId",
     "ActionNames",
+    "AllUsers",
+    "AssignmentStatus",
     "AssumeRolePolicyDocument",
     "CallerArn",
     "ClientID",
     "ClientIDList",
     "ContextEntries",
+    "CustomSuffix",
+    "DeletionTaskId",
     "Description",
     "DurationSeconds",
     "EntityFilter",
@@ -50,11 +58,13 @@ const PARAMETERS: &[&str] = &[
     "PolicySourceArn",
     "PolicyUsageFilter",
     "ResourceArns",
+    "ResourceOwner",
     "ResourcePolicy",
     "RoleArn",
     "RoleName",
     "RoleSessionName",
     "Scope",
+    "ServiceName",
     "SetAsDefault",
     "SignedRequest",
     "SourceAccount",
@@ -259,25 +269,106 @@ impl Form {
         })
     }
 
+    /// The `Description` of a role or policy.
+    pub(super) fn description(&self) -> Result<Option<&str>, OperationError> {
+        let text = self.get("Description");
+        check_length(
+            "description",
+            text.map_or(0, |text| text.chars().count()),
+            DESCRIPTION_CHARS_MAX,
+        )?;
+        Ok(text)
+    }
+
+    /// The `PathPrefix` of a listing.
+    pub(super) fn path_prefix(&self) -> Result<&str, OperationError> {
+        match self.get("PathPrefix").unwrap_or("/") {
+            prefix if prefix.starts_with('/') => Ok(prefix),
+            _ => Err(violation("pathPrefix", "begin with /")),
+        }
+    }
+
     /// The tags that a request gives. Their keys differ in more than case.
     pub(crate) fn tags(&self) -> Result<Tags, OperationError> {
-        let tags = self.structures("Tags").map(|tag| {
-            let of = |name| tag.get(name).unwrap_or_default().to_owned();
-            (of("Key"), of("Value"))
-        });
-        let tags: Vec<_> = tags.collect();
-        if tags.len() > TAGS_PER_REQUEST_MAX {
-            return Err(
-                KmsError::Validation(format!("Tags has at most {TAGS_PER_REQUEST_MAX} members")).into(),
-            );
-        }
-        let tags = tags_from_list(&tags)?;
+        let tags = self.case_sensitive_tags()?;
         let keys: BTreeSet<String> = tags.keys().map(|key| key.to_lowercase()).collect();
         match keys.len() == tags.len() {
             true => Ok(tags),
-            false => Err(KmsError::Tag(REPEATED_TAG.into()).into()),
+            false => Err(invalid_input(REPEATED_TAG)),
         }
     }
+
+    /// The tags that a request gives to a policy or provider, whose keys may differ in case only.
+    pub(super) fn case_sensitive_tags(&self) -> Result<Tags, OperationError> {
+        let mut tags = Vec::new();
+        for (place, tag) in (1..).zip(self.structures("Tags")) {
+            let [key, value] = ["Key", "Value"].map(|name| tag.get(name).unwrap_or_default());
+            check_tag_key(&format!("tags.{place}.member.key"), key)?;
+            check_tag_text(&format!("tags.{place}.member.value"), value, TAG_VALUE_CHARS_MAX)?;
+            tags.push((key.to_owned(), value.to_owned()));
+        }
+        check_length("tags", tags.len(), TAGS_PER_REQUEST_MAX)?;
+        if tags.iter().map(|(key, _)| key).collect::<BTreeSet<_>>().len() < tags.len() {
+            return Err(invalid_input(REPEATED_TAG));
+        }
+        Ok(tags_from_list(&tags)?)
+    }
+
+    /// The keys of the tags that a request removes.
+    pub(super) fn tag_keys(&self) -> Result<Vec<&str>, OperationError> {
+        let keys = self.list("TagKeys");
+        check_length("tagKeys", keys.len(), TAGS_PER_REQUEST_MAX)?;
+        keys.iter().try_for_each(|key| check_tag_key("tagKeys", key))?;
+        Ok(keys)
+    }
+}
+
+/// IAM's InvalidInput.
+pub(super) fn invalid_input(text: impl Into<String>) -> OperationError {
+    KmsError::Tag(text.into()).into()
+}
+
+/// The ValidationError for a member that violates a constraint of the service model.
+pub(super) fn violation(member: &str, constraint: &str) -> OperationError {
+    KmsError::Validation(format!(
+        "1 validation error detected: Value at '{member}' failed to satisfy constraint: Member must {constraint}"
+    ))
+    .into()
+}
+
+fn check_length(member: &str, length: usize, max: usize) -> Result<(), OperationError> {
+    match length > max {
+        true => Err(violation(
+            member,
+            &format!("have length less than or equal to {max}"),
+        )),
+        false => Ok(()),
+    }
+}
+
+fn check_tag_key(member: &str, key: &str) -> Result<(), OperationError> {
+    match key.is_empty() {
+        true => Err(violation(member, "have length greater than or equal to 1")),
+        false => check_tag_text(member, key, TAG_KEY_CHARS_MAX),
+    }
+}
+
+/// Checks the length and the ASCII characters of a tag's key or value. The state machine checks the others.
+fn check_tag_text(member: &str, text: &str, chars_max: usize) -> Result<(), OperationError> {
+    check_length(member, text.chars().count(), chars_max)?;
+    let is_allowed = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || " _.:/=+-@".contains(c);
+    match text.chars().all(is_allowed) {
+        true => Ok(()),
+        false => Err(violation(
+            member,
+            r"satisfy regular expression pattern: [\p{L}\p{Z}\p{N}_.:/=+\-@]+",
+        )),
+    }
+}
+
+/// Whether a parameter is a list of texts or of structures.
+pub(super) fn is_list(name: &str) -> bool {
+    LISTS.contains(&name) || STRUCTURES.contains(&name)
 }
 
 fn is_known(name: &str) -> bool {

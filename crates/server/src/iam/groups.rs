@@ -79,9 +79,9 @@ impl Iam {
         change: impl Fn(&IamResource, &mut IamResource),
     ) -> Result<(), OperationError> {
         self.put(named, &Tags::new(), |state, row| {
-            let named = row.ok_or_else(|| no_such(named))?;
             let other = state.iam_named(self.account(), changed.kind, changed.name);
             let mut other = IamResource::clone(other.ok_or_else(|| no_such(changed))?);
+            let named = row.ok_or_else(|| no_such(named))?;
             change(named, &mut other);
             Ok(other)
         })

@@ -2,13 +2,15 @@
 
 use super::attached_policies::name_and_arn;
 use super::documents::{MANAGED_POLICY_CHARS_MAX, document_shown};
-use super::editing::{changed_row, no_policy};
-use super::pages::place;
+use super::editing::{changed_row, no_policy, no_policy_version};
+use super::form::violation;
+use super::pages::{ALL_ITEMS, place};
 use super::tags::tags_shown;
 use super::{Answer, Form, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
 use kms_domain::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource, PolicyVersion};
+use kms_domain::limits::POLICY_VERSIONS_MAX;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
 
@@ -41,7 +43,7 @@ pub(super) fn built_in_shown(state: &State, account: AccountId, policy: &BuiltIn
     let answer = Answer::one("PolicyName", policy.name)
         .with_some("PolicyId", id.map(|id| id.to_string()))
         .with("Arn", policy.arn())
-        .with("Path", "/")
+        .with("Path", policy.path)
         .with("DefaultVersionId", "v1");
     let answer = match id {
         Some(id) => counted(answer, state, (account, id)),
@@ -51,6 +53,7 @@ pub(super) fn built_in_shown(state: &State, account: AccountId, policy: &BuiltIn
         .with("Description", policy.description)
         .with("CreateDate", BUILT_IN_DATE)
         .with("UpdateDate", BUILT_IN_DATE)
+        .with("Tags", Vec::new())
 }
 
 /// How often an account has it attached, and how often for a boundary.
@@ -106,9 +109,9 @@ pub(super) fn version_shown(number: u32, default: u32, date: Timestamp) -> Answe
 
 impl Iam {
     /// The policy that a request names, if every account has it and the caller may do this to it.
-    async fn built_in(&self) -> Result<Option<&'static BuiltInPolicy>, OperationError> {
+    pub(super) async fn built_in(&self) -> Result<Option<&'static BuiltInPolicy>, OperationError> {
         let arn = self.form.required("PolicyArn")?;
-        let Some(policy) = BUILT_IN_POLICIES.iter().find(|policy| policy.arn() == arn) else {
+        let Some(policy) = BuiltInPolicy::with_arn(arn) else {
             return Ok(None);
         };
         let account = self.account();
@@ -133,14 +136,18 @@ impl Iam {
 
     fn version(&self) -> Result<u32, OperationError> {
         let text = self.form.required("VersionId")?;
-        let number = text.strip_prefix('v').and_then(|number| number.parse().ok());
-        number.ok_or_else(|| no_version(text))
+        let number = text
+            .strip_prefix('v')
+            .filter(|number| number.starts_with(|c| matches!(c, '1'..='9')));
+        let pattern = r"satisfy regular expression pattern: v[1-9][0-9]*(\.[A-Za-z0-9-]*)?";
+        let number = number.ok_or_else(|| violation("versionId", pattern))?;
+        number.parse().map_err(|_| self.no_version())
     }
-}
 
-fn no_version(text: &str) -> OperationError {
-    let text: String = text.chars().take(256).collect();
-    KmsError::NotFound(format!("Policy version {text} does not exist.")).into()
+    fn no_version(&self) -> OperationError {
+        let [arn, version] = ["PolicyArn", "VersionId"].map(|name| self.form.get(name).unwrap_or_default());
+        no_policy_version(arn, version)
+    }
 }
 
 pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
@@ -154,12 +161,12 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         row.versions.insert(1, version);
         (row.default_version, row.last_version) = (1, 1);
         iam.form
-            .get("Description")
+            .description()?
             .unwrap_or_default()
             .clone_into(&mut row.description);
         Ok(())
     };
-    let policy = iam.create(target, iam.form.tags()?, fill, shown);
+    let policy = iam.create(target, iam.form.case_sensitive_tags()?, fill, shown);
     Ok(Answer::one("Policy", policy.await?))
 }
 
@@ -182,7 +189,7 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, usage) = (iam.account(), Usage::wanted(&iam.form)?);
     let scope = iam.form.one_of("Scope", &["All", "AWS", "Local"])?;
-    let prefix = iam.form.get("PathPrefix").unwrap_or("/");
+    let prefix = iam.form.path_prefix()?;
     let only_attached = iam.form.flag("OnlyAttached")?;
     let list = |asked: &Asked<'_, IamOperation>| {
         let allowed = asked.iam(account, |_| format!("arn:aws:iam::{account}:policy{prefix}"))?;
@@ -193,7 +200,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
         let own = own.map(|row| (place(&row), row.id, shown(state, row)));
         let built_in = BUILT_IN_POLICIES
             .iter()
-            .filter(|_| prefix == "/")
+            .filter(|policy| policy.path.starts_with(prefix) && state.has_level(policy.level))
             .filter_map(|policy| {
                 let name = policy.name.to_ascii_lowercase();
                 Some((
@@ -242,6 +249,13 @@ pub(super) async fn create_version(iam: &Iam) -> Result<Answer, OperationError> 
     let document = iam.policy_document(MANAGED_POLICY_CHARS_MAX)?;
     let is_default = iam.form.flag("SetAsDefault")?;
     let edit = |_: &State, row: &mut IamResource| {
+        if row.versions.len() >= POLICY_VERSIONS_MAX {
+            return Err(KmsError::LimitExceeded(format!(
+                "A managed policy can have up to {POLICY_VERSIONS_MAX} versions. Before you create a new version, \
+                 you must delete an existing version."
+            ))
+            .into());
+        }
         row.last_version += 1;
         let version = PolicyVersion {
             document: document.clone(),
@@ -262,14 +276,14 @@ pub(super) async fn create_version(iam: &Iam) -> Result<Answer, OperationError> 
 pub(super) async fn get_version(iam: &Iam) -> Result<Answer, OperationError> {
     let number = iam.version()?;
     if let Some(built_in) = iam.built_in().await? {
+        if number != 1 {
+            return Err(iam.no_version());
+        }
         let version = version_shown(1, 1, BUILT_IN_DATE).with("Document", document_shown(built_in.document));
         return Ok(Answer::one("PolicyVersion", version));
     }
     iam.look_at(iam.target(IamKind::Policy)?, |_, row| {
-        let version = row
-            .versions
-            .get(&number)
-            .ok_or_else(|| no_version(&format!("v{number}")))?;
+        let version = row.versions.get(&number).ok_or_else(|| iam.no_version())?;
         let shown = version_shown(number, row.default_version, version.creation_date);
         let document = document_shown(&version.document);
         Ok(Answer::one("PolicyVersion", shown.with("Document", document)))
@@ -280,13 +294,16 @@ pub(super) async fn get_version(iam: &Iam) -> Result<Answer, OperationError> {
 pub(super) async fn list_versions(iam: &Iam) -> Result<Answer, OperationError> {
     if iam.built_in().await?.is_some() {
         let version = version_shown(1, 1, BUILT_IN_DATE);
-        return Ok(Answer::one("Versions", vec![version]).with("IsTruncated", false));
+        return iam.page_in_order("Versions", vec![version]);
     }
     iam.look_at(iam.target(IamKind::Policy)?, |_, row| {
-        let versions = row.versions.iter().rev();
-        let versions = versions
-            .map(|(number, version)| version_shown(*number, row.default_version, version.creation_date));
-        Ok(Answer::one("Versions", versions.collect::<Vec<_>>()).with("IsTruncated", false))
+        // The newest version comes first.
+        iam.page(
+            "Versions",
+            row.versions.iter().rev(),
+            |(number, _)| format!("{:010}", u32::MAX - **number),
+            |(number, version)| version_shown(*number, row.default_version, version.creation_date),
+        )
     })
     .await
 }
@@ -295,7 +312,7 @@ pub(super) async fn set_default_version(iam: &Iam) -> Result<Answer, OperationEr
     let number = iam.version()?;
     iam.edit(iam.target(IamKind::Policy)?, |_, row| {
         if !row.versions.contains_key(&number) {
-            return Err(no_version(&format!("v{number}")));
+            return Err(iam.no_version());
         }
         row.default_version = number;
         Ok(())
@@ -312,7 +329,7 @@ pub(super) async fn delete_version(iam: &Iam) -> Result<Answer, OperationError> 
             return Err(KmsError::IdentityConflict(text.into()).into());
         }
         let removed = row.versions.remove(&number);
-        removed.map(drop).ok_or_else(|| no_version(&format!("v{number}")))
+        removed.map(drop).ok_or_else(|| iam.no_version())
     })
     .await?;
     Ok(Answer::none())
@@ -321,32 +338,33 @@ pub(super) async fn delete_version(iam: &Iam) -> Result<Answer, OperationError> 
 /// Whom a policy is attached to.
 pub(super) async fn list_entities(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, arn) = (iam.account(), iam.form.required("PolicyArn")?);
-    let (usage, prefix) = (
-        Usage::wanted(&iam.form)?,
-        iam.form.get("PathPrefix").unwrap_or("/"),
-    );
-    let wanted = iam.form.one_of("EntityFilter", &["User", "Role", "Group"])?;
+    let (usage, prefix) = (Usage::wanted(&iam.form)?, iam.form.path_prefix()?);
+    let wanted = iam.form.one_of(
+        "EntityFilter",
+        &["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"],
+    )?;
     let list = |asked: &Asked<'_, IamOperation>| {
         let allowed = asked.iam(account, |_| arn.to_owned())?;
         let state = allowed.state();
         let policy =
             super::attached_policies::policy_with_arn(state, account, arn).ok_or_else(|| no_policy(arn))?;
         name_and_arn(state, &policy).ok_or_else(|| no_policy(arn))?;
+        let entities = state
+            .iam_referring_to(policy)
+            .filter(|row| row.account == account && usage.is_of(row, policy) && row.path.starts_with(prefix))
+            .filter(|row| wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(row.kind().as_str())));
+        let (entities, marker) =
+            iam.cut_with_default(ALL_ITEMS, entities, |row| row.id.to_string(), |row| row)?;
         let of = |kind: IamKind, name: &'static str, id: &'static str| -> Vec<Answer> {
-            let entities = state
-                .iam_referring_to(policy)
-                .filter(|row| row.kind() == kind && row.account == account)
-                .filter(|row| usage.is_of(row, policy) && row.path.starts_with(prefix))
-                .filter(|_| wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(kind.as_str())));
-            entities
-                .map(|row| Answer::one(name, row.name.as_str()).with(id, row.id.to_string()))
+            let rows = entities.iter().filter(|row| row.kind() == kind);
+            rows.map(|row| Answer::one(name, row.name.as_str()).with(id, row.id.to_string()))
                 .collect()
         };
         Ok(
             Answer::one("PolicyGroups", of(IamKind::Group, "GroupName", "GroupId"))
                 .with("PolicyUsers", of(IamKind::User, "UserName", "UserId"))
                 .with("PolicyRoles", of(IamKind::Role, "RoleName", "RoleId"))
-                .with("IsTruncated", false),
+                .with_marker(marker),
         )
     };
     iam.service.look(&iam.call, list).await

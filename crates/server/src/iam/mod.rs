@@ -11,6 +11,7 @@ mod answer;
 mod attached_policies;
 mod authorization_details;
 mod boundaries;
+mod credential_report;
 mod documents;
 mod editing;
 mod form;
@@ -19,8 +20,10 @@ mod inline_policies;
 mod managed_policies;
 mod oidc_providers;
 mod pages;
+mod parameters;
 mod roles;
 mod row_size;
+mod service_linked_roles;
 mod sessions;
 mod simulation;
 mod simulation_on_key;
@@ -90,6 +93,7 @@ macro_rules! operations {
                 call: Arc<Call<IamOperation>>,
                 form: Form,
             ) -> Result<Answer, OperationError> {
+                parameters::check(call.action.name, &form)?;
                 form.check_lists()?;
                 let parameters = form.parameters_of(call.action.name);
                 let iam = Self { service, call, form, parameters };
@@ -125,6 +129,9 @@ operations! {
     change UpdateRoleDescription by roles::update_description();
     change UpdateAssumeRolePolicy by roles::update_trust();
     change DeleteRole by editing::delete(Role);
+    change CreateServiceLinkedRole by service_linked_roles::create();
+    change DeleteServiceLinkedRole by service_linked_roles::delete();
+    look GetServiceLinkedRoleDeletionStatus by service_linked_roles::deletion_status();
     change CreatePolicy by managed_policies::create();
     look GetPolicy by managed_policies::get();
     look ListPolicies by managed_policies::list();
@@ -189,6 +196,8 @@ operations! {
     look SimulateCustomPolicy by simulation::of_documents();
     look GetContextKeysForPrincipalPolicy by simulation::keys_of_principal();
     look GetContextKeysForCustomPolicy by simulation::keys_of_documents();
+    look GenerateCredentialReport by credential_report::generate();
+    look GetCredentialReport by credential_report::get();
     look GetAccountSummary by account::summary();
     look GetAccountAuthorizationDetails by authorization_details::get();
     look GetAccountPasswordPolicy by unused::password_policy();
@@ -200,7 +209,7 @@ operations! {
     look ListVirtualMFADevices by unused::list("VirtualMFADevices");
     look ListSSHPublicKeys by unused::list_of((User, "SSHPublicKeys"));
     look ListSigningCertificates by unused::list_of((User, "Certificates"));
-    look ListServiceSpecificCredentials by unused::list_of((User, "ServiceSpecificCredentials"));
+    look ListServiceSpecificCredentials by unused::service_specific_credentials();
     look ListAccountAliases by unused::list("AccountAliases");
     look GetLoginProfile by unused::login_profile();
     change DeleteLoginProfile by unused::login_profile();

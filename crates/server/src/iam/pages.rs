@@ -8,6 +8,20 @@ use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use std::sync::Arc;
 
+/// The usual size of a page.
+const PAGE_ITEMS: u32 = 100;
+
+/// The default for listings that earlier releases returned whole, so that their callers need not page.
+pub(super) const ALL_ITEMS: u32 = u32::MAX;
+
+impl Answer {
+    /// Adds `IsTruncated`, and the `Marker` of the next page if there is one.
+    pub(super) fn with_marker(self, marker: Option<String>) -> Self {
+        self.with("IsTruncated", marker.is_some())
+            .with_some("Marker", marker)
+    }
+}
+
 impl Iam {
     /// One page of rows, which come in the order of their places. The name of the list is the operation's, so that a marker fits no other.
     pub(super) fn page<R>(
@@ -18,8 +32,23 @@ impl Iam {
         entry: impl Fn(R) -> Answer,
     ) -> Result<Answer, OperationError> {
         let (entries, marker) = self.cut(rows, place_of, entry)?;
-        let answer = Answer::one(member, entries).with("IsTruncated", marker.is_some());
-        Ok(answer.with_some("Marker", marker))
+        Ok(Answer::one(member, entries).with_marker(marker))
+    }
+
+    /// A page of entries whose order depends on the request alone. Without `MaxItems` it holds all of them.
+    pub(super) fn page_in_order(
+        &self,
+        member: &'static str,
+        entries: Vec<Answer>,
+    ) -> Result<Answer, OperationError> {
+        let rows = entries.into_iter().enumerate();
+        let (entries, marker) = self.cut_with_default(
+            ALL_ITEMS,
+            rows,
+            |(place, _)| format!("{place:010}"),
+            |(_, entry)| entry,
+        )?;
+        Ok(Answer::one(member, entries).with_marker(marker))
     }
 
     /// The entries of a page, and the marker of the next one.
@@ -29,8 +58,19 @@ impl Iam {
         place_of: impl Fn(&R) -> String,
         entry: impl Fn(R) -> E,
     ) -> Result<(Vec<E>, Option<String>), OperationError> {
+        self.cut_with_default(PAGE_ITEMS, rows, place_of, entry)
+    }
+
+    /// [`Iam::cut`] with another default for `MaxItems`.
+    pub(super) fn cut_with_default<R, E>(
+        &self,
+        default_items: u32,
+        rows: impl Iterator<Item = R>,
+        place_of: impl Fn(&R) -> String,
+        entry: impl Fn(R) -> E,
+    ) -> Result<(Vec<E>, Option<String>), OperationError> {
         let (name, account) = (self.call.action.name, self.account());
-        let items = self.form.number("MaxItems", (1, 1_000), 100)?;
+        let items = self.form.number("MaxItems", (1, 1_000), default_items)?;
         let after = self.form.get("Marker");
         let after = after
             .map(|marker| self.service.markers.open(name, account, marker))
@@ -58,7 +98,7 @@ impl Iam {
         member: &'static str,
         entry: impl Fn(&State, &IamResource) -> Answer,
     ) -> Result<Answer, OperationError> {
-        let prefix = self.form.get("PathPrefix").unwrap_or("/");
+        let prefix = self.form.path_prefix()?;
         let account = self.account();
         let list = |asked: &Asked<'_, IamOperation>| {
             let all = format!("arn:aws:iam::{account}:{}{prefix}", kind.as_str());

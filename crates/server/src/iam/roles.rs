@@ -3,15 +3,18 @@
 use super::boundaries::boundary_shown;
 use super::documents::trust_shown;
 use super::editing::changed_row;
+use super::form::invalid_input;
+use super::service_linked_roles::PATH_PREFIX;
 use super::tags::tags_shown;
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_domain::State;
 use kms_domain::iam::IamResource;
+use kms_domain::identity::IdentityId;
 use kms_domain::vocabulary::IamKind;
 
 /// How long a session may last, in seconds.
-const SESSION_SECONDS: (u32, u32) = (3_600, 43_200);
+pub(super) const SESSION_SECONDS: (u32, u32) = (3_600, 43_200);
 
 pub(super) fn shown(state: &State, role: &IamResource, is_listed: bool) -> Answer {
     let trust = role.trust.as_ref().map(|trust| trust_shown(state, trust));
@@ -33,15 +36,28 @@ pub(super) fn shown(state: &State, role: &IamResource, is_listed: bool) -> Answe
     }
 }
 
+/// `RoleLastUsed`, which is empty for a role that has not been used.
+pub(super) fn last_use_shown(iam: &Iam, role: &IamResource) -> Answer {
+    match iam.service.last_use(IdentityId::IamResource(role.id)) {
+        Some(used) => Answer::one("LastUsedDate", used.at).with("Region", used.region.as_str()),
+        None => Answer::none(),
+    }
+}
+
 pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let target = iam.new_target(IamKind::Role, "RoleName")?;
+    if target.path.starts_with(PATH_PREFIX) {
+        return Err(invalid_input(format!(
+            "The path prefix {PATH_PREFIX} is reserved for service-linked roles. Use CreateServiceLinkedRole."
+        )));
+    }
     let seconds = iam
         .form
         .number("MaxSessionDuration", SESSION_SECONDS, SESSION_SECONDS.0)?;
     let fill = |state: &State, row: &mut IamResource| {
         row.trust = Some(iam.trust_policy(state, "AssumeRolePolicyDocument")?);
         iam.form
-            .get("Description")
+            .description()?
             .unwrap_or_default()
             .clone_into(&mut row.description);
         row.session_seconds_max = seconds;
@@ -55,7 +71,7 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     let role = iam.look_at(iam.target(IamKind::Role)?, |state, row| {
-        Ok(shown(state, row, false))
+        Ok(shown(state, row, false).with("RoleLastUsed", last_use_shown(iam, row)))
     });
     Ok(Answer::one("Role", role.await?))
 }
@@ -68,7 +84,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
 pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
     let seconds = iam.form.number("MaxSessionDuration", SESSION_SECONDS, 0)?;
     iam.edit(iam.target(IamKind::Role)?, |_, row| {
-        if let Some(description) = iam.form.get("Description") {
+        if let Some(description) = iam.form.description()? {
             description.clone_into(&mut row.description);
         }
         if seconds > 0 {
@@ -84,7 +100,7 @@ pub(super) async fn update_description(iam: &Iam) -> Result<Answer, OperationErr
     let target = iam.target(IamKind::Role)?;
     let edit = |_: &State, row: &mut IamResource| {
         iam.form
-            .get("Description")
+            .description()?
             .unwrap_or_default()
             .clone_into(&mut row.description);
         Ok(())

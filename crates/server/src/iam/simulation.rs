@@ -1,14 +1,16 @@
 //! SimulatePrincipalPolicy and SimulateCustomPolicy: what policies would decide, by the code that decides; and which circumstances they ask about.
 
-use super::editing::no_such;
+use super::editing::{Target, no_such};
+use super::form::{Member, invalid_input, violation};
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use kms_authz::key_policy::{principal_named, read_policy};
+use kms_authz::key_policy::read_policy;
 use kms_authz::{Rights, Simulated};
-use kms_domain::iam::IamResource;
+use kms_domain::iam::{BuiltInPolicy, IamResource};
+use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{KmsError, State};
-use kms_policy::{Document, Kind, Layer, Reason};
+use kms_policy::{Decision, Document, Kind, Layer, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a request asks about, and under which circumstances.
@@ -17,9 +19,10 @@ struct Questions<'f> {
     resources: Vec<&'f str>,
     context: BTreeMap<String, Vec<String>>,
     resource_policy: Option<Document>,
+    resource_owner: Option<&'f str>,
     caller_arn: Option<&'f str>,
     documents: Vec<Document>,
-    boundaries: Vec<Document>,
+    boundary: Option<Document>,
 }
 
 impl Iam {
@@ -43,35 +46,95 @@ impl Iam {
         if let Some(other) = actions.iter().find(|action| !action.contains(':')) {
             let other: String = other.chars().take(64).collect();
             let text = format!("Invalid Action Name: {other} is not written service:Name");
-            return Err(KmsError::Tag(text).into());
+            return Err(invalid_input(text));
         }
         if actions.len() * resources.len() > QUESTIONS_MAX {
             let text =
                 format!("at most {QUESTIONS_MAX} pairs of an action and a resource are simulated at once");
             return Err(KmsError::Validation(text).into());
         }
-        let entries = self.form.structures("ContextEntries").map(|entry| {
-            let name = entry.get("ContextKeyName").unwrap_or_default().to_lowercase();
-            let values = entry
-                .list("ContextKeyValues")
-                .into_iter()
-                .map(str::to_owned)
-                .collect();
-            (name, values)
-        });
+        let mut boundaries = self.documents("PermissionsBoundaryPolicyInputList")?;
+        if boundaries.len() > 1 {
+            return Err(invalid_input(
+                "PermissionsBoundaryPolicyInputList takes only one policy.",
+            ));
+        }
+        let entries = self
+            .form
+            .structures("ContextEntries")
+            .map(|entry| context_entry(&entry));
         let resource_policy = self.form.get("ResourcePolicy");
         Ok(Questions {
             actions,
             resources,
-            context: entries.collect(),
+            context: entries.collect::<Result<_, _>>()?,
+            resource_owner: self.form.get("ResourceOwner").map(owning_account).transpose()?,
             resource_policy: resource_policy
                 .map(|text| read_policy(text, Kind::Key))
                 .transpose()?,
             caller_arn: self.form.get("CallerArn"),
             documents: self.documents("PolicyInputList")?,
-            boundaries: self.documents("PermissionsBoundaryPolicyInputList")?,
+            boundary: boundaries.pop(),
         })
     }
+}
+
+/// The name of a context key in lower case, and its values.
+fn context_entry(entry: &Member<'_>) -> Result<(String, Vec<String>), OperationError> {
+    const TYPES: [&str; 6] = ["string", "numeric", "boolean", "ip", "binary", "date"];
+    let name = entry.get("ContextKeyName").unwrap_or_default();
+    let values = entry.list("ContextKeyValues");
+    if let Some(kind) = entry.get("ContextKeyType") {
+        if !TYPES.contains(&kind.strip_suffix("List").unwrap_or(kind)) {
+            let constraint = format!("be one of {}, with or without List appended", TYPES.join(", "));
+            return Err(violation("contextKeyType", &constraint));
+        }
+        if values.len() > 1 && !kind.ends_with("List") {
+            return Err(invalid_input(format!(
+                "The context key {name:.256} has several values, so its type must be {kind}List."
+            )));
+        }
+    }
+    Ok((
+        name.to_lowercase(),
+        values.into_iter().map(str::to_owned).collect(),
+    ))
+}
+
+/// The account in `ResourceOwner`, which is an account id or the ARN of an account.
+fn owning_account(owner: &str) -> Result<&str, OperationError> {
+    let in_arn = owner
+        .strip_prefix("arn:aws:iam::")
+        .and_then(|rest| rest.strip_suffix(":root"));
+    let account = in_arn.unwrap_or(owner);
+    match account.parse::<AccountId>() {
+        Ok(_) => Ok(account),
+        Err(_) => Err(invalid_input(format!(
+            "ResourceOwner {owner:.256} is neither an account id nor arn:aws:iam::ACCOUNT:root."
+        ))),
+    }
+}
+
+/// The user, group or role that a `PolicySourceArn` names.
+fn policy_source(arn: &str) -> Result<Target<'_>, OperationError> {
+    let resource = arn
+        .strip_prefix("arn:aws:iam::")
+        .and_then(|rest| rest.split_once(':'));
+    let (kind, path) = resource
+        .and_then(|(_, resource)| resource.split_once('/'))
+        .unwrap_or_default();
+    let mut kinds = [IamKind::User, IamKind::Group, IamKind::Role].into_iter();
+    let kind = kinds.find(|known| known.as_str() == kind).ok_or_else(|| {
+        invalid_input(format!(
+            "PolicySourceArn {arn:.256} is not the ARN of a user, group or role."
+        ))
+    })?;
+    let name = path.rsplit('/').next().unwrap_or(path);
+    Ok(Target {
+        kind,
+        name,
+        path: "/",
+    })
 }
 
 /// Pairs of an action and a resource in one request.
@@ -84,18 +147,14 @@ impl Iam {
         answer: impl Fn(&Asked<'_, IamOperation>, &State, &IamResource) -> Result<Answer, OperationError>,
     ) -> Result<Answer, OperationError> {
         let (account, arn) = (self.account(), self.form.required("PolicySourceArn")?);
+        let source = policy_source(arn)?;
         let look = |asked: &Asked<'_, IamOperation>| {
             let allowed = asked.iam(account, |_| arn.to_owned())?;
             let state = allowed.state();
-            let principal = principal_named(state, arn).filter(|row| row.account == account);
-            let principal = principal.ok_or_else(|| {
-                let named = arn.rsplit('/').next().unwrap_or(arn);
-                no_such(super::editing::Target {
-                    kind: kms_domain::vocabulary::IamKind::User,
-                    name: named,
-                    path: "/",
-                })
-            })?;
+            let principal = state.iam_named(account, source.kind, source.name);
+            let principal = principal
+                .filter(|row| row.arn() == arn)
+                .ok_or_else(|| no_such(source))?;
             answer(asked, state, principal)
         };
         self.service.look(&self.call, look).await
@@ -107,8 +166,17 @@ pub(super) async fn of_principal(iam: &Iam) -> Result<Answer, OperationError> {
     if let Some(key) = iam.form.get("KeyId") {
         return super::simulation_on_key::simulate(iam, key).await;
     }
-    iam.look_at_principal(|_, state, principal| answered(&questions, &Rights::of(state, principal)))
-        .await
+    iam.look_at_principal(|_, state, principal| {
+        let boundary = principal.boundary.and_then(|id| match BuiltInPolicy::of(&id) {
+            Some(policy) => Some(policy.document),
+            None => state.iam_resource(&id)?.document().map(|text| &**text),
+        });
+        let boundary = boundary
+            .map(|text| read_policy(text, Kind::Identity))
+            .transpose()?;
+        answered(iam, &questions, &Rights::of(state, principal), boundary.as_ref())
+    })
+    .await
 }
 
 /// Which condition keys the policies of somebody read, and those that the request gives.
@@ -139,53 +207,127 @@ pub(super) async fn of_documents(iam: &Iam) -> Result<Answer, OperationError> {
     let (questions, account) = (iam.questions()?, iam.account());
     let look = |asked: &Asked<'_, IamOperation>| {
         asked.iam(account, |_| "*".to_owned())?;
-        answered(&questions, &Rights::none(account))
+        answered(iam, &questions, &Rights::none(account), None)
     };
     iam.service.look(&iam.call, look).await
 }
 
-fn answered(questions: &Questions<'_>, rights: &Rights<'_>) -> Result<Answer, OperationError> {
+/// Evaluates every action on every resource. The request may replace the principal's `own_boundary`.
+fn answered(
+    iam: &Iam,
+    questions: &Questions<'_>,
+    rights: &Rights<'_>,
+    own_boundary: Option<&Document>,
+) -> Result<Answer, OperationError> {
+    let boundary = questions.boundary.as_ref().or(own_boundary);
+    let missing = missing_context(questions, rights);
     let mut results = Vec::new();
     for action in &questions.actions {
         for resource in &questions.resources {
-            let simulated = rights.simulate(&Simulated {
+            let request = Simulated {
                 action,
                 resource,
                 context: &questions.context,
                 resource_policy: questions.resource_policy.as_ref(),
+                resource_owner: questions.resource_owner,
                 caller_arn: questions.caller_arn,
                 documents: &questions.documents,
-                boundary: questions.boundaries.first(),
-            });
-            let decision = match simulated.reason {
-                _ if simulated.allowed => "allowed",
+                boundary,
+            };
+            let decision = rights.simulate(&request);
+            let verdict = match decision.reason {
+                _ if decision.allowed => "allowed",
                 Reason::Denied(_) => "explicitDeny",
                 _ => "implicitDeny",
             };
-            let matched = match simulated.reason {
-                Reason::Allowed(statement) | Reason::Denied(statement) => {
-                    let kind = match statement.layer {
-                        Layer::Resource => "resource",
-                        _ => "user",
-                    };
-                    let own = statement.document.checked_sub(questions.documents.len());
-                    let id = match (statement.layer, own.and_then(|place| rights.policy_name(place))) {
-                        (Layer::Resource, _) => "ResourcePolicy".to_owned(),
-                        (Layer::Boundary, _) => "PermissionsBoundary".to_owned(),
-                        (_, Some(name)) => name.to_owned(),
-                        (_, None) => format!("PolicyInputList.{}", statement.document + 1),
-                    };
-                    vec![Answer::one("SourcePolicyId", id).with("SourcePolicyType", kind)]
-                }
-                _ => Vec::new(),
-            };
+            let matched = matched_statements(questions, rights, decision);
+            let by_boundary = boundary.map(|boundary| {
+                Answer::one(
+                    "AllowedByPermissionsBoundary",
+                    boundary_allows(iam, boundary, request),
+                )
+            });
+            let of_resource = (*resource != "*").then(|| {
+                vec![
+                    Answer::one("EvalResourceName", *resource)
+                        .with("EvalResourceDecision", verdict)
+                        .with("MatchedStatements", matched.clone())
+                        .with("MissingContextValues", missing.clone()),
+                ]
+            });
             let result = Answer::one("EvalActionName", *action)
                 .with("EvalResourceName", *resource)
-                .with("EvalDecision", decision)
+                .with("EvalDecision", verdict)
                 .with("MatchedStatements", matched)
-                .with("MissingContextValues", Vec::new());
+                .with("MissingContextValues", missing.clone())
+                .with_some("PermissionsBoundaryDecisionDetail", by_boundary)
+                .with_some(
+                    "EvalDecisionDetails",
+                    of_resource.as_ref().map(|_| Answer::Entries(Vec::new())),
+                )
+                .with_some("ResourceSpecificResults", of_resource);
             results.push(result);
         }
     }
-    Ok(Answer::one("EvaluationResults", results).with("IsTruncated", false))
+    iam.page_in_order("EvaluationResults", results)
+}
+
+/// Missing context keys that are named in each result, which bounds the size of a response.
+const MISSING_KEYS_MAX: usize = 32;
+
+/// The condition keys that the simulated policies read and `ContextEntries` lacks.
+fn missing_context(questions: &Questions<'_>, rights: &Rights<'_>) -> Vec<Answer> {
+    let given = questions
+        .documents
+        .iter()
+        .chain(&questions.resource_policy)
+        .chain(&questions.boundary);
+    let mut keys = rights.condition_keys();
+    keys.extend(given.flat_map(Document::condition_keys));
+    keys.retain(|key| !questions.context.contains_key(*key) && key.len() <= CONTEXT_KEY_BYTES_MAX);
+    keys.into_iter()
+        .take(MISSING_KEYS_MAX)
+        .map(Answer::from)
+        .collect()
+}
+
+/// The longest name of a context key in the service model.
+const CONTEXT_KEY_BYTES_MAX: usize = 256;
+
+/// Whether the boundary would allow the request if it were the only policy.
+fn boundary_allows(iam: &Iam, boundary: &Document, request: Simulated<'_>) -> bool {
+    let alone = Simulated {
+        documents: std::slice::from_ref(boundary),
+        boundary: None,
+        resource_policy: None,
+        resource_owner: None,
+        ..request
+    };
+    // As a caller in the resource's own account, who needs no resource policy.
+    let owner = request
+        .resource
+        .split(':')
+        .nth(4)
+        .and_then(|account| account.parse().ok());
+    Rights::none(owner.unwrap_or(iam.account()))
+        .simulate(&alone)
+        .allowed
+}
+
+fn matched_statements(questions: &Questions<'_>, rights: &Rights<'_>, decision: Decision) -> Vec<Answer> {
+    let (Reason::Allowed(statement) | Reason::Denied(statement)) = decision.reason else {
+        return Vec::new();
+    };
+    let kind = match statement.layer {
+        Layer::Resource => "resource",
+        _ => "user",
+    };
+    let own = statement.document.checked_sub(questions.documents.len());
+    let id = match (statement.layer, own.and_then(|place| rights.policy_name(place))) {
+        (Layer::Resource, _) => "ResourcePolicy".to_owned(),
+        (Layer::Boundary, _) => "PermissionsBoundary".to_owned(),
+        (_, Some(name)) => name.to_owned(),
+        (_, None) => format!("PolicyInputList.{}", statement.document + 1),
+    };
+    vec![Answer::one("SourcePolicyId", id).with("SourcePolicyType", kind)]
 }

@@ -27,10 +27,12 @@ const PAIR: &str = "kms:EncryptionContext:";
 const SESSION_NAME: &str = "simulated";
 
 /// Parameters that put something else in the place of what is there.
-const SUPPOSED: [&str; 4] = [
+const SUPPOSED: [&str; 6] = [
+    "CallerArn",
     "PolicyInputList",
     "PermissionsBoundaryPolicyInputList",
     "ResourceArns",
+    "ResourceOwner",
     "ResourcePolicy",
 ];
 
@@ -63,6 +65,9 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
     let reference = key_reference("keyId", key, KeyForms::Any)?;
     let (given, pairs) = circumstances(iam)?;
     iam.look_at_principal(|asked, state, principal| {
+        if principal.kind() == IamKind::Group {
+            return Err(invalid("a group makes no calls: with KeyId, name a user or role"));
+        }
         let key = asked.key_to_explain(&reference)?;
         let context = Context {
             caller: caller_as(state, principal, iam.call.context.time).map_err(invalid)?,
@@ -92,7 +97,7 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
                     reasons(&decision, &context.caller, state).collect::<String>(),
                 )
         });
-        Ok(Answer::one("EvaluationResults", results.collect::<Vec<_>>()).with("IsTruncated", false))
+        iam.page_in_order("EvaluationResults", results.collect())
     })
     .await
 }

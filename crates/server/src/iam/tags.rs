@@ -1,29 +1,44 @@
 //! Tags of users, roles and managed policies.
 
-use super::editing::no_such;
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_domain::iam::IamResource;
 use kms_domain::limits::TAGS_PER_KEY_MAX;
 use kms_domain::vocabulary::IamKind;
+use kms_domain::vocabulary::tags::Tags;
 
 /// Tags as they are shown, in the order of their keys.
 pub(super) fn tags_shown(row: &IamResource) -> Vec<Answer> {
-    let tags = row.tags.iter();
-    tags.map(|(key, value)| Answer::one("Key", key.as_str()).with("Value", value.as_str()))
-        .collect()
+    row.tags.iter().map(tag_shown).collect()
+}
+
+fn tag_shown((key, value): (&String, &String)) -> Answer {
+    Answer::one("Key", key.as_str()).with("Value", value.as_str())
+}
+
+/// As in AWS, tag keys that differ in case are the same key on users and roles only.
+pub(super) const fn has_case_sensitive_tags(kind: IamKind) -> bool {
+    !matches!(kind, IamKind::User | IamKind::Role)
+}
+
+fn is_same_key(kind: IamKind, one: &str, other: &str) -> bool {
+    match has_case_sensitive_tags(kind) {
+        true => one == other,
+        false => one.to_lowercase() == other.to_lowercase(),
+    }
 }
 
 pub(super) async fn tag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
-    let (target, tags) = (iam.target(kind)?, iam.form.tags()?);
+    let target = iam.target(kind)?;
+    let tags = match has_case_sensitive_tags(kind) {
+        true => iam.form.case_sensitive_tags()?,
+        false => iam.form.tags()?,
+    };
     iam.put(target, &tags, |_, row| {
-        let mut row = row.ok_or_else(|| no_such(target))?.clone();
-        let is_given = |key: &str| {
-            tags.keys()
-                .any(|given| given.to_lowercase() == key.to_lowercase())
-        };
-        row.tags.retain(|key, _| !is_given(key));
+        let mut row = row.ok_or_else(|| iam.not_found(target))?.clone();
+        row.tags
+            .retain(|key, _| !tags.keys().any(|given| is_same_key(kind, given, key)));
         row.tags.extend(tags.clone());
         if row.tags.len() > TAGS_PER_KEY_MAX {
             let text = "The number of tags has reached the maximum limit.";
@@ -36,13 +51,10 @@ pub(super) async fn tag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationErr
 }
 
 pub(super) async fn untag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
-    let keys = iam.form.list("TagKeys");
+    let keys = iam.form.tag_keys()?;
     iam.edit(iam.target(kind)?, |_, row| {
-        let is_named = |key: &str| {
-            keys.iter()
-                .any(|named| named.to_lowercase() == key.to_lowercase())
-        };
-        row.tags.retain(|key, _| !is_named(key));
+        row.tags
+            .retain(|key, _| !keys.iter().any(|named| is_same_key(kind, named, key)));
         Ok(())
     })
     .await?;
@@ -50,6 +62,9 @@ pub(super) async fn untag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationE
 }
 
 pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
-    let tags = iam.look_at(iam.target(kind)?, |_, row| Ok(tags_shown(row)));
-    Ok(Answer::one("Tags", tags.await?).with("IsTruncated", false))
+    let page = |tags: &Tags| iam.page("Tags", tags.iter(), |(key, _)| (*key).clone(), tag_shown);
+    if kind == IamKind::Policy && iam.built_in().await?.is_some() {
+        return page(&Tags::new());
+    }
+    iam.look_at(iam.target(kind)?, |_, row| page(&row.tags)).await
 }

@@ -1,18 +1,18 @@
 //! What tools ask for before they read or delete a user or role, and what nobody has here: passwords, multi-factor devices, certificates,
 //! instance profiles.
 
-use super::{Answer, Iam, IamOperation};
+use super::{Answer, Iam};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::IamKind;
 
-/// An empty list.
+/// An empty list. Its filters are validated all the same.
 pub(super) async fn list(iam: &Iam, member: &'static str) -> Result<Answer, OperationError> {
-    let account = iam.account();
-    let may = |asked: &Asked<'_, IamOperation>| asked.iam(account, |_| "*".to_owned()).map(drop);
-    iam.service.look(&iam.call, may).await?;
-    Ok(Answer::one(member, Vec::new()).with("IsTruncated", false))
+    iam.form.path_prefix()?;
+    iam.form
+        .one_of("AssignmentStatus", &["Assigned", "Unassigned", "Any"])?;
+    iam.authorize_on_account().await?;
+    iam.page_in_order(member, Vec::new())
 }
 
 /// The empty list of a user or role.
@@ -24,14 +24,22 @@ pub(super) async fn list_of(
         IamKind::User => iam.user_or_caller()?,
         _ => iam.target(kind)?,
     };
-    let may = |asked: &Asked<'_, IamOperation>| iam.find(asked, target).map(drop);
-    iam.service.look(&iam.call, may).await?;
-    Ok(Answer::one(member, Vec::new()).with("IsTruncated", false))
+    iam.look_at(target, |_, _| iam.page_in_order(member, Vec::new()))
+        .await
+}
+
+pub(super) async fn service_specific_credentials(iam: &Iam) -> Result<Answer, OperationError> {
+    let member = "ServiceSpecificCredentials";
+    match (iam.form.flag("AllUsers")?, iam.form.get("UserName")) {
+        (true, Some(_)) => Err(KmsError::Validation("AllUsers cannot be given with UserName".into()).into()),
+        (true, None) => list(iam, member).await,
+        (false, _) => list_of(iam, (IamKind::User, member)).await,
+    }
 }
 
 /// Nobody has a password, of which to ask anything.
 pub(super) async fn password_policy(iam: &Iam) -> Result<Answer, OperationError> {
-    list(iam, "").await?;
+    iam.authorize_on_account().await?;
     let account = iam.account();
     let text = format!("The Password Policy with domain name {account} cannot be found.");
     Err(KmsError::NotFound(text).into())

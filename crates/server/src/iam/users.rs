@@ -51,9 +51,12 @@ impl Iam {
         shown: impl Fn(&State, &IamResource) -> Answer,
     ) -> Result<Answer, OperationError> {
         let id = self.new_id(target.kind);
-        let created = self.put(target, &tags, |state, held| {
-            if held.is_some() {
-                return Err(name_taken(target.kind, target.name).into());
+        let created = self.put(target, &tags, |state, _| {
+            if state
+                .iam_named(self.account(), target.kind, target.name)
+                .is_some()
+            {
+                return Err(already_exists(target).into());
             }
             let mut row = self.new_resource(state, target, id);
             row.tags.clone_from(&tags);
@@ -92,6 +95,15 @@ impl Iam {
         };
         let (kind, path) = (IamKind::User, "/");
         Ok(Target { kind, name, path })
+    }
+}
+
+fn already_exists(Target { kind, name, .. }: Target<'_>) -> KmsError {
+    match kind {
+        IamKind::Policy => KmsError::AlreadyExists(format!(
+            "A policy called {name} already exists. Duplicate names are not allowed."
+        )),
+        _ => name_taken(kind, name),
     }
 }
 
