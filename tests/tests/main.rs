@@ -32,6 +32,7 @@ mod home_away;
 mod hostile_http;
 mod http_fuzz;
 mod iam_limits;
+mod iam_tools;
 mod identities;
 mod image;
 mod importing;

@@ -105,6 +105,7 @@ pub fn read_of_iam(operation: &str) -> Option<(&'static str, &'static str)> {
         "CreateUser" | "CreateRole" | "PutUserPermissionsBoundary" | "PutRolePermissionsBoundary" => {
             Some((BOUNDARY, "PermissionsBoundary"))
         }
+        "CreateServiceLinkedRole" => Some(("iam:awsservicename", "AWSServiceName")),
         "UntagUser" | "UntagRole" | "UntagPolicy" | "UntagOpenIDConnectProvider" => {
             Some(("aws:tagkeys", "TagKeys"))
         }

@@ -29,6 +29,8 @@ pub struct Simulated<'a> {
     pub context: &'a BTreeMap<String, Vec<String>>,
     /// The policy of the resource, if it has one.
     pub resource_policy: Option<&'a Document>,
+    /// The account that owns a resource whose ARN names none; by default the caller's.
+    pub resource_owner: Option<&'a str>,
     /// The user whom that policy is to see, if it is another.
     pub caller_arn: Option<&'a str>,
     /// Policies that are to count beside those that there are.
@@ -104,7 +106,7 @@ impl<'s> Rights<'s> {
             },
             action: asked.action,
             resource: asked.resource,
-            owner: owner.unwrap_or(&self.account),
+            owner: owner.or(asked.resource_owner).unwrap_or(&self.account),
             facts: &Given(asked.context),
         };
         let policies = Policies {

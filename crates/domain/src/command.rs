@@ -13,6 +13,7 @@ use crate::grant::Grant;
 use crate::iam::{IamResource, ProviderKeys};
 use crate::identity::{Block, IdentityId};
 use crate::key::{KeyName, WrappedMaterial};
+pub use crate::last_use::RecordLastUses;
 use crate::multi_region::{HandoverProof, IdentityReceipt, IdentityShipment, Receipt, Shipment};
 use crate::rows::{HpkeKeyRow, ImportParameters, KeyUsageRow, PeerRegion, WrappingKeyRow};
 use crate::vocabulary::tags::Tags;

@@ -150,6 +150,12 @@ pub const KEPT_PROOFS_LEVEL: u32 = 11;
 /// home.
 pub const IAM_HOME_LEVEL: u32 = 11;
 
+/// The last use of access keys and roles is recorded.
+pub const LAST_USE_LEVEL: u32 = 11;
+
+/// Further built-in policies, such as `ReadOnlyAccess`, can be attached.
+pub const COMMON_POLICIES_LEVEL: u32 = 11;
+
 /// When two copies have yielded to each other after a split brain, the first in the order of succession
 /// withdraws its yield and takes the primary role.
 pub const MUTUAL_YIELD_LEVEL: u32 = 11;

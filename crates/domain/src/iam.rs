@@ -1,6 +1,9 @@
 //! Who there is in an account and what they are allowed: users, groups, roles, managed policies and providers of web identities, as AWS
 //! IAM has them. Each has its account's region for its home, and every other region holds a copy, by which it decides alone.
 
+pub use crate::built_in_policies::{
+    ADMINISTRATOR_ACCESS, BUILT_IN_POLICIES, BuiltInPolicy, MULTI_REGION_KEYS_SERVICE_ROLE_POLICY,
+};
 use crate::policy_text::PolicyText;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{AccountId, IamId, IamKind, RegionName, Timestamp};
@@ -171,83 +174,5 @@ impl IamResource {
     pub fn references(&self) -> impl Iterator<Item = IamId> + '_ {
         let policies = self.attached_policies.iter().chain(&self.boundary);
         policies.chain(&self.groups).copied()
-    }
-}
-
-/// A managed policy that every account has and nobody changes.
-#[derive(Debug)]
-pub struct BuiltInPolicy {
-    id: &'static str,
-    /// Its name, behind `arn:aws:iam::aws:policy/`.
-    pub name: &'static str,
-    /// What it is for.
-    pub description: &'static str,
-    /// What it says.
-    pub document: &'static str,
-}
-
-/// All of them, in the order of their names.
-pub const BUILT_IN_POLICIES: &[BuiltInPolicy] = &[
-    BuiltInPolicy {
-        id: "ANPAKEYMANAGEMENTPOWE",
-        name: "AWSKeyManagementServicePowerUser",
-        description: "Provides access to AWS Key Management Service (KMS).",
-        document: r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["kms:CreateAlias","kms:CreateKey","kms:DeleteAlias","kms:Describe*","kms:GenerateRandom","kms:Get*","kms:List*","kms:TagResource","kms:UntagResource","iam:ListGroups","iam:ListRoles","iam:ListUsers"],"Resource":"*"}]}"#,
-    },
-    ADMINISTRATOR_ACCESS,
-    BuiltInPolicy {
-        id: "ANPAIAMFULLACCESSAAAA",
-        name: "IAMFullAccess",
-        description: "Provides full access to IAM.",
-        document: r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"iam:*","Resource":"*"}]}"#,
-    },
-    BuiltInPolicy {
-        id: "ANPAIAMREADONLYACCESS",
-        name: "IAMReadOnlyAccess",
-        description: "Provides read only access to IAM.",
-        document: r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["iam:Get*","iam:List*","iam:Simulate*"],"Resource":"*"}]}"#,
-    },
-];
-
-/// What makes an administrator.
-pub const ADMINISTRATOR_ACCESS: BuiltInPolicy = BuiltInPolicy {
-    id: "ANPAADMINISTRATORACCE",
-    name: "AdministratorAccess",
-    description: "Provides full access to all services and resources.",
-    document: r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#,
-};
-
-impl BuiltInPolicy {
-    /// Its unique id.
-    pub fn id(&self) -> Option<IamId> {
-        self.id.parse().ok()
-    }
-
-    /// Its ARN.
-    pub fn arn(&self) -> String {
-        format!("arn:aws:iam::aws:policy/{}", self.name)
-    }
-
-    /// The one with this id.
-    pub fn of(id: &IamId) -> Option<&'static Self> {
-        BUILT_IN_POLICIES.iter().find(|policy| policy.id == id.as_str())
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::{BUILT_IN_POLICIES, BuiltInPolicy};
-    use crate::vocabulary::IamKind;
-    use kms_policy::{Document, Kind};
-
-    #[test]
-    fn every_built_in_policy_has_an_id_and_can_be_read() {
-        for policy in BUILT_IN_POLICIES {
-            let id = policy.id().unwrap();
-            assert_eq!(id.kind(), IamKind::Policy);
-            assert_eq!(BuiltInPolicy::of(&id).unwrap().name, policy.name);
-            Document::parse(policy.document, Kind::Identity).unwrap();
-        }
     }
 }

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apply;
+mod built_in_policies;
 pub mod changes;
 pub mod command;
 pub mod commands;
@@ -23,6 +24,7 @@ pub mod identity;
 mod import;
 pub mod key;
 pub mod key_states;
+pub mod last_use;
 pub mod limits;
 pub mod multi_region;
 pub mod new_life;

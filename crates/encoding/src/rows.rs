@@ -8,6 +8,7 @@ use kms_domain::identity::Block;
 use kms_domain::key::{
     Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
 };
+use kms_domain::last_use::LastUse;
 use kms_domain::multi_region::{Handover, MultiRegion, Replica, Tombstone};
 use kms_domain::policy_text::PolicyText;
 use kms_domain::rows::{
@@ -70,6 +71,7 @@ messages! {
     };
     Provider => Provider { client_ids, thumbprints, key_set };
     ProviderKeys => ProviderKeysRow { id, key_set, fetched };
+    LastUse => LastUseRow { of, at, region, service };
     Block => BlockRow { of, reason, operator, since };
     Grant => GrantRow {
         key, id, name, creation_date, grantee, retiring, issuing_account, operations, constraint,

@@ -80,6 +80,16 @@ impl Route {
         }
     }
 
+    /// The request that reports uses of access keys and roles.
+    pub(crate) fn last_uses_request(&self, uses: Vec<pb::ReportedUse>) -> pb::ReportLastUsesRequest {
+        pb::ReportLastUsesRequest {
+            cluster: self.cluster.clone(),
+            from: Some(life_message(&self.from)),
+            to: Some(life_message(&self.to)),
+            uses,
+        }
+    }
+
     /// Says in a request that is handed on between whom it travels.
     pub(crate) fn name_in(&self, request: &mut pb::HandOnRequest) {
         request.cluster.clone_from(&self.cluster);

@@ -18,6 +18,7 @@ mod error;
 mod frame;
 mod hand_on;
 mod key_ring;
+mod last_uses;
 mod limits;
 mod local_region;
 mod measures;

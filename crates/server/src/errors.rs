@@ -47,6 +47,9 @@ pub enum OperationError {
     /// A web identity token proves nobody.
     #[error(transparent)]
     Token(#[from] TokenRefused),
+    /// A service-linked role cannot be changed in this way.
+    #[error("{0}")]
+    UnmodifiableEntity(String),
     /// A refusal that only LookupEvents of AWS CloudTrail has: its exception, and why.
     #[error("{1}")]
     CloudTrail(&'static str, String),
@@ -85,6 +88,7 @@ impl OperationError {
             Self::InvalidGrantToken => "InvalidGrantTokenException",
             Self::SessionTooLarge => "PackedPolicyTooLarge",
             Self::InvalidParameterValue(_) => "InvalidParameterValue",
+            Self::UnmodifiableEntity(_) => "UnmodifiableEntity",
             Self::SessionExpired => "ExpiredTokenException",
             Self::Token(refused) => refused.code(),
             Self::CloudTrail(exception, _) => exception,
@@ -112,7 +116,7 @@ impl OperationError {
             | Self::SessionTooLarge
             | Self::InvalidParameterValue(_)
             | Self::CloudTrail(..) => Code::InvalidArgument,
-            Self::NotPrimary(..) => Code::FailedPrecondition,
+            Self::NotPrimary(..) | Self::UnmodifiableEntity(_) => Code::FailedPrecondition,
             Self::ReservedAlias => Code::PermissionDenied,
             Self::Token(_) | Self::SessionExpired => Code::Unauthenticated,
             Self::Unavailable(_) => Code::Unavailable,
@@ -148,6 +152,7 @@ impl OperationError {
             | Self::InvalidGrantId
             | Self::InvalidGrantToken
             | Self::NotPrimary(..)
+            | Self::UnmodifiableEntity(_)
             | Self::SessionTooLarge
             | Self::InvalidParameterValue(_)
             | Self::SessionExpired

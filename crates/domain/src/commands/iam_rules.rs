@@ -2,7 +2,6 @@
 //! what they say, are judged by whoever proposes them.
 
 use super::rules::check_tags;
-use crate::KmsError;
 use crate::iam::{BuiltInPolicy, IamResource, Provider};
 use crate::limits::{
     ATTACHED_POLICIES_MAX, CLIENT_ID_CHARS_MAX, CLIENT_IDS_MAX, GROUPS_PER_USER_MAX, IAM_NAME_CHARS_MAX,
@@ -10,6 +9,7 @@ use crate::limits::{
     PROVIDER_ADDRESS_CHARS_MAX, THUMBPRINTS_MAX, USER_NAME_CHARS_MAX,
 };
 use crate::vocabulary::IamKind;
+use crate::{KmsError, State};
 
 /// Refuses what no home may say of a resource.
 ///
@@ -166,7 +166,7 @@ pub fn name_taken(kind: IamKind, name: &str) -> KmsError {
     })
 }
 
-/// Whether this is a managed policy that every account has.
-pub(crate) fn is_built_in(id: &crate::vocabulary::IamId) -> bool {
-    BuiltInPolicy::of(id).is_some()
+/// Whether this is a managed policy that every account has at the region's feature level.
+pub(crate) fn is_built_in(state: &State, id: &crate::vocabulary::IamId) -> bool {
+    BuiltInPolicy::of(id).is_some_and(|policy| state.has_level(policy.level))
 }

@@ -46,6 +46,7 @@ mod put_import_parameters;
 mod put_key_policy;
 mod put_provider_keys;
 mod raise_feature_level;
+mod record_last_uses;
 pub(crate) mod remake_replicas;
 mod renew_peer_hpke_key;
 mod replicate_key;
@@ -229,6 +230,8 @@ macro_rules! every_command {
             8 LinkKey(LinkKey) { key, links } by link_key::handle();
             /// An operator lets the owner of a key that came back with a backup cancel its deletion.
             10 ReprieveKey(KeyName) by cancel_key_deletion::reprieve();
+            /// Records when access keys and roles were last used.
+            11 RecordLastUses(RecordLastUses) { uses } by record_last_uses::handle();
         }
     };
 }

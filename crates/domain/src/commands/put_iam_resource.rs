@@ -83,7 +83,7 @@ fn check_references(state: &State, wanted: &IamResource) -> Result<(), KmsError>
     let check = |id: &IamId, kind: IamKind| {
         let row = state.iam_resource(id);
         let is_there = row.is_some_and(|row| !row.deleted && row.account == wanted.account);
-        match id.kind() == kind && (is_there || is_built_in(id)) {
+        match id.kind() == kind && (is_there || is_built_in(state, id)) {
             true => Ok(()),
             false => Err(KmsError::NotFound(format!(
                 "The {} with id {id} cannot be found.",

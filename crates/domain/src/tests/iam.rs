@@ -280,3 +280,53 @@ fn a_constraint_wants_its_pairs_exactly_or_at_least() {
     assert!(constraint(true, &["a", "b"]).is_within(&at_least));
     assert!(!constraint(false, &["a", "b"]).is_within(&exact));
 }
+
+#[test]
+fn built_in_policy_cannot_be_attached_below_its_feature_level() {
+    for policy in crate::iam::BUILT_IN_POLICIES {
+        let mut region = region_at(crate::feature_level::NEWEST_RELEASED_LEVEL);
+        let user = IamResource {
+            attached_policies: policy.id().into_iter().collect(),
+            ..new(IamKind::User, 1, "alice")
+        };
+        let is_attached = put(&mut region, &user).is_ok();
+        assert_eq!(
+            is_attached,
+            region.state.has_level(policy.level),
+            "{}",
+            policy.name
+        );
+        if !is_attached {
+            raise(&mut region, policy.level);
+            put(&mut region, &user).expect("attached");
+        }
+    }
+}
+
+#[test]
+fn last_use_keeps_the_newest_and_skips_unknown_identities() {
+    use crate::identity::IdentityId;
+    use crate::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse, RecordLastUses};
+
+    let mut region = region_at(crate::feature_level::LAST_USE_LEVEL);
+    region.run(access_key(1, "alice")).expect("created");
+    let [key, unknown] = [1, 2].map(|number| IdentityId::AccessKey(AccessKeyId::from_random([number; 10])));
+    let used = |of, after_ms| LastUse {
+        of,
+        at: START.plus_ms(after_ms),
+        region: "eu-west-1".parse().expect("region"),
+        service: "kms".to_owned(),
+    };
+    let record = |uses| Command::RecordLastUses(RecordLastUses { uses });
+    region
+        .run(record(vec![used(key, 9), used(key, 5), used(unknown, 5)]))
+        .expect("recorded");
+    region.run(record(vec![used(key, 7)])).expect("recorded");
+    assert_eq!(**region.state.last_use(&key).expect("a row"), used(key, 9));
+    assert!(region.state.last_use(&unknown).is_none());
+    let too_many = vec![used(key, 10); LAST_USES_PER_COMMAND_MAX + 1];
+    assert!(matches!(
+        region.run(record(too_many)),
+        Err(KmsError::Validation(_))
+    ));
+}

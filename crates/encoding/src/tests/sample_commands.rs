@@ -4,9 +4,9 @@ use kms_domain::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, EnableKeyRotation, EndGrant, ExcludeReplicas, ImportKeyMaterial, JoinCouncil,
     LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel,
-    RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus,
-    SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource,
-    UpdateKeyDescription, UpdatePrimaryRegion, VoteForMotion,
+    RecordLastUses, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion,
+    SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes,
+    UntagResource, UpdateKeyDescription, UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::multi_region::{
     Abandonment, AccessKeyRecord, AccountRecord, AnyReceipt, AnyShipment, Claim, IdentityReceipt,
@@ -64,6 +64,7 @@ sampled! {
     }
     DeleteImportedKeyMaterial { key, material_id }
     NoteKeyUsage { usages }
+    RecordLastUses { uses }
     CreateAccount { id, name }
     SetAccountStatus { id, enabled }
     CreateAccessKey { id, principal, secret, user }
@@ -180,7 +181,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// How many commands there are.
-pub(super) const COMMAND_KINDS: usize = 63;
+pub(super) const COMMAND_KINDS: usize = 64;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -248,6 +249,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::CreateServiceKey(_) => 60,
         Command::LinkKey(_) => 61,
         Command::ReprieveKey(_) => 62,
+        Command::RecordLastUses(_) => 63,
     }
 }
 
@@ -316,7 +318,8 @@ impl Sample for Command {
             59 => Self::UnblockIdentity(source.draw()),
             60 => Self::CreateServiceKey(source.draw()),
             61 => Self::LinkKey(source.draw()),
-            _ => Self::ReprieveKey(source.draw()),
+            62 => Self::ReprieveKey(source.draw()),
+            _ => Self::RecordLastUses(source.draw()),
         }
     }
 }

@@ -14,6 +14,7 @@ use kms_domain::key::{
     Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
 };
 use kms_domain::key_states::Operation;
+use kms_domain::last_use::LastUse;
 use kms_domain::multi_region::{
     AcceptOutcome, ChangesAside, Handover, HandoverProof, IdentityOutcome, MultiRegion, Replica,
     ReplicaCreation, ReplicaPhase, Role, RotationSetting, Taken, Tombstone,
@@ -71,6 +72,7 @@ sampled! {
     }
     Provider { client_ids, thumbprints, key_set }
     ProviderKeys { id, key_set, fetched }
+    LastUse { of, at, region, service }
     Block { of, reason, operator, since }
     PolicyVersion { document, creation_date }
     Grant { key, id, name, creation_date, grantee, retiring, issuing_account, operations, constraint }
@@ -200,7 +202,7 @@ impl Sample for StateProblem {
 }
 
 /// How many kinds of row there are.
-pub(super) const ROW_KINDS: usize = 22;
+pub(super) const ROW_KINDS: usize = 23;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -227,6 +229,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::Grant(_) => 19,
         Row::ProviderKeys(_) => 20,
         Row::Block(_) => 21,
+        Row::LastUse(_) => 22,
     }
 }
 
@@ -254,7 +257,8 @@ impl Sample for Row {
             18 => Self::IamResource(Arc::new(source.draw())),
             19 => Self::Grant(Arc::new(source.draw())),
             20 => Self::ProviderKeys(Arc::new(source.draw())),
-            _ => Self::Block(Arc::new(source.draw())),
+            21 => Self::Block(Arc::new(source.draw())),
+            _ => Self::LastUse(Arc::new(source.draw())),
         }
     }
 }

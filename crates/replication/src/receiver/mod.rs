@@ -231,6 +231,25 @@ impl ReplicationInternal for Receiver {
         Ok(Response::new(handed_on.answer(request.into_inner()).await))
     }
 
+    async fn report_last_uses(
+        &self,
+        request: Request<pb::ReportLastUsesRequest>,
+    ) -> Result<Response<pb::ReportLastUsesResponse>, Status> {
+        let _place = self.place()?;
+        let deadline = Instant::now() + self.limits.region_timeout;
+        let admitted = self.admit(&request, deadline, |r| {
+            (&r.cluster, r.from.as_ref(), r.to.as_ref())
+        });
+        let peer = admitted.await?.peer;
+        let proposal = crate::last_uses::proposal(&peer.name, request.into_inner().uses, (self.clock)())?;
+        let outcome = self.region.propose(proposal, deadline).await;
+        let reply = outcome
+            .map_err(|error| Status::unavailable(error.to_string()))?
+            .reply;
+        reply.map_err(|refusal| Status::invalid_argument(refusal.to_string()))?;
+        Ok(Response::new(pb::ReportLastUsesResponse {}))
+    }
+
     async fn greet(&self, request: Request<pb::GreetRequest>) -> Result<Response<pb::GreetResponse>, Status> {
         let _place = self.place()?;
         self.answer_greeting(&request).await.map(Response::new)

@@ -183,6 +183,7 @@ impl AwsApi {
             return answered.map(Answered::Elsewhere);
         }
         let Authenticated { caller, signed, seen } = authenticated;
+        self.service.record_use_by(&caller, protocol.as_str());
         let arrived = Arrived {
             context: self
                 .service

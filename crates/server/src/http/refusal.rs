@@ -102,6 +102,7 @@ impl Refusal {
                 "ConflictException" if error.is_of_another_home() => {
                     ("UnmodifiableEntity", StatusCode::BAD_REQUEST)
                 }
+                "UnmodifiableEntity" => ("UnmodifiableEntity", StatusCode::BAD_REQUEST),
                 "ConflictException" => ("DeleteConflict", StatusCode::CONFLICT),
                 "LimitExceededException" => ("LimitExceeded", StatusCode::CONFLICT),
                 "MalformedPolicyDocumentException" => ("MalformedPolicyDocument", StatusCode::BAD_REQUEST),

@@ -84,6 +84,11 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
             ..call.context.clone()
         };
         asked.under(&as_caller).caller().map_err(|_| unproven())?;
+        let used = match request.token {
+            None => IdentityId::AccessKey(request.access_key),
+            Some(_) => IdentityId::IamResource(session.of),
+        };
+        service.record_use(used, &name);
         let account = session.principal.account();
         let answer = issue(service, state, &session, 0)?
             .response

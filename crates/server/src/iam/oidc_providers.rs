@@ -49,7 +49,8 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let shown = |_: &State, row: &IamResource| {
         Answer::one("OpenIDConnectProviderArn", row.arn()).with("Tags", tags_shown(row))
     };
-    iam.create(target, iam.form.tags()?, fill, shown).await
+    iam.create(target, iam.form.case_sensitive_tags()?, fill, shown)
+        .await
 }
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {

@@ -16,6 +16,7 @@ use kms_authz::key_policy::{principal_named, read_policy};
 use kms_authz::{Action, Caller, Lasting, Parameter, Parameters, Session};
 use kms_domain::commands::rules::tags_from_list;
 use kms_domain::iam::IamResource;
+use kms_domain::identity::IdentityId;
 use kms_domain::policy_text::PolicyText;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, Timestamp};
@@ -162,6 +163,7 @@ async fn assume_role(
             begun: call.context.time,
             ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
+        service.record_use(IdentityId::IamResource(role.id), "sts");
         let role_user = Answer::one("AssumedRoleId", format!("{}:{name}", role.id)).with("Arn", principal);
         let issued = issue(service, state, &session, token_chars_min)?;
         let mut answer = issued.response.with("PackedPolicySize", issued.token_percent);

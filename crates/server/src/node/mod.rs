@@ -3,6 +3,7 @@
 mod error;
 mod health;
 mod key_usages;
+mod last_uses;
 mod listeners;
 mod measures;
 mod open_files;
@@ -25,6 +26,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::keyring::Keyring;
 use crate::service::cache::MaterialCache;
+use crate::service::last_uses::PendingUses;
 use crate::service::usage::KeyUsages;
 use crate::tls::ReloadingTls;
 use crate::web_identity::Fetcher;
@@ -62,6 +64,8 @@ pub struct Running {
     pub cache: Arc<MaterialCache>,
     /// When keys were last used, as far as the region does not know yet.
     pub usage: Arc<KeyUsages>,
+    /// Uses of access keys and roles that are not recorded everywhere yet.
+    pub(crate) pending_uses: Arc<PendingUses>,
     /// The wall clock.
     pub clock: Clock,
     /// What became of all calls.

@@ -31,6 +31,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     let reload_period = running.config.limits.certificate_reload();
     tokio::spawn(reload_periodically(certificates, reload_period, hangup));
     tokio::spawn(key_usages::flush_for_ever(Arc::clone(&running)));
+    tokio::spawn(super::last_uses::flush_periodically(Arc::clone(&running)));
     tokio::spawn(region_time::follow(Arc::clone(&running)));
     tokio::spawn(backup::keep_for_ever(Arc::clone(&running)));
     let duties = leader::start(&running, effects);

@@ -1,7 +1,7 @@
 //! Ending without a gap: the leader hands over, calls under way finish, then the group and the disk close.
 
 use super::listeners::Listeners;
-use super::{Running, key_usages};
+use super::{Running, key_usages, last_uses};
 use crate::audit;
 use kms_raft::Node;
 use std::time::Duration;
@@ -19,7 +19,10 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners) {
     if timeout(drain, listeners.drain_public()).await.is_err() {
         tracing::warn!("calls under way did not finish in time and are cut off");
     }
-    key_usages::flush_at_end(running).await;
+    tokio::join!(
+        key_usages::flush_at_end(running),
+        last_uses::flush_at_shutdown(running)
+    );
     audit::sign(running).await;
     running.replication.shutdown().await;
     running.raft.shutdown().await;

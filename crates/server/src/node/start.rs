@@ -56,6 +56,7 @@ pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
             config.limits.material_cache_age(),
         )),
         usage: Arc::default(),
+        pending_uses: Arc::default(),
         clock,
         audit,
         readiness: Readiness::default(),

@@ -7,6 +7,7 @@ pub mod call;
 pub mod change;
 mod conditions;
 mod confirmation;
+pub(crate) mod last_uses;
 mod late_keys;
 pub mod marker;
 pub(crate) mod measures;
@@ -77,6 +78,7 @@ pub struct Service {
     pub(crate) markers: Markers,
     pub(crate) import_tokens: ImportTokens,
     pub(crate) usage: Arc<KeyUsages>,
+    pending_uses: Arc<last_uses::PendingUses>,
     /// Makes RSA keys.
     pub(crate) generation: WorkPool,
     /// Uses RSA private keys.
@@ -111,6 +113,7 @@ impl Service {
             keyring: Arc::clone(keyring),
             cache: Arc::clone(&running.cache),
             usage: Arc::clone(&running.usage),
+            pending_uses: Arc::clone(&running.pending_uses),
             generation: WorkPool::new(work_pool::GENERATION),
             rsa: WorkPool::new(work_pool::PRIVATE_OPERATIONS),
             spare_pairs: SparePairs::default(),

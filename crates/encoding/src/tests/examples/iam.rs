@@ -7,6 +7,7 @@ use kms_domain::command::{CreateAccessKey, EndGrant};
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
 use kms_domain::identity::{Block, IdentityId};
+use kms_domain::last_use::{LastUse, RecordLastUses};
 use kms_domain::multi_region::{IdentityRecord, IdentityShipment};
 use kms_domain::rows::{AccessKey, AccessKeyStatus, Answer};
 use kms_domain::vocabulary::{AccessKeyId, GrantId, GrantOperation, IamId, IamKind};
@@ -81,6 +82,15 @@ fn provider_keys() -> ProviderKeys {
     }
 }
 
+fn last_use() -> LastUse {
+    LastUse {
+        of: block().of,
+        at: NOW,
+        region: region(),
+        service: "kms".to_owned(),
+    }
+}
+
 fn block() -> Block {
     Block {
         of: IdentityId::AccessKey(access_key().id),
@@ -151,6 +161,12 @@ pub(super) fn iam_commands() -> Vec<(&'static str, Command)> {
         ("block-identity", Command::BlockIdentity(Box::new(block()))),
         ("unblock-identity", Command::UnblockIdentity(block().of)),
         (
+            "record-last-uses",
+            Command::RecordLastUses(RecordLastUses {
+                uses: vec![last_use()],
+            }),
+        ),
+        (
             "put-provider-keys",
             Command::PutProviderKeys(Box::new(provider_keys())),
         ),
@@ -204,6 +220,7 @@ pub(super) fn iam_rows() -> Vec<(&'static str, Row)> {
         ("iam-provider", Row::IamResource(Arc::new(provider()))),
         ("provider-keys", Row::ProviderKeys(Arc::new(provider_keys()))),
         ("block", Row::Block(Arc::new(block()))),
+        ("last-use", Row::LastUse(Arc::new(last_use()))),
         ("access-key-of-user", Row::AccessKey(Arc::new(access_key()))),
         ("answer-grant", Row::Answer(Arc::new(answer))),
         ("outbox-iam-resource", Row::Outbox(Arc::new(outbox))),
