@@ -78,6 +78,7 @@ fn reasons(document: &Document, kind: Kind) -> Vec<Reason> {
     for (arn, caller_kind) in callers {
         for (action, resource) in asked {
             let caller = Caller {
+                services: kms_policy::Services::default(),
                 account,
                 arn,
                 kind: caller_kind,

@@ -97,6 +97,7 @@ impl Evaluation<'_, '_> {
         let opening = self
             .opening(is_foreign)?
             .ok_or(Reason::NotAllowed(Layer::Resource))?;
+        let is_foreign = is_foreign && opening.standing != Standing::Service;
         let mut reason = opening.reason;
         if is_foreign || opening.standing == Standing::Account {
             let own = self.allowance_of_identity()?;
@@ -153,7 +154,7 @@ impl Evaluation<'_, '_> {
                     statement,
                 }));
                 widest = Some(Opening { standing, reason });
-                if standing == Standing::Own {
+                if standing == Standing::Own && self.request.caller.services.own.is_empty() {
                     break;
                 }
             }
@@ -216,7 +217,9 @@ impl Evaluation<'_, '_> {
 
     /// Whether a Deny of the resource's policy means the caller. One that names nobody was never a resource's; it denies.
     fn may_mean_caller(&self, statement: &Compiled, policy: &ResourcePolicy<'_>) -> bool {
-        statement.principals.is_none() || self.standing(statement, policy).is_some()
+        statement.principals.as_ref().is_none_or(|principals| {
+            self.standing(statement, policy).is_some() || principals.name_acting_service(&self.request.caller)
+        })
     }
 
     fn standing(&self, statement: &Compiled, policy: &ResourcePolicy<'_>) -> Option<Standing> {

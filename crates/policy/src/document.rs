@@ -8,7 +8,7 @@ use crate::json::Json;
 use crate::malformed::quoted;
 use crate::statement::{Effect, Statement};
 use crate::template::Variables;
-use crate::{Caller, CallerKind, Malformed, PrincipalName, SessionArn};
+use crate::{Caller, CallerKind, Malformed, PrincipalName, SessionArn, arn};
 
 const VERSION_WITH_VARIABLES: &str = "2012-10-17";
 const VERSION_WITHOUT: &str = "2008-10-17";
@@ -79,6 +79,21 @@ impl Document {
         })
     }
 
+    /// Parses a document that a request submits, and also rejects the malformed ARNs that AWS rejects. Stored
+    /// documents may contain those, so they are read with [`Self::parse`].
+    ///
+    /// # Errors
+    /// [`Malformed`] names the place and the cause.
+    pub fn parse_submitted(text: &str, kind: Kind) -> Result<Self, Malformed> {
+        let document = Self::parse(text, kind)?;
+        for (place, statement) in Json::parse(text)?.member("Statement").iter().enumerate() {
+            if let Some(malformed) = arn::malformed_in(statement).next() {
+                return Err(malformed.within(format_args!("Statement[{place}]")));
+            }
+        }
+        Ok(document)
+    }
+
     /// The version of the policy language that it is written in; the older one if it names none.
     pub const fn version(&self) -> &'static str {
         match self.variables {
@@ -100,6 +115,11 @@ impl Document {
         names(Anyone)
             || names(Account(caller.account.into()))
             || names(Arn(caller.arn.into()))
+            || caller
+                .services
+                .own
+                .iter()
+                .any(|name| names(Service(name.clone())))
             || match caller.kind {
                 CallerKind::Root => false,
                 CallerKind::User { id } => names(Id(id.into())),
@@ -122,6 +142,11 @@ impl Document {
     /// The Sid of a statement, by its place.
     pub fn sid(&self, statement: usize) -> Option<&str> {
         self.statements.get(statement)?.sid.as_deref()
+    }
+
+    /// All statements, in order.
+    pub(crate) fn all_statements(&self) -> &[Statement] {
+        &self.statements
     }
 
     /// Its statements with this effect, each with its place.

@@ -86,6 +86,23 @@ impl Json {
             .collect()
     }
 
+    /// The values of an object's member, which is one value or a list. Empty if there is no such member.
+    pub(crate) fn member(&self, name: &str) -> &[Self] {
+        let Self::Object(members) = self else {
+            return &[];
+        };
+        match members.get(name) {
+            Some(Self::List(values)) => values,
+            Some(value) => std::slice::from_ref(value),
+            None => &[],
+        }
+    }
+
+    /// The strings among the values of a member.
+    pub(crate) fn texts<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.member(name).iter().filter_map(|value| value.text().ok())
+    }
+
     /// What it is, for those who expected something else.
     pub(crate) const fn article(&self) -> &'static str {
         match self {

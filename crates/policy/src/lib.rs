@@ -10,6 +10,8 @@
 #![forbid(unsafe_code)]
 
 mod action;
+mod arn;
+mod check;
 mod condition;
 mod decide;
 mod decision;
@@ -31,11 +33,12 @@ mod tests;
 mod web_identity;
 mod wildcard;
 
+pub use check::{Environment, Finding, KeyValues, Problem, check};
 pub use decide::decide;
 pub use decision::{Decision, Layer, Reason, Statement};
 pub use document::{Document, Kind, counted_length};
 pub use malformed::Malformed;
 pub use principal::PrincipalName;
-pub use renaming::with_principals;
-pub use request::{Caller, CallerKind, Fact, Facts, Grantee, Policies, Request, ResourcePolicy};
+pub use renaming::{with_principals, without_empty_principal_lists};
+pub use request::{Caller, CallerKind, Fact, Facts, Grantee, Policies, Request, ResourcePolicy, Services};
 pub use session_arn::SessionArn;

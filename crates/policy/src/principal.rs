@@ -35,7 +35,11 @@ impl PrincipalName {
             }
         };
         let mut names = Vec::new();
-        for (kind, values) in kinds {
+        // Terraform modules write an empty list for each kind that they do not use.
+        let used = kinds
+            .iter()
+            .filter(|(_, values)| **values != Json::List(Vec::new()));
+        for (kind, values) in used {
             let read = match kind.as_str() {
                 "AWS" => Self::aws,
                 "Service" => Self::service,
@@ -55,6 +59,9 @@ impl PrincipalName {
                 })
             });
             names.extend(of_kind.map_err(|malformed| malformed.within(kind))?);
+        }
+        if names.is_empty() {
+            return Err(Malformed::new("every list of principals is empty"));
         }
         Ok(names)
     }
@@ -161,6 +168,7 @@ mod tests {
             r#"["*"]"#,
             r#"{}"#,
             r#"{"AWS":[]}"#,
+            r#"{"AWS":[],"Service":[]}"#,
             r#"{"AWS":111122223333}"#,
             r#"{"Service":"*"}"#,
             r#"{"Federated":"*"}"#,

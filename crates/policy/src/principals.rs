@@ -20,6 +20,8 @@ pub(crate) enum Standing {
     Role,
     /// It names the caller itself, or everybody.
     Own,
+    /// It names the service that the caller is, which needs no permission from its own account.
+    Service,
 }
 
 impl Principals {
@@ -36,6 +38,12 @@ impl Principals {
     /// Whether it is a NotPrincipal.
     pub(crate) const fn is_negated(&self) -> bool {
         self.negated
+    }
+
+    /// Whether a Principal names the service that acts on the caller's behalf.
+    pub(crate) fn name_acting_service(&self, caller: &Caller<'_>) -> bool {
+        let is_acting = |name: &PrincipalName| matches!(name, PrincipalName::Service(service) if caller.services.via.contains(service));
+        !self.negated && self.names.iter().any(is_acting)
     }
 
     /// How they mean a caller, if they do. `has_boundary` says that permissions boundaries bind the caller.
@@ -69,6 +77,7 @@ impl Principals {
             standings.any(|standing| standing == wanted)
         };
         match caller.kind {
+            _ if lists(Standing::Service) => true,
             CallerKind::Root | CallerKind::Federated { .. } | CallerKind::Service { .. } => {
                 lists(Standing::Own)
             }
@@ -111,6 +120,9 @@ fn standing(name: &PrincipalName, caller: &Caller<'_>, policy: &ResourcePolicy<'
             (named == role_id).then_some(Standing::Role)
         }
         (PrincipalName::Service(service), CallerKind::Service { name }) => own(service == name),
+        (PrincipalName::Service(service), _) => {
+            caller.services.own.contains(service).then_some(Standing::Service)
+        }
         (PrincipalName::Federated(named), CallerKind::Federated { provider }) => own(named == provider),
         _ => None,
     }

@@ -1,6 +1,8 @@
 //! Other names for the principals of a document, whose text stays as it is in all else: services that keep policies keep unique
 //! ids in them instead of names, so that whoever is made again under an old name inherits nothing.
 
+use serde_json::Value;
+
 /// The same text with other names for those principals for which `rename` has one. The text is a document that was read before; of any
 /// other, no more is promised than that this ends.
 pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String>) -> String {
@@ -29,6 +31,28 @@ pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String
     }
     renamed.push_str(rest);
     renamed
+}
+
+/// Removes empty lists, such as `"Service": []`, from the principals of a valid document. Older releases
+/// cannot parse them, so they must not be stored. A document without such lists is returned unchanged.
+pub fn without_empty_principal_lists(text: String) -> String {
+    let mut document: Value = serde_json::from_str(&text).unwrap_or_default();
+    let statements = match document.get_mut("Statement") {
+        Some(Value::Array(statements)) => statements.as_mut_slice(),
+        Some(statement) => std::slice::from_mut(statement),
+        None => &mut [],
+    };
+    let mut is_changed = false;
+    for statement in statements {
+        for element in ["Principal", "NotPrincipal"] {
+            if let Some(Value::Object(kinds)) = statement.get_mut(element) {
+                let before = kinds.len();
+                kinds.retain(|_, names| !names.as_array().is_some_and(Vec::is_empty));
+                is_changed |= kinds.len() < before;
+            }
+        }
+    }
+    if is_changed { document.to_string() } else { text }
 }
 
 /// The length of the string with which a text begins, or of its one sign.

@@ -13,6 +13,18 @@ pub struct Caller<'a> {
     pub arn: &'a str,
     /// What it is.
     pub kind: CallerKind<'a>,
+    /// The service that makes the request with this caller's credentials, if any.
+    pub services: Services<'a>,
+}
+
+/// The service principals, such as `s3.amazonaws.com`, that are involved in a request of a user or role.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Services<'a> {
+    /// The caller's own names as a service. Allow and Deny statements for them apply.
+    pub own: &'a [String],
+    /// The names of a service that acts on the caller's behalf. Only Deny statements for them apply, so that
+    /// a service never lends its permissions to its callers.
+    pub via: &'a [String],
 }
 
 /// What a caller is.

@@ -90,6 +90,11 @@ impl Condition {
         std::iter::once(self.key.as_str()).chain(self.values.keys())
     }
 
+    /// Whether it compares the key with policy variables.
+    pub(crate) fn has_variables(&self) -> bool {
+        self.values.keys().next().is_some()
+    }
+
     /// Whether it holds for a request.
     pub(crate) fn holds(&self, context: &mut Context<'_>) -> Result<Truth, Spent> {
         let fact = context.fact(&self.key)?;

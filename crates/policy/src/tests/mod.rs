@@ -1,16 +1,18 @@
 //! What the crate promises as a whole, and what its tests share.
 
+mod arns;
 mod cost;
 mod grammar;
 mod mistakes_of_others;
 mod order;
+mod services;
 
 use std::borrow::Cow;
 use std::sync::Mutex;
 
 use crate::{
     Caller, CallerKind, Decision, Document, Fact, Facts, Grantee, Kind, Policies, Request, ResourcePolicy,
-    decide,
+    Services, decide,
 };
 
 /// A request about which conditions learn nothing.
@@ -65,6 +67,7 @@ const OTHER: &str = "444455556666";
 
 fn user() -> Caller<'static> {
     Caller {
+        services: Services::default(),
         account: ACCOUNT,
         arn: "arn:aws:iam::111122223333:user/alice",
         kind: CallerKind::User { id: "AIDAALICE" },
@@ -73,6 +76,7 @@ fn user() -> Caller<'static> {
 
 fn role_session() -> Caller<'static> {
     Caller {
+        services: Services::default(),
         account: ACCOUNT,
         arn: "arn:aws:sts::111122223333:assumed-role/clerks/monday",
         kind: CallerKind::Session {
@@ -84,6 +88,7 @@ fn role_session() -> Caller<'static> {
 
 fn root() -> Caller<'static> {
     Caller {
+        services: Services::default(),
         account: ACCOUNT,
         arn: "arn:aws:iam::111122223333:root",
         kind: CallerKind::Root,
@@ -93,6 +98,7 @@ fn root() -> Caller<'static> {
 /// Whoever shows a token of this provider.
 fn provider(provider: &'static str) -> Caller<'static> {
     Caller {
+        services: Services::default(),
         account: "",
         arn: "",
         kind: CallerKind::Federated { provider },

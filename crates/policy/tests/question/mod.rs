@@ -128,6 +128,7 @@ pub(crate) fn ask_engine(question: &Question) -> Result<Answer, String> {
 
     let request = Request {
         caller: Caller {
+            services: kms_policy::Services::default(),
             account: &question.account,
             arn: &question.arn,
             kind: match &question.who {

@@ -1,0 +1,317 @@
+//! Finds the parts of a valid policy that cannot have the effect that their author expects.
+
+mod resources;
+
+use crate::arn::{self, ArnPattern, may_equal};
+use crate::condition::{Condition, Truth};
+use crate::json::Json;
+use crate::malformed::quoted;
+use crate::statement::{Effect, Statement};
+use crate::steps::Context;
+use crate::{Document, Fact, Kind, PrincipalName};
+
+/// Findings reported for one document. Fixing them reveals any others.
+const FINDINGS_MAX: usize = 100;
+
+/// Condition keys that are present only when a service acts on a caller's behalf.
+const ON_BEHALF_KEYS: [&str; 6] = [
+    "aws:calledvia",
+    "aws:calledviafirst",
+    "aws:calledvialast",
+    "aws:sourceaccount",
+    "aws:sourcearn",
+    "kms:viaservice",
+];
+
+/// What exists where a policy is evaluated.
+pub trait Environment {
+    /// Every action that a policy of this kind can apply to, in lower case.
+    fn actions(&self, kind: Kind) -> &[String];
+
+    /// The values that a condition key, in lower case, can have in requests for these actions.
+    fn key_values(&self, key: &str, actions: &[&str], kind: Kind) -> KeyValues;
+
+    /// Why no caller can be this principal, if that is so.
+    fn missing_principal(&self, name: &PrincipalName) -> Option<String>;
+
+    /// The names of the regions.
+    fn regions(&self) -> &[String];
+}
+
+/// The values that a condition key can have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeyValues {
+    /// Any value.
+    Any,
+    /// The key is absent, or has one of these values.
+    OneOf(Vec<String>),
+    /// The key is always absent, for this reason.
+    Absent(&'static str),
+}
+
+/// What a finding is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Problem {
+    /// The document would be rejected if it were submitted now.
+    Rejected,
+    /// An action does not exist.
+    Action,
+    /// A resource cannot exist.
+    Resource,
+    /// A principal does not exist.
+    Principal,
+    /// A condition is always true or always false, or a variable has no value.
+    Condition,
+}
+
+/// One problem in a policy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// The statement's position, from 0. `None` for the document as a whole.
+    pub statement: Option<usize>,
+    /// The statement's Sid.
+    pub sid: Option<String>,
+    /// What it is about.
+    pub problem: Problem,
+    /// The cause and its consequence.
+    pub message: String,
+}
+
+impl Problem {
+    /// Its name in reports.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Rejected => "Rejected",
+            Self::Action => "Action",
+            Self::Resource => "Resource",
+            Self::Principal => "Principal",
+            Self::Condition => "Condition",
+        }
+    }
+}
+
+/// Checks a document. `key_arn` is the key that a stored key policy belongs to.
+pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn Environment) -> Vec<Finding> {
+    let rejected = |message| Finding {
+        statement: None,
+        sid: None,
+        problem: Problem::Rejected,
+        message,
+    };
+    let (document, json) = match (Document::parse(text, kind), Json::parse(text)) {
+        (Ok(document), Ok(json)) => (document, json),
+        (Err(malformed), _) | (_, Err(malformed)) => return vec![rejected(malformed.to_string())],
+    };
+    let open_provider = document.provider_let_in_whole().filter(|_| kind == Kind::Trust);
+    let open_provider = open_provider.map(|provider| {
+        let provider = quoted(provider.rsplit(':').next().unwrap_or(provider));
+        rejected(format!(
+            "the policy admits every token of {provider}: restrict a claim such as sub"
+        ))
+    });
+    let statements = document.all_statements().iter().zip(json.member("Statement"));
+    let findings = statements.enumerate().flat_map(|(place, (compiled, json))| {
+        let mut checker = Checker {
+            compiled,
+            json,
+            kind,
+            key_arn,
+            environment,
+            found: Vec::new(),
+        };
+        checker.run();
+        checker.found.into_iter().map(move |(problem, message)| Finding {
+            statement: Some(place),
+            sid: compiled.sid.clone(),
+            problem,
+            message,
+        })
+    });
+    open_provider
+        .into_iter()
+        .chain(findings)
+        .take(FINDINGS_MAX)
+        .collect()
+}
+
+/// Checks one statement.
+struct Checker<'a> {
+    compiled: &'a Statement,
+    json: &'a Json,
+    kind: Kind,
+    key_arn: Option<&'a str>,
+    environment: &'a dyn Environment,
+    found: Vec<(Problem, String)>,
+}
+
+impl<'a> Checker<'a> {
+    fn run(&mut self) {
+        for malformed in arn::malformed_in(self.json) {
+            self.report(Problem::Rejected, malformed.to_string());
+        }
+        let actions = self.check_actions();
+        if actions.is_empty() {
+            return;
+        }
+        self.check_principals();
+        self.check_resources(&actions);
+        self.check_conditions(&actions);
+    }
+
+    fn report(&mut self, problem: Problem, message: String) {
+        self.found.push((problem, message));
+    }
+
+    /// Reports actions that do not exist, and returns those that the statement covers.
+    fn check_actions(&mut self) -> Vec<&'a str> {
+        let all = self.environment.actions(self.kind);
+        let mut is_listed = vec![false; all.len()];
+        let mut unknown = Vec::new();
+        for written in self.json.texts("Action").chain(self.json.texts("NotAction")) {
+            let (pattern, mut exists) = (written.to_ascii_lowercase(), false);
+            let start = arn::literal_start(&pattern);
+            for (action, is_listed) in all.iter().zip(&mut is_listed) {
+                if action.starts_with(start) && may_equal(&pattern, action) {
+                    (*is_listed, exists) = (true, true);
+                }
+            }
+            if !exists {
+                unknown.push(written);
+            }
+        }
+        let is_negated = self.json.member("Action").is_empty();
+        let covered = all
+            .iter()
+            .zip(is_listed)
+            .filter(|(_, is_listed)| *is_listed != is_negated);
+        let covered: Vec<&str> = covered.map(|(action, _)| action.as_str()).collect();
+        // Next to actions that exist, those of other AWS services are harmless.
+        unknown.retain(|action| covered.is_empty() || self.is_of_own_service(action));
+        let listed = match unknown.as_slice() {
+            [] => "the statement".to_owned(),
+            few @ ([_] | [_, _] | [_, _, _]) => {
+                few.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
+            }
+            [first, more @ ..] => format!("{} and {} more", quoted(first), more.len()),
+        };
+        if covered.is_empty() {
+            let message = format!("{listed}: no such action applies here, so the statement never matches");
+            self.report(Problem::Action, message);
+        } else if !unknown.is_empty() {
+            self.report(Problem::Action, format!("{listed}: no such action applies here"));
+        }
+        covered
+    }
+
+    /// Whether an action pattern belongs to a service that this kind of policy applies to.
+    fn is_of_own_service(&self, pattern: &str) -> bool {
+        let service = service_of(pattern);
+        let mut all = self.environment.actions(self.kind).iter();
+        service == "*" || all.any(|action| service_of(action).eq_ignore_ascii_case(service))
+    }
+
+    fn check_principals(&mut self) {
+        for name in self
+            .compiled
+            .principals
+            .iter()
+            .flat_map(|principals| &principals.names)
+        {
+            let missing = match name {
+                PrincipalName::Federated(provider) if self.kind == Kind::Key => Some(format!(
+                    "{} is a provider, which only trust policies can name",
+                    quoted(provider)
+                )),
+                _ => self.environment.missing_principal(name),
+            };
+            if let Some(missing) = missing {
+                self.report(Problem::Principal, missing);
+            }
+        }
+    }
+
+    fn check_conditions(&mut self, actions: &[&str]) {
+        let is_service = |name: &PrincipalName| matches!(name, PrincipalName::Service(_));
+        let principals = self.compiled.principals.as_ref();
+        let allows_only_services = self.compiled.effect == Effect::Allow
+            && principals.is_some_and(|principals| principals.names.iter().all(is_service));
+        let values_of = |key: &str| match allows_only_services && ON_BEHALF_KEYS.contains(&key) {
+            true => KeyValues::Absent("is absent when a service calls in its own name"),
+            false => self.environment.key_values(key, actions, self.kind),
+        };
+        let conditions = &self.compiled.conditions;
+        let constant = conditions
+            .iter()
+            .filter_map(|condition| self.constant_condition(condition, values_of(condition.key())));
+        let mut messages: Vec<String> = constant.collect();
+        let is_variable = |key: &&str| conditions.iter().all(|condition| condition.key() != *key);
+        for key in self.compiled.keys().filter(is_variable) {
+            if let KeyValues::Absent(why) = values_of(key) {
+                messages.push(format!("the variable {} {why}", quoted(key)));
+            }
+        }
+        messages.dedup();
+        for arn in self.condition_arns() {
+            if let Some(mistake) = ArnPattern::of(arn).and_then(|arn| arn.mistake()) {
+                messages.push(format!("{} {mistake}", quoted(arn)));
+            }
+        }
+        for message in messages {
+            self.report(Problem::Condition, message);
+        }
+    }
+
+    /// The values of conditions on keys that hold an ARN.
+    fn condition_arns(&self) -> Vec<&'a str> {
+        let operators = self.json.member("Condition").iter().flat_map(members);
+        let values = operators.flat_map(|(_, keys)| {
+            let of_arns = members(keys).filter(|(key, _)| {
+                let key = key.to_ascii_lowercase();
+                ["arn", "principal", "boundary"]
+                    .iter()
+                    .any(|end| key.ends_with(end))
+            });
+            of_arns.flat_map(move |(key, _)| keys.texts(key))
+        });
+        values.collect()
+    }
+
+    /// Describes a condition that has the same result for every request.
+    fn constant_condition(&self, condition: &Condition, values: KeyValues) -> Option<String> {
+        let holds_for = |fact: &Fact<'_>| condition.holds(&mut Context::new(fact)).ok();
+        let if_absent = holds_for(&Fact::Absent)?;
+        let why = match values {
+            KeyValues::Any => return None,
+            KeyValues::Absent(why) => why.to_owned(),
+            KeyValues::OneOf(values) => {
+                let is_same = |value: &String| holds_for(&Fact::One(value.into())) == Some(if_absent);
+                if condition.has_variables() || !values.iter().all(is_same) {
+                    return None;
+                }
+                format!("has no other values here than {values:?}")
+            }
+        };
+        let consequence = match (if_absent, self.compiled.effect) {
+            (Truth::True, Effect::Allow) => "the condition is always true and restricts nothing",
+            (Truth::True, Effect::Deny) => {
+                "the condition is always true and exempts no request from the Deny"
+            }
+            (_, Effect::Allow) => "the Allow never matches",
+            (_, Effect::Deny) => "the Deny never matches",
+        };
+        Some(format!("{} {why}, so {consequence}", quoted(condition.key())))
+    }
+}
+
+/// The service prefix of an action.
+fn service_of(action: &str) -> &str {
+    action.split(':').next().unwrap_or_default()
+}
+
+fn members(json: &Json) -> impl Iterator<Item = (&String, &Json)> {
+    let members = match json {
+        Json::Object(members) => Some(members),
+        _ => None,
+    };
+    members.into_iter().flatten()
+}
