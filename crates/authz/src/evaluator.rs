@@ -4,13 +4,17 @@ use crate::facts::{Found, RequestFacts};
 use crate::grants::granted_to;
 use crate::identity::Identity;
 use crate::key_policy::{principal_named, resource_named};
+use crate::services::ServicePrincipals;
 use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict};
 use kms_domain::iam::IamResource;
 use kms_domain::identity::IdentityId;
+use kms_domain::key::Key;
 use kms_domain::rows::{AccessKeyStatus, AccountStatus};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal, Timestamp};
 use kms_domain::{Guard, Operation, State};
-use kms_policy::{CallerKind, Document, Grantee, Kind, Layer, Policies, ResourcePolicy};
+use kms_policy::{
+    CallerKind, Document, Grantee, Kind, Layer, Policies, ResourcePolicy, Services, SessionArn,
+};
 use std::sync::LazyLock;
 
 /// Decides one request on one copy of the state. Total: whatever cannot be decided is denied.
@@ -21,6 +25,18 @@ pub fn evaluate(state: &State, request: &Request<'_>) -> Decision {
 /// Whether a request would be allowed if the key that it is about had this policy.
 pub fn would_allow(state: &State, request: &Request<'_>, key_policy: &Document) -> bool {
     evaluate_with(state, request, Some(key_policy)).verdict == Verdict::Allow
+}
+
+/// Whether any policy that applies to the caller's requests for `key` reads a condition key, in lower case.
+pub fn reads_condition_key(state: &State, caller: &Caller, key: &Key, condition_key: &str) -> bool {
+    let identity = Identity::of(state, caller, &mut Guard::default()).unwrap_or_default();
+    let documents = identity
+        .documents
+        .into_iter()
+        .chain(identity.boundary)
+        .chain(identity.session);
+    let mut documents = documents.chain(key.policy.document(Kind::Key));
+    documents.any(|document| document.condition_keys().any(|read| read == condition_key))
 }
 
 /// The same, as if the key that is asked for had another policy.
@@ -277,21 +293,36 @@ impl Asked<'_> {
         };
         let grant = key.and_then(|key| {
             let root = ["arn:aws:iam::", account.as_str(), ":root"].concat();
-            let named = granted_to(state, request, key.name, &[id, principal.arn(), &root])?;
-            Some(if named == root { Grantee::Account } else { grantee })
+            // A grant identifies a session by the id of its role.
+            let session = SessionArn::of(principal.arn()).map(|session| session.with_role(id).to_string());
+            let grantees = match &session {
+                Some(session) => [session.as_str(), id, &root],
+                None => [id, principal.arn(), &root],
+            };
+            Some(match granted_to(state, request, key.name, &grantees)? {
+                named if named == root => Grantee::Account,
+                named if Some(named) == session.as_deref() => Grantee::Session,
+                _ => grantee,
+            })
         });
+        let services = ServicePrincipals::of(state, request.context);
         let facts = RequestFacts {
             state,
             request,
             identity,
             resource,
             caller: (principal.arn(), id),
+            service_names: &services.own,
             found: Found::default(),
         };
         let caller = kms_policy::Caller {
             account: account.as_str(),
             arn: principal.arn(),
             kind,
+            services: Services {
+                own: &services.own,
+                via: &services.via,
+            },
         };
         let question = kms_policy::Request {
             caller,

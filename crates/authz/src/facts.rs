@@ -4,16 +4,17 @@
 
 use crate::any_case::AnyCase;
 use crate::identity::Identity;
-use crate::key_policy::resource_named;
+use crate::key_policy::{POLICY_NAME, resource_named};
 use crate::parameters::{constraint_type, reads_boundary};
-use crate::{Caller, Parameter, Request, Resource, Via};
-use kms_domain::State;
+use crate::{Action, Caller, Parameter, Request, Resource, Via};
 use kms_domain::grant::Grant;
 use kms_domain::iam::{BuiltInPolicy, IamResource};
 use kms_domain::key::Key;
 use kms_domain::multi_region::role::Role;
 use kms_domain::vocabulary::tags::Tags;
+use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{IamKind, KeyOrigin, Timestamp};
+use kms_domain::{Operation, State};
 use kms_policy::{Fact, Facts};
 use std::cell::OnceCell;
 
@@ -25,6 +26,8 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) resource: &'a Resource,
     /// The caller's ARN and unique id.
     pub(crate) caller: (&'a str, &'a str),
+    /// The caller's service principals, if it is a configured service.
+    pub(crate) service_names: &'a [String],
     pub(crate) found: Found<'a>,
 }
 
@@ -96,6 +99,16 @@ impl<'a> RequestFacts<'a> {
                     Fact::One(constraint_type(constraint).into())
                 })
             }
+            // A key has only one policy.
+            "policyname" if self.is_one_of(&[Operation::GetKeyPolicy, Operation::PutKeyPolicy]) => {
+                Fact::One(POLICY_NAME.into())
+            }
+            "trailingdayswithoutkeyusage"
+                if self.is_one_of(&[Operation::DisableKey, Operation::ScheduleKeyDeletion]) =>
+            {
+                self.key()
+                    .map_or(Fact::Absent, |key| one(self.days_unused(key).to_string()))
+            }
             "calleraccount" => one(self.request.context.caller.principal().account().to_string()),
             "encryptioncontextkeys" => {
                 let names: Vec<_> = self.context().map(|(name, _)| name.into()).collect();
@@ -123,6 +136,18 @@ impl<'a> RequestFacts<'a> {
         }
     }
 
+    fn is_one_of(&self, operations: &[Operation]) -> bool {
+        matches!(self.request.action, Action::Kms(operation) if operations.contains(&operation))
+    }
+
+    /// Whole days since the key's last use in this region, or since its creation if it was never used.
+    fn days_unused(&self, key: &Key) -> u64 {
+        let flushed = self.state.key_usage(&key.name).map(|usage| usage.at);
+        let last_use = flushed.max(self.request.parameters.unflushed_use);
+        let since = last_use.unwrap_or(key.creation_date);
+        self.request.context.time.0.saturating_sub(since.0) / DAY_MS
+    }
+
     /// The pairs of the encryption context: the request's, or that of the grant which it would make or end.
     fn context(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let own = self.request.encryption_context.into_iter();
@@ -135,6 +160,11 @@ impl<'a> RequestFacts<'a> {
         if let Some(tag) = name.strip_prefix("resourcetag/") {
             let tags = self.key().map(|key| &key.tags);
             let tags = tags.or_else(|| Some(&self.iam_resource()?.tags));
+            // A key that is being created has the tags of the request.
+            let tags = tags.or(self
+                .request
+                .tags
+                .filter(|_| self.is_one_of(&[Operation::CreateKey])));
             return self.found.resource_tags.get(pairs_of(tags), tag);
         }
         let session = match &context.caller {
@@ -208,7 +238,12 @@ impl<'a> RequestFacts<'a> {
             "epochtime" => one((context.time.0 / 1_000).to_string()),
             "requestedregion" => one(context.region.to_string()),
             "viaawsservice" => one(self.via().is_some().to_string()),
-            "principalisawsservice" => Fact::One("false".into()),
+            "principalisawsservice" => one((!self.service_names.is_empty()).to_string()),
+            "principalservicename" => self
+                .service_names
+                .first()
+                .map_or(Fact::Absent, |name| Fact::One(name.into())),
+            "principalservicenameslist" => Fact::Many(self.service_names.iter().map(Into::into).collect()),
             "calledvia" | "calledviafirst" | "calledvialast" => {
                 let called = self.via().map(|via| format!("{}.amazonaws.com", via.service));
                 match (called, name) {

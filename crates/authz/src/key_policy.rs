@@ -4,7 +4,7 @@
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{KmsError, State};
-use kms_policy::{Document, Kind, PrincipalName, SessionArn, with_principals};
+use kms_policy::{Document, Kind, PrincipalName, SessionArn, with_principals, without_empty_principal_lists};
 use std::sync::Arc;
 
 /// The name of the only policy that a key has.
@@ -20,10 +20,25 @@ pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String
 
 /// A document with the ARNs of those whom it keeps by their ids; deleted ones stay ids.
 pub fn principals_shown(state: &State, kept: &str) -> String {
-    with_principals(kept, |name| match SessionArn::of(name) {
-        Some(session) => Some(session.with_role(&role_of(state, session)?.name).to_string()),
-        None => Some(principal_with_id(state, name)?.arn()),
+    with_principals(kept, |name| {
+        session_shown(state, name).or_else(|| Some(principal_with_id(state, name)?.arn()))
     })
+}
+
+/// A session's ARN as it is stored, with the unique id of its role. `None` if there is no such role.
+pub fn session_kept(state: &State, arn: &str) -> Option<String> {
+    let session = SessionArn::of(arn)?;
+    Some(
+        session
+            .with_role(role_of(state, session)?.id.as_str())
+            .to_string(),
+    )
+}
+
+/// A stored session ARN with the name of its role. `None` if the role was deleted.
+pub fn session_shown(state: &State, kept: &str) -> Option<String> {
+    let session = SessionArn::of(kept)?;
+    Some(session.with_role(&role_of(state, session)?.name).to_string())
 }
 
 fn principal_with_id<'s>(state: &'s State, id: &str) -> Option<&'s Arc<IamResource>> {
@@ -65,7 +80,8 @@ pub fn default_policy(account: AccountId) -> String {
 /// # Errors
 /// [`KmsError::MalformedPolicyDocument`], with the place.
 pub fn read_policy(text: &str, kind: Kind) -> Result<Document, KmsError> {
-    Document::parse(text, kind).map_err(|malformed| KmsError::MalformedPolicyDocument(malformed.to_string()))
+    Document::parse_submitted(text, kind)
+        .map_err(|malformed| KmsError::MalformedPolicyDocument(malformed.to_string()))
 }
 
 /// A document as it is kept: users and roles by their unique ids, and with `sessions_by_id` the roles of sessions, too: every region that may get it
@@ -81,28 +97,31 @@ pub fn policy_kept(
     sessions_by_id: bool,
 ) -> Result<String, KmsError> {
     let is_known = |name: &PrincipalName| match name {
-        PrincipalName::Arn(arn) => match SessionArn::of(arn) {
-            Some(session) => !sessions_by_id || role_of(state, session).is_some(),
-            None => principal_named(state, arn).is_some(),
-        },
-        PrincipalName::Id(id) => principal_with_id(state, id).is_some(),
-        _ => true,
+        PrincipalName::Arn(arn) if !sessions_by_id && SessionArn::of(arn).is_some() => true,
+        _ => principal_exists(state, name),
     };
     if !document.principals().all(is_known) {
         return Err(KmsError::MalformedPolicyDocument(
             "Policy contains a statement with one or more invalid principals.".into(),
         ));
     }
-    Ok(with_principals(text, |name| {
-        match SessionArn::of(name).filter(|_| sessions_by_id) {
-            Some(session) => Some(
-                session
-                    .with_role(role_of(state, session)?.id.as_str())
-                    .to_string(),
-            ),
-            None => principal_named(state, name).map(|row| row.id.to_string()),
-        }
-    }))
+    let kept = with_principals(text, |name| {
+        let session = session_kept(state, name).filter(|_| sessions_by_id);
+        session.or_else(|| principal_named(state, name).map(|row| row.id.to_string()))
+    });
+    Ok(without_empty_principal_lists(kept))
+}
+
+/// Whether the user or role exists that a principal names. True for all other kinds of principal.
+pub(crate) fn principal_exists(state: &State, name: &PrincipalName) -> bool {
+    match name {
+        PrincipalName::Arn(arn) => match SessionArn::of(arn) {
+            Some(session) => role_of(state, session).is_some(),
+            None => principal_named(state, arn).is_some(),
+        },
+        PrincipalName::Id(id) => principal_with_id(state, id).is_some(),
+        _ => true,
+    }
 }
 
 /// The user or role with this ARN.

@@ -22,6 +22,7 @@
 
 mod any_case;
 mod authorized;
+mod condition_keys;
 mod decision;
 mod evaluator;
 mod facts;
@@ -29,7 +30,9 @@ mod grants;
 mod identity;
 pub mod key_policy;
 mod parameters;
+mod policy_check;
 mod request;
+mod services;
 mod session;
 mod simulation;
 #[cfg(test)]
@@ -37,10 +40,13 @@ mod tests;
 mod web_identity;
 
 pub use authorized::{Authorized, Denied, Ruling, authorize};
+pub use condition_keys::TRAILING_DAYS;
 pub use decision::{Decision, Reason, Verdict};
-pub use evaluator::{evaluate, would_allow};
+pub use evaluator::{evaluate, reads_condition_key, would_allow};
 pub use parameters::{Parameter, Parameters, ReadParameter, read_of, read_of_iam};
+pub use policy_check::PolicyChecker;
 pub use request::{Action, Caller, Context, Request, Resource};
+pub use services::ConfiguredServices;
 pub use session::{Federated, Lasting, Session, Via};
 pub use simulation::{Rights, Simulated};
 pub use web_identity::WebIdentity;

@@ -4,12 +4,17 @@
 use kms_domain::Operation;
 use kms_domain::grant::GrantConstraint;
 use kms_domain::key::Key;
+use kms_domain::vocabulary::Timestamp;
 use kms_policy::Fact;
 use std::borrow::Cow;
 
 /// Parameters by the names of their condition keys, in lower case.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Parameters(Vec<(Cow<'static, str>, Parameter)>);
+pub struct Parameters {
+    values: Vec<(Cow<'static, str>, Parameter)>,
+    /// The newest use of the request's key that a node remembers and has not written to the state yet.
+    pub unflushed_use: Option<Timestamp>,
+}
 
 /// The value of a parameter, as conditions see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,11 +31,14 @@ pub type ReadParameter = (&'static str, &'static str, Option<&'static str>);
 
 impl Parameters {
     /// None.
-    pub const NONE: &'static Self = &Self(Vec::new());
+    pub const NONE: &'static Self = &Self {
+        values: Vec::new(),
+        unflushed_use: None,
+    };
 
     /// Adds one that is not just a member of the request.
     pub fn add(&mut self, key: impl Into<Cow<'static, str>>, value: Parameter) {
-        self.0.push((key.into(), value));
+        self.values.push((key.into(), value));
     }
 
     /// Adds those of the CreateKey that would make a replica of this key.
@@ -47,7 +55,7 @@ impl Parameters {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<Fact<'_>> {
-        let found = self.0.iter().find(|(name, _)| *name == key);
+        let found = self.values.iter().find(|(name, _)| *name == key);
         found.map(|(_, value)| value.fact())
     }
 }

@@ -1,6 +1,6 @@
 //! What is asked: by whom, from where and when, for what, on what.
 
-use crate::{Parameters, Session, WebIdentity};
+use crate::{ConfiguredServices, Parameters, Session, WebIdentity};
 use kms_domain::grant::Grant;
 use kms_domain::key::KeyName;
 use kms_domain::vocabulary::tags::Tags;
@@ -222,6 +222,8 @@ pub struct Context {
     pub is_secure: bool,
     /// What the caller says it uses.
     pub user_agent: Option<Arc<str>>,
+    /// The services in the configuration of the node that answers.
+    pub services: ConfiguredServices,
 }
 
 /// One question for the evaluator.

@@ -103,6 +103,7 @@ impl<'s> Rights<'s> {
                 account: &self.account,
                 arn,
                 kind,
+                services: kms_policy::Services::default(),
             },
             action: asked.action,
             resource: asked.resource,

@@ -37,6 +37,7 @@ fn context(caller: &Caller) -> Context {
         region: "us-east-1".parse().expect("region"),
         is_secure: true,
         user_agent: None,
+        services: Default::default(),
     }
 }
 

@@ -115,6 +115,7 @@ impl Account {
             region,
             is_secure: true,
             user_agent: None,
+            services: Default::default(),
         };
         let mut asked = request(&context, action, vec![Resource::Key(resolved)]);
         asked.encryption_context = Some(&pairs);

@@ -1,0 +1,239 @@
+//! The condition keys that AWS documents for KMS, IAM and STS, and when each is present here.
+//!
+//! `facts.rs` and `parameters.rs` supply the values, and docs/POLICIES.md lists the keys for users. A name
+//! that ends in `/` or `:` is a prefix.
+
+use crate::parameters::{read_of, read_of_iam, reads_boundary};
+use kms_domain::Operation;
+
+/// `kms:TrailingDaysWithoutKeyUsage`, in lower case.
+pub const TRAILING_DAYS: &str = "kms:trailingdayswithoutkeyusage";
+
+/// Keys that can be present in a request for any action.
+const GLOBAL: &[&str] = &[
+    "aws:CalledVia",
+    "aws:CalledViaFirst",
+    "aws:CalledViaLast",
+    "aws:CurrentTime",
+    "aws:EpochTime",
+    "aws:FederatedProvider",
+    "aws:MultiFactorAuthPresent",
+    "aws:PrincipalAccount",
+    "aws:PrincipalArn",
+    "aws:PrincipalIsAWSService",
+    "aws:PrincipalServiceName",
+    "aws:PrincipalServiceNamesList",
+    "aws:PrincipalTag/",
+    "aws:PrincipalType",
+    "aws:RequestTag/",
+    "aws:RequestedRegion",
+    "aws:ResourceAccount",
+    "aws:ResourceTag/",
+    "aws:SecureTransport",
+    "aws:SourceAccount",
+    "aws:SourceArn",
+    "aws:SourceIdentity",
+    "aws:SourceIp",
+    "aws:TagKeys",
+    "aws:TokenIssueTime",
+    "aws:UserAgent",
+    "aws:ViaAWSService",
+    "aws:userid",
+    "aws:username",
+    "kms:CallerAccount",
+    "kms:ViaService",
+];
+
+const WITH_ENCRYPTION_CONTEXT: &[&str] = &[
+    "kms:Encrypt",
+    "kms:Decrypt",
+    "kms:ReEncrypt*",
+    "kms:GenerateDataKey*",
+    "kms:CreateGrant",
+    "kms:RetireGrant",
+];
+
+/// Keys that are present only for certain actions, apart from those in `parameters.rs`.
+const SCOPED: &[(&[&str], &[&str])] = &[
+    (
+        &[
+            "kms:CustomerMasterKeySpec",
+            "kms:CustomerMasterKeyUsage",
+            "kms:KeyOrigin",
+            "kms:KeySpec",
+            "kms:KeyUsage",
+            "kms:MultiRegion",
+            "kms:MultiRegionKeyType",
+            "kms:RequestAlias",
+            "kms:ResourceAliases",
+        ],
+        &["kms:*"],
+    ),
+    (
+        &["kms:EncryptionContext:", "kms:EncryptionContextKeys"],
+        WITH_ENCRYPTION_CONTEXT,
+    ),
+    (
+        &["kms:EncryptionAlgorithm", "kms:ReEncryptOnSameKey"],
+        &["kms:ReEncrypt*"],
+    ),
+    (
+        &["kms:GrantConstraintType"],
+        &["kms:CreateGrant", "kms:RetireGrant"],
+    ),
+    (&["kms:PolicyName"], &["kms:GetKeyPolicy", "kms:PutKeyPolicy"]),
+    (
+        &["kms:TrailingDaysWithoutKeyUsage"],
+        &["kms:DisableKey", "kms:ScheduleKeyDeletion"],
+    ),
+    (&["iam:ResourceTag/"], &["iam:*", "sts:*"]),
+    (
+        &[
+            "sts:ExternalId",
+            "sts:RoleSessionName",
+            "sts:SourceIdentity",
+            "sts:TransitiveTagKeys",
+        ],
+        &["sts:*"],
+    ),
+];
+
+/// Keys that are never present, with the reason.
+const NEVER_PRESENT: &[(&str, &[&str])] = &[
+    (
+        "is never present, because there are no organizations",
+        &[
+            "aws:PrincipalOrgID",
+            "aws:PrincipalOrgPaths",
+            "aws:ResourceOrgID",
+            "aws:ResourceOrgPaths",
+            "aws:SourceOrgID",
+            "aws:SourceOrgPaths",
+            "aws:VpceOrgID",
+            "aws:VpceOrgPaths",
+        ],
+    ),
+    (
+        "is never present, because there are no VPCs or EC2 instances",
+        &[
+            "aws:Ec2InstanceSourcePrivateIPv4",
+            "aws:Ec2InstanceSourceVpc",
+            "aws:SourceVpc",
+            "aws:SourceVpcArn",
+            "aws:SourceVpce",
+            "aws:VpcSourceIp",
+            "aws:VpceAccount",
+        ],
+    ),
+    (
+        "is never present, because there is no multi-factor authentication",
+        &["aws:MultiFactorAuthAge"],
+    ),
+    (
+        "is never present, because attestation is not supported",
+        &["kms:RecipientAttestation:"],
+    ),
+    (
+        "is never present, because grants for services are not supported",
+        &[
+            "kms:GrantConstraintSourceArn",
+            "kms:GranteeServicePrincipal",
+            "kms:RetiringServicePrincipal",
+        ],
+    ),
+    (
+        "is never present, because its AWS feature does not exist here",
+        &[
+            "aws:AssumedRoot",
+            "aws:CalledViaAWSMCP",
+            "aws:ChatbotSourceArn",
+            "aws:IdentityCenterInstanceArn",
+            "aws:IdentityStoreArn",
+            "aws:IsMcpServiceAction",
+            "aws:OriginIdentity/",
+            "aws:Referer",
+            "aws:SourceOwner",
+            "aws:TransactionContext/",
+            "aws:ViaAWSMCPService",
+            "iam:AssociatedResourceArn",
+            "iam:EnableIdentityCenterAssociation",
+            "iam:EnableIdentityPropagation",
+            "iam:PassedToService",
+            "iam:RequestIdentityCenterInstanceArn",
+            "iam:RequestIdentityProviderIssuers",
+            "iam:ResourceIdentityCenterInstanceArn",
+            "iam:ResourceIdentityProviderIssuers",
+            "iam:RoleTemplateARN",
+            "saml:",
+            "sts:AWSServiceName",
+            "sts:DurationSeconds",
+            "sts:RequestContext/",
+            "sts:RequestContextProviders",
+            "sts:RoleAuthorizedByIdp",
+        ],
+    ),
+];
+
+fn starts_with(text: &str, prefix: &str) -> bool {
+    text.get(..prefix.len())
+        .is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+}
+
+fn covers(pattern: &str, action: &str) -> bool {
+    pattern
+        .strip_suffix('*')
+        .map_or(pattern == action, |prefix| action.starts_with(prefix))
+}
+
+fn lists(names: &[&str], key: &str) -> bool {
+    names.iter().any(|name| match name.ends_with(['/', ':']) {
+        true => starts_with(key, name),
+        false => name.eq_ignore_ascii_case(key),
+    })
+}
+
+/// Whether a key, in lower case, can be present in a request for an action such as `kms:Encrypt`.
+pub(crate) fn is_present_for(key: &str, action: &str) -> bool {
+    let is_parameter = match action.split_once(':') {
+        Some(("kms", name)) => name
+            .parse::<Operation>()
+            .is_ok_and(|operation| read_of(operation).iter().any(|(read, ..)| *read == key)),
+        Some(("iam", name)) => {
+            read_of_iam(name).is_some_and(|(read, _)| read == key)
+                || (key == "iam:permissionsboundary" && reads_boundary(name))
+        }
+        _ => false,
+    };
+    let is_in_scope = |(keys, actions): &(&[&str], &[&str])| {
+        lists(keys, key) && actions.iter().any(|pattern| covers(pattern, action))
+    };
+    is_parameter || lists(GLOBAL, key) || SCOPED.iter().any(is_in_scope)
+}
+
+/// Why a key that AWS documents is never present here.
+pub(crate) fn why_never_present(key: &str) -> Option<&'static str> {
+    let found = NEVER_PRESENT.iter().find(|(_, keys)| lists(keys, key));
+    found.map(|(why, _)| *why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_lists_every_condition_key() {
+        let manual = include_str!("../../../docs/POLICIES.md").to_lowercase();
+        let parameters = Operation::ALL.iter().flat_map(|operation| read_of(*operation));
+        let listed = SCOPED
+            .iter()
+            .map(|(keys, _)| *keys)
+            .chain(NEVER_PRESENT.iter().map(|(_, keys)| *keys));
+        for key in listed
+            .flatten()
+            .chain(GLOBAL)
+            .chain(parameters.map(|(key, ..)| key))
+        {
+            assert!(manual.contains(&format!("`{}", key.to_lowercase())), "{key}");
+        }
+    }
+}

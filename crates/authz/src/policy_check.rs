@@ -1,0 +1,169 @@
+//! Checks policies against what exists in this region: actions, condition keys, services and principals.
+
+use crate::condition_keys::{is_present_for, why_never_present};
+use crate::key_policy::{principal_exists, resource_named};
+use crate::services::principals_of;
+use crate::{Action, Context};
+use kms_domain::vocabulary::IamKind;
+use kms_domain::{Operation, State};
+use kms_policy::{Environment, Finding, KeyValues, Kind, PrincipalName};
+use std::collections::BTreeMap;
+
+/// The STS actions that policies decide.
+const STS_ACTIONS: [&str; 4] = [
+    "AssumeRole",
+    "AssumeRoleWithWebIdentity",
+    "SetSourceIdentity",
+    "TagSession",
+];
+
+/// The claims of a web identity that remain available in the session that it starts.
+const SESSION_CLAIMS: [&str; 3] = ["sub", "aud", "amr"];
+
+/// Checks policies for the account of a caller.
+pub struct PolicyChecker<'a> {
+    state: &'a State,
+    context: &'a Context,
+    /// The name of each action, by that name in lower case.
+    names: BTreeMap<String, String>,
+    identity_actions: Vec<String>,
+    key_actions: Vec<String>,
+    trust_actions: Vec<String>,
+    regions: Vec<String>,
+}
+
+impl<'a> PolicyChecker<'a> {
+    /// A checker for a node that serves these IAM operations.
+    pub fn new(state: &'a State, context: &'a Context, iam_operations: &[&'static str]) -> Self {
+        let kms = Operation::ALL
+            .iter()
+            .filter(|operation| **operation != Operation::ReEncrypt);
+        let actions = kms
+            .map(|operation| Action::Kms(*operation))
+            .chain([Action::ReEncryptFrom, Action::ReEncryptTo, Action::LookupEvents])
+            .chain(iam_operations.iter().copied().map(Action::Iam))
+            .chain(STS_ACTIONS.map(Action::Sts))
+            .map(|action| (action.to_string().to_lowercase(), action.to_string()));
+        let names: BTreeMap<String, String> = actions.collect();
+        let starting_with = |prefix| {
+            names
+                .keys()
+                .filter(|name| name.starts_with(prefix))
+                .cloned()
+                .collect()
+        };
+        let regions = state.peers().map(|peer| &peer.name).chain([&context.region]);
+        Self {
+            state,
+            context,
+            identity_actions: starting_with(""),
+            key_actions: starting_with("kms:"),
+            trust_actions: starting_with("sts:"),
+            names,
+            regions: regions.map(ToString::to_string).collect(),
+        }
+    }
+
+    /// The problems of a document. `key_arn` is the key that a stored key policy belongs to.
+    pub fn check(&self, text: &str, kind: Kind, key_arn: Option<&str>) -> Vec<Finding> {
+        kms_policy::check(text, kind, key_arn, self)
+    }
+
+    /// The global and regional principal of each configured service.
+    fn service_principals(&self) -> impl Iterator<Item = [String; 2]> {
+        let services = self.context.services.keys();
+        services.map(|service| principals_of(service, &self.context.region))
+    }
+
+    /// The values of a key that is supplied here.
+    fn supplied_values(&self, key: &str) -> KeyValues {
+        let services = self.service_principals();
+        let values: Vec<String> = match key {
+            "aws:multifactorauthpresent" | "kms:grantisforawsresource" => vec!["false".to_owned()],
+            "aws:calledvia" | "aws:calledviafirst" | "aws:calledvialast" | "aws:principalservicename" => {
+                services.map(|[global, _]| global).collect()
+            }
+            "aws:principalservicenameslist" => services.flatten().collect(),
+            // Identity policies and linked key policies also apply in the other regions.
+            "kms:viaservice" => {
+                let names = self.context.services.keys().flat_map(|service| {
+                    self.regions
+                        .iter()
+                        .map(move |region| format!("{service}.{region}.amazonaws.com"))
+                });
+                names.collect()
+            }
+            "aws:sourcearn" | "aws:sourceaccount" if self.context.services.is_empty() => Vec::new(),
+            _ => return KeyValues::Any,
+        };
+        match values.is_empty() {
+            true => KeyValues::Absent("is never present, because no service is configured"),
+            false => KeyValues::OneOf(values),
+        }
+    }
+
+    /// The values of a key that may be a claim of a web identity, written `ADDRESS:CLAIM`.
+    fn claim_values(&self, key: &str, kind: Kind) -> KeyValues {
+        let account = self.context.caller.principal().account();
+        let mut providers = self.state.iam_of(account, IamKind::Provider);
+        let claim = providers.find_map(|row| key.strip_prefix(&row.name.to_lowercase())?.strip_prefix(':'));
+        // A session of another account, whose providers the caller may not know, can use a key or assume a role.
+        let may_be_foreign = kind != Kind::Identity
+            && key
+                .rsplit_once(':')
+                .is_some_and(|(address, claim)| address.contains('.') && SESSION_CLAIMS.contains(&claim));
+        match claim {
+            Some(claim) if kind == Kind::Trust || SESSION_CLAIMS.contains(&claim) => KeyValues::Any,
+            Some(_) => KeyValues::Absent("is a claim that only trust policies can read"),
+            None if may_be_foreign => KeyValues::Any,
+            None => KeyValues::Absent("is not a known condition key"),
+        }
+    }
+}
+
+impl Environment for PolicyChecker<'_> {
+    fn actions(&self, kind: Kind) -> &[String] {
+        match kind {
+            Kind::Identity => &self.identity_actions,
+            Kind::Key => &self.key_actions,
+            Kind::Trust => &self.trust_actions,
+        }
+    }
+
+    fn key_values(&self, key: &str, actions: &[&str], kind: Kind) -> KeyValues {
+        let mut named = actions.iter().filter_map(|action| self.names.get(*action));
+        if let Some(why) = why_never_present(key) {
+            KeyValues::Absent(why)
+        } else if named.any(|action| is_present_for(key, action)) {
+            self.supplied_values(key)
+        } else if self.names.values().any(|action| is_present_for(key, action)) {
+            KeyValues::Absent("is not present for any of the statement's actions")
+        } else {
+            self.claim_values(key, kind)
+        }
+    }
+
+    fn missing_principal(&self, name: &PrincipalName) -> Option<String> {
+        match name {
+            PrincipalName::Service(service) => {
+                let is_configured = self.service_principals().flatten().any(|known| known == *service);
+                (!is_configured)
+                    .then(|| format!("the service {service:.128} is not configured in [services]"))
+            }
+            PrincipalName::Federated(provider) => {
+                let account = self.context.caller.principal().account();
+                let exists = resource_named(self.state, provider)
+                    .is_some_and(|row| row.kind() == IamKind::Provider && row.account == account);
+                (!exists)
+                    .then(|| format!("{provider:.256} is not an OpenID Connect provider of this account"))
+            }
+            PrincipalName::Arn(named) | PrincipalName::Id(named) => (!principal_exists(self.state, name))
+                .then(|| format!("the user or role {named:.256} does not exist")),
+            PrincipalName::Anyone | PrincipalName::Account(_) => None,
+        }
+    }
+
+    fn regions(&self) -> &[String] {
+        &self.regions
+    }
+}
