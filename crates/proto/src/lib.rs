@@ -43,6 +43,11 @@ mod concord {
                     include!(concat!(env!("OUT_DIR"), "/concord.kms.internal.trail.v1.rs"));
                 }
             }
+            pub mod usage {
+                pub mod v1 {
+                    include!(concat!(env!("OUT_DIR"), "/concord.kms.internal.usage.v1.rs"));
+                }
+            }
         }
     }
 }
@@ -80,5 +85,9 @@ pub mod internal {
     /// What nodes ask each other of their audit trails.
     pub mod trail {
         pub use crate::concord::kms::internal::trail::v1;
+    }
+    /// Queries between nodes for key uses that are not in the log yet.
+    pub mod usage {
+        pub use crate::concord::kms::internal::usage::v1;
     }
 }

@@ -10,7 +10,7 @@ use kms_domain::key::{Key, KeyName};
 use kms_domain::key_states::check_state;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
-    AccountId, AliasName, EncryptionContext, GrantId, KeyArn, KeyId, KeyReference, RegionName,
+    AccountId, AliasName, EncryptionContext, GrantId, KeyArn, KeyId, KeyReference, MaterialId, RegionName,
 };
 use kms_domain::{Command, KmsError, Operation, Resolved, State};
 use kms_policy::Document;
@@ -200,6 +200,21 @@ impl<'a> Asked<'a> {
         let key = self.state.key_of_any_account(key_id);
         let arn = key.and_then(|key| self.state.key_arn(&key.name));
         (arn.map_or(own, KeyReference::KeyArn), false)
+    }
+
+    /// Whether one of these keys is in the caller's account, has this material, and allows the operation.
+    pub fn may_use_key_with_material(
+        &self,
+        mut key_ids: impl Iterator<Item = KeyId>,
+        material: &MaterialId,
+    ) -> bool {
+        let account = self.call.account();
+        let found = key_ids.find(|&key_id| {
+            self.state
+                .material(&KeyName { account, key_id }, material)
+                .is_some()
+        });
+        found.is_some_and(|key_id| self.reference(&KeyReference::KeyId(key_id)).is_ok())
     }
 
     /// Whether the caller could put another policy on a key that had this one.

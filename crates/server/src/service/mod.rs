@@ -18,6 +18,7 @@ pub(crate) mod policies;
 mod rates;
 pub(crate) mod sessions;
 pub mod spare_pairs;
+pub(crate) mod unflushed_uses;
 pub(crate) mod usable;
 pub mod usage;
 pub mod validation;
@@ -32,6 +33,7 @@ pub(crate) use self::conditions::Members;
 use self::marker::Markers;
 use self::rates::Rates;
 use self::spare_pairs::SparePairs;
+use self::unflushed_uses::UnflushedUses;
 use self::usable::KeyToUse;
 use self::usage::KeyUsages;
 use self::validation::KeyForms;
@@ -43,7 +45,7 @@ use crate::keyring::Keyring;
 use crate::node::Running;
 use crate::web_identity::WebIdentities;
 use confirmation::{AboutKey, Silent};
-use kms_authz::{Action, Caller, Context};
+use kms_authz::{Action, Caller, ConfiguredServices, Context};
 use kms_crypto::data_key_pair::DataKeyPair;
 use kms_crypto::import_token::ImportTokens;
 use kms_crypto::{KeyMaterial, MaterialName};
@@ -79,6 +81,7 @@ pub struct Service {
     pub(crate) import_tokens: ImportTokens,
     pub(crate) usage: Arc<KeyUsages>,
     pending_uses: Arc<last_uses::PendingUses>,
+    pub(crate) unflushed_uses: UnflushedUses,
     /// Makes RSA keys.
     pub(crate) generation: WorkPool,
     /// Uses RSA private keys.
@@ -92,7 +95,7 @@ pub struct Service {
     pub(crate) web_identities: WebIdentities,
     pub(crate) region: RegionName,
     /// Who acts for others, by the names of the services.
-    pub(crate) services: BTreeMap<String, String>,
+    pub(crate) services: ConfiguredServices,
     rates: Rates,
     silent: Silent,
     slow: Silent,
@@ -114,6 +117,7 @@ impl Service {
             cache: Arc::clone(&running.cache),
             usage: Arc::clone(&running.usage),
             pending_uses: Arc::clone(&running.pending_uses),
+            unflushed_uses: UnflushedUses::new(running),
             generation: WorkPool::new(work_pool::GENERATION),
             rsa: WorkPool::new(work_pool::PRIVATE_OPERATIONS),
             spare_pairs: SparePairs::default(),
@@ -123,7 +127,7 @@ impl Service {
             audit: Arc::clone(&running.audit),
             web_identities: WebIdentities::new(node.clone(), clock.clone(), issuers),
             region: running.config.region.clone(),
-            services: running.config.services.clone(),
+            services: Arc::new(running.config.services.clone()),
             rates: Rates::new(running.config.rates.clone()),
             silent: Silent::default(),
             slow: Silent::default(),
@@ -145,6 +149,7 @@ impl Service {
             region: self.region.clone(),
             is_secure,
             user_agent: user_agent.map(|agent| agent.get(..USER_AGENT_BYTES_MAX).unwrap_or(agent).into()),
+            services: Arc::clone(&self.services),
         }
     }
 
@@ -188,6 +193,17 @@ impl Service {
                 ));
             }
         }
+    }
+
+    /// [`Service::look`] on a view that is read now, so that it includes changes since the call arrived.
+    pub(crate) async fn look_again<T>(
+        &self,
+        call: &Call,
+        answer: impl Fn(&Asked<'_>) -> Result<T, OperationError>,
+    ) -> Result<T, OperationError> {
+        let seen = self.see(call.deadline).await?;
+        call.decide_anew();
+        answer(&Asked::new(call, &seen.view.state))
     }
 
     async fn see(&self, deadline: Instant) -> Result<Seen, OperationError> {

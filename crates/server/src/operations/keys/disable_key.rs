@@ -1,6 +1,7 @@
 //! DisableKey: makes a key unusable in this region.
 
 use crate::errors::OperationError;
+use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
 use kms_domain::Command;
 use kms_proto::kms::v1;
@@ -12,9 +13,18 @@ impl Service {
         call: &Call,
         request: v1::DisableKeyRequest,
     ) -> Result<v1::DisableKeyResponse, OperationError> {
-        let key = ("keyId", &*request.key_id);
-        self.change_key(call, &request, key, |key| Command::DisableKey(key.name()))
-            .await?;
+        let parameters = self.with_unflushed_use(call, &request.key_id).await?;
+        self.change(
+            call,
+            &request,
+            |asked| {
+                asked
+                    .with_parameters(&parameters)
+                    .key("keyId", &request.key_id, KeyForms::IdOrArn)
+            },
+            |key| Ok(key.decided(Command::DisableKey(key.name()))),
+        )
+        .await?;
         Ok(v1::DisableKeyResponse {})
     }
 }

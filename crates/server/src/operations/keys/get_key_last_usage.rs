@@ -1,6 +1,7 @@
 //! GetKeyLastUsage: the last successful cryptographic use of a key in this region.
 
 use crate::errors::OperationError;
+use crate::service::authorization::Asked;
 use crate::service::metadata::timestamp;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
@@ -8,19 +9,21 @@ use kms_domain::rows::KeyUsageRow;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The newer of what the region knows and what this node has not made known yet.
+    /// The newest use in the state or on any reachable member.
     pub async fn get_key_last_usage(
         &self,
         call: &Call,
         request: v1::GetKeyLastUsageRequest,
     ) -> Result<v1::GetKeyLastUsageResponse, OperationError> {
-        self.look(call, |asked| {
-            let id = &request.key_id;
-            let key = asked.key("keyId", id, KeyForms::IdOrArn)?;
+        let authorize = |asked: &Asked<'_>| asked.key("keyId", &request.key_id, KeyForms::IdOrArn);
+        let name = self.look(call, authorize).await?.name();
+        let unflushed = self.unflushed_uses.newest(name, call.deadline).await;
+        self.look_again(call, |asked| {
+            let key = authorize(asked)?;
             let known = key.state().key_usage(&key.name()).map(|row| (**row).clone());
             let newest = known
                 .into_iter()
-                .chain(self.usage.newest_of(&key.name()))
+                .chain(unflushed.clone())
                 .max_by_key(|usage| usage.at);
             let created = timestamp(key.row().creation_date);
             Ok(v1::GetKeyLastUsageResponse {

@@ -23,11 +23,16 @@ impl Service {
                 number_within("pendingWindowInDays", days, min, max)?
             }
         };
+        let parameters = self.with_unflushed_use(call, &request.key_id).await?;
         let changed = self
             .change(
                 call,
                 &request,
-                |asked| asked.key("keyId", &request.key_id, KeyForms::IdOrArn),
+                |asked| {
+                    asked
+                        .with_parameters(&parameters)
+                        .key("keyId", &request.key_id, KeyForms::IdOrArn)
+                },
                 |key| {
                     // Behind the fence the caller may have a right that was taken away since, and nobody can cancel.
                     key.state().check_fence()?;
