@@ -197,14 +197,9 @@ async fn foreign_and_altered_ciphertexts(kms: &mut Kms, id: &str, other: &str) -
     for position in (0..ciphertext.len()).step_by(7) {
         let mut altered = ciphertext.clone();
         altered[position] ^= 1;
-        // Bytes 3 to 18 name the key.
-        let expected = match position {
-            3..=18 => "AccessDeniedException",
-            _ => "InvalidCiphertextException",
-        };
         assert_eq!(
             refused!(kms, decrypt, decrypt_of(altered, None)),
-            expected,
+            "InvalidCiphertextException",
             "{position}"
         );
     }

@@ -53,8 +53,8 @@ pub enum OperationError {
     /// A refusal that only LookupEvents of AWS CloudTrail has: its exception, and why.
     #[error("{1}")]
     CloudTrail(&'static str, String),
-    /// The prefix alias/aws/ belongs to services. AWS KMS says nothing more.
-    #[error("")]
+    /// The prefix alias/aws/ belongs to services.
+    #[error("The alias name for a customer managed CMK cannot begin with alias/aws/.")]
     ReservedAlias,
     /// Nothing was done and nothing will be: no leader, no quorum, or the node is not ready. Worth repeating.
     #[error("{0}")]

@@ -252,6 +252,11 @@ def _grant_by_id(key=None, grant="0" * 64):
     return lambda world, _: ({"KeyId": key or world.arn(world.make("symmetric")), "GrantId": grant}, None)
 
 
+def _bad_marker(world, operation):
+    message = "The request was rejected because the marker that specifies where pagination should next begin is not valid."
+    return {**_input(world, operation)[1], "Marker": "marker"}, message
+
+
 def _silently(**members):
     """The minimal input with other members, where there is never a text."""
     return lambda world, operation: ({**_input(world, operation)[1], **members}, "")
@@ -280,7 +285,7 @@ RULES = {
     "InvalidKeyUsageException": _key_of_other_usage,
     "MalformedPolicyDocumentException": _with(Policy="{}"),
     "InvalidGrantIdException": _with(GrantId="x"),
-    "InvalidMarkerException": _silently(Marker="marker"),
+    "InvalidMarkerException": _bad_marker,
     "TagException": _with(Tags=_RESERVED_TAG),
 }
 

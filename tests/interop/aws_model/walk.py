@@ -16,8 +16,6 @@ WITHOUT_MESSAGE = {
     "InvalidCiphertextException",
     "KMSInvalidSignatureException",
     "KMSInvalidMacException",
-    "InvalidMarkerException",
-    "NotAuthorizedException",
 }
 # Rotation switches of an asymmetric key, where AWS sends no message.
 MAY_LACK_A_MESSAGE = {"UnsupportedOperationException"}

@@ -12,6 +12,7 @@ use kms_domain::KmsError;
 use kms_domain::key::{KeyName, Material};
 use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
 use kms_domain::multi_region::may_hold_more;
+use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{
     EncryptionAlgorithm, EncryptionContext, KeyId, KeyReference, KeyUsage, MaterialId, RegionName,
 };
@@ -179,10 +180,14 @@ impl Service {
         let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
         let key = match (named, header) {
             (Some(key), Some(header)) if key.name().key_id != header.key_id => {
-                return Err(KmsError::IncorrectKey.into());
+                // Material ids are random. If the key has this one, the header's key id is damaged.
+                return Err(match key.state().material(&key.name(), &header.material_id) {
+                    Some(_) => KmsError::InvalidCiphertext.into(),
+                    None => KmsError::IncorrectKey.into(),
+                });
             }
             (Some(key), _) => key,
-            (None, Some(header)) => named_by_ciphertext(asked, header.key_id)?,
+            (None, Some(header)) => named_by_ciphertext(asked, &header)?,
             (None, None) => return Err(KmsError::InvalidCiphertext.into()),
         };
         // Of an RSA key, whose ciphertexts need their algorithm.
@@ -287,14 +292,33 @@ pub(super) fn key_of_ciphertext(asked: &Asked<'_>, ciphertext: &[u8]) -> Option<
 
 /// The key that a ciphertext names by its id, whoever owns it. If it is gone, or another account's that does not let the caller in, its
 /// bearer is told no more than that.
-fn named_by_ciphertext(asked: &Asked<'_>, key_id: KeyId) -> Result<AuthorizedKey, OperationError> {
-    let (reference, is_own) = asked.key_with_id(key_id);
+fn named_by_ciphertext(
+    asked: &Asked<'_>,
+    header: &symmetric::CiphertextHeader,
+) -> Result<AuthorizedKey, OperationError> {
+    let (reference, is_own) = asked.key_with_id(header.key_id);
     match asked.reference(&reference) {
         Err(OperationError::Kms(KmsError::KeyNotFound(_) | KmsError::AccessDenied(_))) if !is_own => {
-            Err(KmsError::AccessDenied(FOREIGN_CIPHERTEXT.into()).into())
+            match asked.may_use_key_with_material(one_bit_away(header.key_id), &header.material_id) {
+                true => Err(KmsError::InvalidCiphertext.into()),
+                false => Err(KmsError::AccessDenied(FOREIGN_CIPHERTEXT.into()).into()),
+            }
         }
         authorized => authorized,
     }
+}
+
+/// The key ids that one flipped bit in a ciphertext's header turns into `key_id`.
+fn one_bit_away(key_id: KeyId) -> impl Iterator<Item = KeyId> {
+    let kind = match key_id.kind {
+        KeyIdKind::Uuid => KeyIdKind::MultiRegion,
+        KeyIdKind::MultiRegion => KeyIdKind::Uuid,
+    };
+    let flipped = (0..u128::BITS).map(move |bit| KeyId {
+        bytes: (u128::from_be_bytes(key_id.bytes) ^ (1 << bit)).to_be_bytes(),
+        ..key_id
+    });
+    flipped.chain([KeyId { kind, ..key_id }])
 }
 
 /// Whether a dry run is only to say if the caller may use the keys, and brings no ciphertext.

@@ -7,11 +7,13 @@ use crate::service::validation::{
 };
 use crate::service::{Call, Service};
 use kms_authz::Parameter;
-use kms_authz::key_policy::principal_named;
+use kms_authz::key_policy::{principal_named, session_kept};
+use kms_domain::feature_level::SESSION_GRANTS_LEVEL;
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::limits::{GRANT_CONSTRAINT_PAIRS_MAX, GRANT_NAME_CHARS_MAX};
 use kms_domain::vocabulary::{GrantId, GrantOperation, KeySpec, KeyUsage};
 use kms_domain::{Command, KmsError, Reply, State};
+use kms_policy::SessionArn;
 use kms_proto::kms::v1;
 use std::collections::BTreeSet;
 
@@ -143,6 +145,20 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
 fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError> {
     text_within("granteePrincipal", arn, 1, 256)?;
     let unknown = || OperationError::from(KmsError::InvalidArn(arn.chars().take(256).collect()));
+    if let Some(session) = SessionArn::of(arn) {
+        let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
+        let is_name = (2..=64).contains(&session.name.len()) && session.name.bytes().all(is_of_name);
+        let arn = session_kept(state, arn).filter(|_| is_name).ok_or_else(unknown)?;
+        if !state.has_level(SESSION_GRANTS_LEVEL) {
+            let text = format!(
+                "Grants for sessions need feature level {SESSION_GRANTS_LEVEL}. Finish upgrading the region, or \
+                 name the role instead."
+            );
+            return Err(KmsError::UnsupportedOperation(text).into());
+        }
+        // With the role's id in `id`, the grant would apply to all of the role's sessions.
+        return Ok(GrantPrincipal { arn, id: None });
+    }
     let id = match arn.strip_prefix("arn:aws:iam::") {
         Some(rest) if rest.ends_with(":root") => {
             rest.trim_end_matches(":root")

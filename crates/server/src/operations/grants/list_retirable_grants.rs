@@ -6,8 +6,9 @@ use crate::service::authorization::region_of;
 use crate::service::page::Listing;
 use crate::service::validation::{not_for_services, text_within};
 use crate::service::{Call, Service};
-use kms_authz::key_policy::principal_named;
+use kms_authz::key_policy::{principal_named, session_kept};
 use kms_domain::grant::Grant;
+use kms_policy::SessionArn;
 use kms_proto::kms::v1;
 use std::sync::Arc;
 
@@ -32,7 +33,14 @@ impl Service {
             let region = region_of(state)?;
             let row = principal_named(state, arn).filter(|row| row.account == call.account());
             let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
-            let named = row.map(|row| row.id.to_string()).or(account).unwrap_or_default();
+            let is_own_session =
+                SessionArn::of(arn).is_some_and(|session| session.account == call.account().as_str());
+            let session = session_kept(state, arn).filter(|_| is_own_session);
+            let named = row
+                .map(|row| row.id.to_string())
+                .or(account)
+                .or(session)
+                .unwrap_or_default();
             let place = |grant: &&Arc<Grant>| format!("{}/{}", grant.key, grant.id);
             let page = self.page(
                 &listing,

@@ -3,6 +3,7 @@
 use crate::errors::OperationError;
 use crate::service::marker::Markers;
 use crate::service::metadata::timestamp;
+use kms_authz::key_policy::session_shown;
 use kms_domain::State;
 use kms_domain::grant::{Grant, GrantPrincipal};
 use kms_domain::key::KeyName;
@@ -50,7 +51,7 @@ fn shown(state: &State, principal: &GrantPrincipal) -> String {
     match row {
         Some(gone) if gone.deleted => gone.id.to_string(),
         Some(row) => row.arn(),
-        None => principal.arn.clone(),
+        None => session_shown(state, &principal.arn).unwrap_or_else(|| principal.arn.clone()),
     }
 }
 

@@ -1,25 +1,86 @@
 //! DescribeKey: a key's metadata.
 
 use crate::errors::OperationError;
+use crate::iam::make_service_key;
+use crate::service::answer::answer;
+use crate::service::authorization::Asked;
 use crate::service::metadata::key_metadata;
 use crate::service::validation::{KeyForms, grant_tokens};
 use crate::service::{Call, Service};
+use kms_domain::Operation;
+use kms_domain::key::KeyName;
+use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A key's metadata.
+    /// A key's metadata. As in AWS, describing the unused alias of a configured service creates its key.
     pub async fn describe_key(
         &self,
         call: &Call,
         request: v1::DescribeKeyRequest,
     ) -> Result<v1::DescribeKeyResponse, OperationError> {
         grant_tokens(&request.grant_tokens)?;
-        self.look(call, |asked| {
-            let key = asked.key("keyId", &request.key_id, KeyForms::Any)?;
-            Ok(v1::DescribeKeyResponse {
-                key_metadata: Some(key_metadata(key.state(), key.row(), key.arn())),
-            })
-        })
-        .await
+        let key_id = request.key_id.as_str();
+        let key_metadata = match self.service_alias(call, key_id) {
+            Some((service, alias)) if self.look(call, |asked| lacks_key(asked, call, &alias)).await? => {
+                Box::pin(self.create_service_key(call, service, key_id)).await?
+            }
+            _ => Some(self.look(call, |asked| describe(asked, key_id)).await?),
+        };
+        Ok(v1::DescribeKeyResponse { key_metadata })
     }
+
+    /// The configured service whose alias in the caller's account `key_id` names, and that alias.
+    fn service_alias(&self, call: &Call, key_id: &str) -> Option<(&str, AliasName)> {
+        let alias = match key_id.parse().ok()? {
+            KeyReference::Alias(alias) => alias,
+            KeyReference::AliasArn(arn) if arn.account == call.account() && arn.region == self.region => {
+                arn.alias
+            }
+            _ => return None,
+        };
+        let (service, _) = self
+            .services
+            .get_key_value(alias.as_str().strip_prefix("alias/aws/")?)?;
+        Some((service, alias))
+    }
+
+    /// Creates a service's key and describes it. The audit trail records this as a CreateKey of the caller.
+    async fn create_service_key(
+        &self,
+        call: &Call,
+        service: &str,
+        key_id: &str,
+    ) -> Result<Option<v1::KeyMetadata>, OperationError> {
+        let creation = Call::new(Operation::CreateKey, call.context.clone(), None, call.deadline);
+        let request = v1::CreateKeyRequest {
+            description: Some(format!("Created by DescribeKey on alias/aws/{service}")),
+            ..Default::default()
+        };
+        let created = answer(&self.audit, Ok(creation), Ok(request), |creation, _| async move {
+            make_service_key(self, &creation, service, call.account()).await?;
+            let key_metadata = Some(self.look_again(call, |asked| describe(asked, key_id)).await?);
+            Ok(v1::CreateKeyResponse { key_metadata })
+        });
+        Ok(created.await?.key_metadata)
+    }
+}
+
+fn describe(asked: &Asked<'_>, key_id: &str) -> Result<v1::KeyMetadata, OperationError> {
+    let key = asked.key("keyId", key_id, KeyForms::Any)?;
+    Ok(key_metadata(key.state(), key.row(), key.arn()))
+}
+
+/// Whether the alias has no key yet. In that case the caller needs permission to describe the alias, or a key
+/// whose id is not known yet.
+fn lacks_key(asked: &Asked<'_>, call: &Call, alias: &AliasName) -> Result<bool, OperationError> {
+    let account = call.account();
+    if asked.caller()?.state().alias(account, alias).is_some() {
+        return Ok(false);
+    }
+    let key_id = KeyId::uuid(uuid::Uuid::new_v4().into_bytes());
+    asked
+        .new_key(KeyName { account, key_id })
+        .or_else(|_| asked.alias(alias))?;
+    Ok(true)
 }
