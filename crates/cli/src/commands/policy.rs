@@ -1,5 +1,7 @@
 //! `kmsctl policy`: the policies of keys.
 
+mod check;
+
 use std::path::PathBuf;
 
 use clap::Subcommand;
@@ -35,6 +37,8 @@ pub(crate) enum PolicyCommand {
         #[arg(long)]
         bypass_policy_lockout_safety_check: bool,
     },
+    /// List statements that can never match here, in a file or in all policies of the account
+    Check(check::Check),
     /// Show whether a user or role could do something with a key, and what decides that
     Simulate(Simulate),
     /// Operators: give a key the default policy again, when its own has shut everybody out
@@ -74,6 +78,7 @@ impl PolicyCommand {
                 session.kms()?.call(Repeat::Safe, request, send).await?;
                 output::done(session.format(), &format!("{key} has the new policy"))
             }
+            Self::Check(check) => check.run(session).await,
             Self::Simulate(simulate) => simulate.run(session).await,
             Self::Reset { key, reason } => {
                 let request = ResetKeyPolicyRequest {

@@ -1,0 +1,126 @@
+//! CheckCustomPolicy and CheckAccountPolicies, which AWS does not have. They list the statements that cannot
+//! have their intended effect here, for `kmsctl policy check`.
+
+use super::pages::place;
+use super::{Answer, Iam, IamOperation};
+use crate::errors::OperationError;
+use crate::service::authorization::Asked;
+use kms_authz::{PolicyChecker, Resource};
+use kms_domain::iam::IamResource;
+use kms_domain::vocabulary::{IamKind, KeyId, KeyReference};
+use kms_policy::{Finding, Kind};
+use std::sync::Arc;
+
+const HOLDER_KINDS: [IamKind; 4] = [IamKind::User, IamKind::Group, IamKind::Role, IamKind::Policy];
+
+/// Something that has policies.
+enum Holder<'s> {
+    Iam(&'s Arc<IamResource>),
+    Key(KeyId),
+}
+
+/// Checks the document in the request.
+pub(super) async fn of_document(iam: &Iam) -> Result<Answer, OperationError> {
+    let text = iam.form.required("PolicyDocument")?;
+    let kind = match iam.form.one_of("PolicyType", &["identity", "key", "trust"])? {
+        Some("key") => Kind::Key,
+        Some("trust") => Kind::Trust,
+        _ => Kind::Identity,
+    };
+    let check = |asked: &Asked<'_, IamOperation>| {
+        let allowed = asked.iam(iam.account(), |_| "*".to_owned())?;
+        let checker = PolicyChecker::new(allowed.state(), &iam.call.context, IamOperation::ALL);
+        let findings = checker.check(text, kind, None).into_iter();
+        let findings: Vec<Answer> = findings.map(|finding| shown(Answer::none(), finding)).collect();
+        Ok(Answer::one("Findings", findings))
+    };
+    iam.service.look(&iam.call, check).await
+}
+
+/// Checks the stored policies of the caller's account. `MaxItems` counts users, groups, roles, managed
+/// policies and keys, so a page may have no findings and still be followed by another.
+pub(super) async fn of_account(iam: &Iam) -> Result<Answer, OperationError> {
+    let account = iam.account();
+    let check = |asked: &Asked<'_, IamOperation>| {
+        let allowed = asked.iam(account, |_| "*".to_owned())?;
+        let state = allowed.state();
+        let checker = PolicyChecker::new(state, &iam.call.context, IamOperation::ALL);
+        let rows = HOLDER_KINDS.into_iter().enumerate().flat_map(|(number, kind)| {
+            let rows = state.iam_of(account, kind);
+            rows.map(move |row| (format!("{number} {}", place(&row)), Holder::Iam(row)))
+        });
+        let keys = state.keys_of(account, None);
+        // Nobody can change the policy of a service's key.
+        let keys = keys.filter(|key| !key.policy.is_empty() && !state.is_of_service(&key.name));
+        let keys = keys.map(|key| (format!("key {}", key.name.key_id), Holder::Key(key.name.key_id)));
+        let mut holders: Vec<_> = rows.chain(keys).collect();
+        holders.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let (findings, marker) = iam.cut(
+            holders.into_iter(),
+            |(place, _)| place.clone(),
+            |(_, holder)| match holder {
+                Holder::Iam(row) => of_iam_resource(&checker, row),
+                Holder::Key(key_id) => of_key(&checker, iam, asked, key_id),
+            },
+        )?;
+        let answer = Answer::one("Findings", findings.concat()).with("IsTruncated", marker.is_some());
+        Ok(answer.with_some("Marker", marker))
+    };
+    iam.service.look(&iam.call, check).await
+}
+
+fn of_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<Answer> {
+    let inline = row
+        .inline_policies
+        .iter()
+        .map(|(name, text)| (name.clone(), text, Kind::Identity));
+    let trust = row
+        .trust
+        .iter()
+        .map(|text| ("trust policy".to_owned(), text, Kind::Trust));
+    let versions = row
+        .versions
+        .iter()
+        .map(|(number, version)| (format!("v{number}"), &version.document, Kind::Identity));
+    let findings = inline
+        .chain(trust)
+        .chain(versions)
+        .flat_map(|(name, text, kind)| {
+            let policy = Answer::one("ResourceArn", row.arn()).with("PolicyName", name);
+            let findings = checker.check(text, kind, None).into_iter();
+            findings.map(move |finding| shown(policy.clone(), finding))
+        });
+    findings.collect()
+}
+
+/// Findings quote the policy, so the caller needs `kms:GetKeyPolicy` on the key.
+fn of_key(
+    checker: &PolicyChecker<'_>,
+    iam: &Iam,
+    asked: &Asked<'_, IamOperation>,
+    key_id: KeyId,
+) -> Vec<Answer> {
+    let arn = format!(
+        "arn:aws:kms:{}:{}:key/{key_id}",
+        iam.call.context.region,
+        iam.account()
+    );
+    let policy = Answer::one("ResourceArn", arn.as_str()).with("PolicyName", "key policy");
+    let Ok(Resource::Key(resolved)) = asked.key_to_explain(&KeyReference::KeyId(key_id)) else {
+        let message = "the policy was not checked, because the caller lacks kms:GetKeyPolicy on this key";
+        return vec![policy.with("Problem", "NotChecked").with("Message", message)];
+    };
+    let findings = checker
+        .check(&resolved.key.policy, Kind::Key, Some(&arn))
+        .into_iter();
+    findings.map(|finding| shown(policy.clone(), finding)).collect()
+}
+
+/// Adds a finding to the members that identify its policy. Statements are counted from 1.
+fn shown(policy: Answer, finding: Finding) -> Answer {
+    policy
+        .with_some("Statement", finding.statement.map(|place| place + 1))
+        .with_some("Sid", finding.sid.map(|sid| format!("{sid:.128}")))
+        .with("Problem", finding.problem.as_str())
+        .with("Message", finding.message)
+}
