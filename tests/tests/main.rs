@@ -53,6 +53,7 @@ mod operators;
 mod other_region;
 mod packages;
 mod planted;
+mod policies;
 mod power_cut;
 mod prepared;
 mod printed;

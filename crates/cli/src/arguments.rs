@@ -201,6 +201,8 @@ mod tests {
             "policy get K",
             "policy put K f --bypass-policy-lockout-safety-check",
             "policy list K",
+            "policy check",
+            "policy check f --type trust",
             "policy reset K --reason r",
             "disaster reprieve K --reason r",
             "grants create K --to A --operation Encrypt --operation Decrypt --retiring A --name n --context-equals a=b",

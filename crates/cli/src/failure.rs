@@ -73,6 +73,9 @@ pub(crate) enum Failure {
     /// A file is not what was written.
     #[error("{0}")]
     Damaged(String),
+    /// `policy check` found this many problems, and has printed them.
+    #[error("problems found in policies: {0}")]
+    PolicyProblems(usize),
     /// The service's answer lacks something that it must have.
     #[error("the answer has no {0}")]
     Incomplete(&'static str),
@@ -118,6 +121,7 @@ impl Failure {
             } => ExitCode::Denied,
             Self::Unreachable { .. } | Self::NoAnswer { .. } | Self::NotYet(_) => ExitCode::Unavailable,
             Self::Damaged(_) => ExitCode::BadCiphertext,
+            Self::PolicyProblems(_) => ExitCode::Refused,
             Self::Local { .. } | Self::Incomplete(_) => ExitCode::Unexpected,
         }
     }
@@ -154,6 +158,7 @@ impl Failure {
             Self::NoAnswer { invocation_id, repeat, .. } => Some(unknown_outcome(*repeat, invocation_id)),
             Self::NotYet(_) => Some("`kmsctl replication status` shows what it waits for".to_owned()),
             Self::Usage(_) => Some("`kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
+            Self::PolicyProblems(_) => Some("docs/POLICIES.md explains each kind of problem".to_owned()),
             Self::NotConfirmed | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) => None,
         }
     }

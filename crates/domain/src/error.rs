@@ -77,7 +77,9 @@ pub enum KmsError {
     #[error("{0}")]
     MalformedPolicyDocument(String),
     /// A pagination marker that was not made here or was altered.
-    #[error("")]
+    #[error(
+        "The request was rejected because the marker that specifies where pagination should next begin is not valid."
+    )]
     InvalidMarker,
     /// A ciphertext that does not open. One variant for every cause, on purpose without detail.
     #[error("")]

@@ -159,3 +159,6 @@ pub const COMMON_POLICIES_LEVEL: u32 = 11;
 /// When two copies have yielded to each other after a split brain, the first in the order of succession
 /// withdraws its yield and takes the primary role.
 pub const MUTUAL_YIELD_LEVEL: u32 = 11;
+
+/// A grant can name a single session of a role. Older nodes would ignore such a grant.
+pub const SESSION_GRANTS_LEVEL: u32 = 11;

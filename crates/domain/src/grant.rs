@@ -52,22 +52,35 @@ impl GrantPrincipal {
     }
 }
 
+/// The key of a constraint's pair as it is compared. Keys ignore case; values do not.
+pub(crate) fn folded(name: &str) -> impl Iterator<Item = char> {
+    name.chars().flat_map(char::to_lowercase)
+}
+
 impl GrantConstraint {
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.context
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Whether each of its pairs has a counterpart of its own among `given`.
+    fn is_among<'a, I: Iterator<Item = (&'a str, &'a str)>>(&self, given: impl Fn() -> I) -> bool {
+        self.pairs().all(|(name, value)| {
+            let is_same = |pair: &(&str, &str)| pair.1 == value && folded(pair.0).eq(folded(name));
+            self.pairs().filter(is_same).count() <= given().filter(is_same).count()
+        })
+    }
+
     /// Whether a request with this encryption context fits.
     pub fn fits(&self, context: &EncryptionContext) -> bool {
-        let has_all = self
-            .context
-            .iter()
-            .all(|(name, value)| context.get(name) == Some(value));
+        let has_all = self.is_among(|| context.pairs());
         has_all && (self.is_subset || context.len() == self.context.len())
     }
 
     /// Whether all requests that fit it fit `other`, too.
     pub fn is_within(&self, other: &Self) -> bool {
-        let has_all = other
-            .context
-            .iter()
-            .all(|(name, value)| self.context.get(name) == Some(value));
+        let has_all = other.is_among(|| self.pairs());
         match other.is_subset {
             true => has_all,
             false => !self.is_subset && has_all && self.context.len() == other.context.len(),
@@ -78,8 +91,7 @@ impl GrantConstraint {
 impl Grant {
     /// Those of its constraint.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        let pairs = self.constraint.iter().flat_map(|constraint| &constraint.context);
-        pairs.map(|(name, value)| (name.as_str(), value.as_str()))
+        self.constraint.iter().flat_map(GrantConstraint::pairs)
     }
 
     /// Whether it says the same as `other`, but for what tells one grant from the next.

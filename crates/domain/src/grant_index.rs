@@ -1,7 +1,7 @@
 //! Finding the grant that allows a request among tens of thousands: a service has one for each of its volumes.
 
 use crate::State;
-use crate::grant::Grant;
+use crate::grant::{Grant, folded};
 use crate::key::KeyName;
 use crate::limits::GRANT_CONSTRAINT_PAIRS_MAX;
 use crate::vocabulary::{GrantId, GrantOperation};
@@ -153,8 +153,9 @@ fn bits_of(operations: impl Iterator<Item = GrantOperation>) -> u32 {
 }
 
 /// A number that other pairs hardly ever have. It never leaves the process.
-fn mark_of(pair: (&str, &str)) -> u64 {
+fn mark_of((name, value): (&str, &str)) -> u64 {
     let mut hasher = DefaultHasher::new();
-    pair.hash(&mut hasher);
+    folded(name).for_each(|letter| letter.hash(&mut hasher));
+    value.hash(&mut hasher);
     hasher.finish()
 }

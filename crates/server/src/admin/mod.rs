@@ -129,6 +129,7 @@ impl AdminService {
             region: self.running.config.region.clone(),
             is_secure: true,
             user_agent: agent.and_then(|agent| agent.to_str().ok()).map(Into::into),
+            services: Default::default(),
         };
         let request_id = request_id(request.metadata())?;
         let deadline = Instant::now() + CALL_DURATION_MAX;

@@ -171,7 +171,7 @@ fn caller_of(
 }
 
 /// Makes `alias/aws/SERVICE` in an account that has none.
-async fn make_key<A: Copy + Into<Action>>(
+pub(crate) async fn make_key<A: Copy + Into<Action>>(
     service: &Service,
     call: &Call<A>,
     name: &str,

@@ -205,6 +205,7 @@ impl Account<'_> {
             region: home(),
             is_secure: true,
             user_agent: None,
+            services: Default::default(),
         };
         let request = Request {
             context: &context,

@@ -56,6 +56,7 @@ const PARAMETERS: &[&str] = &[
     "PolicyInputList",
     "PolicyName",
     "PolicySourceArn",
+    "PolicyType",
     "PolicyUsageFilter",
     "ResourceArns",
     "ResourceOwner",

@@ -21,6 +21,7 @@ mod managed_policies;
 mod oidc_providers;
 mod pages;
 mod parameters;
+mod policy_check;
 mod roles;
 mod row_size;
 mod service_linked_roles;
@@ -31,7 +32,7 @@ mod tags;
 mod unused;
 mod users;
 
-pub(crate) use acting::ACT_FOR_CALLER;
+pub(crate) use acting::{ACT_FOR_CALLER, make_key as make_service_key};
 pub(crate) use answer::Answer;
 pub(crate) use form::Form;
 pub(crate) use sessions::{WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn, sts_operation};
@@ -79,7 +80,6 @@ macro_rules! operations {
             }
 
             /// The names of all.
-            #[cfg(test)]
             pub(crate) const ALL: &[&str] = &[$(stringify!($name)),+];
         }
 
@@ -198,6 +198,8 @@ operations! {
     look GetContextKeysForCustomPolicy by simulation::keys_of_documents();
     look GenerateCredentialReport by credential_report::generate();
     look GetCredentialReport by credential_report::get();
+    look CheckCustomPolicy by policy_check::of_document();
+    look CheckAccountPolicies by policy_check::of_account();
     look GetAccountSummary by account::summary();
     look GetAccountAuthorizationDetails by authorization_details::get();
     look GetAccountPasswordPolicy by unused::password_policy();

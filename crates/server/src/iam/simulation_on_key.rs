@@ -6,7 +6,8 @@ use crate::audit::reasons;
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, key_reference};
 use kms_authz::{
-    Action, Caller, Context, Parameter, Parameters, Reason, Request, Session, Verdict, evaluate, read_of,
+    Action, Caller, Context, Parameter, Parameters, Reason, Request, Resource, Session, Verdict, evaluate,
+    read_of,
 };
 use kms_domain::iam::IamResource;
 use kms_domain::identity::IdentityId;
@@ -63,7 +64,21 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
         )));
     }
     let reference = key_reference("keyId", key, KeyForms::Any)?;
-    let (given, pairs) = circumstances(iam)?;
+    let (mut given, pairs) = circumstances(iam)?;
+    let reads_last_use = [Operation::DisableKey, Operation::ScheduleKeyDeletion].map(Action::Kms);
+    if actions.iter().any(|action| reads_last_use.contains(action))
+        && let Resource::Key(key) = iam
+            .service
+            .look(&iam.call, |asked| asked.key_to_explain(&reference))
+            .await?
+    {
+        let newest = iam
+            .service
+            .unflushed_uses
+            .newest(key.name(), iam.call.deadline)
+            .await;
+        given.unflushed_use = newest.map(|usage| usage.at);
+    }
     iam.look_at_principal(|asked, state, principal| {
         if principal.kind() == IamKind::Group {
             return Err(invalid("a group makes no calls: with KeyId, name a user or role"));

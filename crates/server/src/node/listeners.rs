@@ -10,6 +10,7 @@ use crate::http::{Authenticator, AwsApi, BodyLimits, Listening, OtherRegions};
 use crate::identity::{self, IdentityError, Peer};
 use crate::keyring::Keyring;
 use crate::service::Service;
+use crate::service::unflushed_uses::UsageService;
 use crate::tls::{Identify, ReloadingTls, http2_server, incoming};
 use kms_proto::admin::v1::admin_server::AdminServer;
 use kms_proto::kms::v1::iam_server::IamServer;
@@ -203,7 +204,9 @@ async fn admin(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHa
 
 async fn raft(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let trails = TrailService::server(Arc::clone(&running.audit));
-    let mut routes = Routes::new(running.raft.service()).add_service(trails);
+    let mut routes = Routes::new(running.raft.service())
+        .add_service(trails)
+        .add_service(UsageService::server(running));
     routes = with_health(routes, running, RAFT).await;
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
     // Which node it may be is compared with the membership at every call: a removed node keeps its certificate.

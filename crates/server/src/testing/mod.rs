@@ -144,6 +144,7 @@ pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
         region: "us-east-1".parse().unwrap(),
         is_secure: true,
         user_agent: None,
+        services: Default::default(),
     };
     Call::new(operation, context, None, deadline(Some(allowed)))
 }
