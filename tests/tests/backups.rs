@@ -6,6 +6,7 @@ mod fence;
 mod making;
 mod old_disks;
 mod released;
+mod revocations;
 mod without_majority;
 
 use crate::aws_rust::client;

@@ -104,6 +104,7 @@ mod tests {
             fenced: false,
             doubted_by: Default::default(),
             as_of: None,
+            restored_at: None,
         }
     }
 

@@ -4,6 +4,7 @@
 //! signed, and knows nothing of transport or of who may send what.
 
 mod access_key;
+mod block_copy;
 mod council;
 mod handover;
 mod hpke_key;
@@ -15,6 +16,7 @@ mod shipment;
 mod signing;
 
 pub use access_key::{AccessKeyShipmentPlace, open_access_key_secret, seal_access_key_secret};
+pub use block_copy::BlockCopyKey;
 pub use council::{consent_fields, motion_digest, vote_fields};
 pub use handover::handover_fields;
 pub use hpke_key::{HpkeKeyPair, HpkePublicKey, SignedHpkeKey};

@@ -275,17 +275,26 @@ pub fn ended(region: &RegionName) -> String {
     )
 }
 
+/// Checks the rules for a proposed resolution that need no other region's consent, so that a dry run can too.
+///
+/// # Errors
+/// [`KmsError::Validation`], with what is wrong.
+pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
+    check_form(motion)?;
+    let before = state.council();
+    match motion.founds_anew() {
+        true => founding::check_founding(state, before, motion),
+        false => check_losses(before, motion, state.has_level(NEW_LIFE_LEVEL)),
+    }
+}
+
 /// Refuses a motion for the next resolution that this region cannot vote for.
 ///
 /// # Errors
 /// [`KmsError::Validation`], with what is wrong.
 pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
-    check_form(motion)?;
+    validate_motion(state, motion)?;
     let before = state.council();
-    match motion.founds_anew() {
-        true => founding::check_founding(state, before, motion)?,
-        false => check_losses(before, motion, state.has_level(NEW_LIFE_LEVEL))?,
-    }
     if before.is_empty() {
         check_first(state, motion)?;
     } else if !motion

@@ -162,3 +162,9 @@ pub const MUTUAL_YIELD_LEVEL: u32 = 11;
 
 /// A grant can name a single session of a role. Older nodes would ignore such a grant.
 pub const SESSION_GRANTS_LEVEL: u32 = 11;
+
+/// A region stores copies of its peers' blocks, and a restored region gets its own back from them.
+pub const PEER_BLOCKS_LEVEL: u32 = 11;
+
+/// A restored region records when it was restored.
+pub const RESTORE_TIME_LEVEL: u32 = 11;

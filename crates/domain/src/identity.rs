@@ -74,7 +74,7 @@ pub enum AccessKeyStatus {
 }
 
 /// Somebody whom this region lets do nothing, whatever its home says: taken away at once, also while that cannot be reached. No other region
-/// hears of it.
+/// enforces it, but peer regions store a copy ([`crate::peer_blocks`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
     /// An account, an access key, a user or a role.

@@ -151,6 +151,12 @@ pub const GRANT_NAME_CHARS_MAX: usize = 256;
 
 /// Accounts, access keys, users and roles that a region has blocked by itself.
 pub const BLOCKS_MAX: usize = 10_000;
+/// Copies of blocks from one incarnation of a peer region: those of its backup, and those that it got back.
+pub const PEER_BLOCKS_MAX: usize = 2 * BLOCKS_MAX;
+/// Reason and operator name of a copied block together, in bytes.
+pub const PEER_BLOCK_TEXT_BYTES_MAX: usize = 2_048;
+/// Blocks that one command stores, discards or restores.
+pub const BLOCKS_PER_COMMAND_MAX: usize = 128;
 
 /// Keys that one command settles after the loss of a region.
 pub const KEYS_PER_SETTLEMENT_MAX: usize = 100;

@@ -8,7 +8,9 @@
 
 use crate::commands::give_access_keys_users;
 use crate::council::Resolution;
-use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, IAM_LEVEL, KNOWN_ENDS_LEVEL};
+use crate::feature_level::{
+    FORGOTTEN_LEVEL, FOUNDING_LEVEL, IAM_LEVEL, KNOWN_ENDS_LEVEL, RESTORE_TIME_LEVEL,
+};
 use crate::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::multi_region::{Homed, RecordId, RecordStamp, waits_for_account};
 use crate::rows::{HpkeKeyRow, OutboxRow, Region, Row};
@@ -80,9 +82,10 @@ impl State {
     pub fn in_new_life(&self, life: &NewLife) -> Option<Self> {
         let region = self.region()?;
         let name = &region.name;
+        let feature_level = life.feature_level.max(region.feature_level);
         let region = Region {
             incarnation: life.incarnation,
-            feature_level: life.feature_level.max(region.feature_level),
+            feature_level,
             hpke_key: life.hpke_key.id,
             signing_public: life.signing_public,
             signing_private_wrapped: Arc::clone(&life.signing_private_wrapped),
@@ -93,6 +96,7 @@ impl State {
                 .as_of
                 .filter(|_| region.fenced && region.doubted_by.is_empty())
                 .or(Some(region.log_time)),
+            restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| life.time.max(region.log_time)),
             ..region.as_ref().clone()
         };
         let is_claim = |record: &RecordId| match record {

@@ -50,6 +50,8 @@ macro_rules! every_row_kind {
             21 ProviderKeys(id: IamId) $crate::iam::ProviderKeys in provider_keys wraps [];
             /// Somebody whom this region lets do nothing.
             22 Block(of: IdentityId) $crate::identity::Block in blocks wraps [];
+            /// A copy of a peer region's block.
+            23 PeerBlock(region: RegionName, tag: BlockTag) $crate::peer_blocks::PeerBlock in peer_blocks wraps [];
             /// The last use of an access key or role.
             24 LastUse(of: IdentityId) $crate::last_use::LastUse in last_uses wraps [];
         }

@@ -5,6 +5,7 @@ pub use crate::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use crate::key::{Alias, Key, KeyName, Material, WrappedMaterial};
 use crate::key_states::Operation;
 use crate::multi_region::{RecordId, Tombstone};
+use crate::peer_blocks::BlockTag;
 use crate::protocol_text::StoredReason;
 use crate::reply::Reply;
 use crate::vocabulary::{
@@ -101,6 +102,8 @@ pub struct Region {
     pub doubted_by: BTreeSet<RegionName>,
     /// Of a restored region: the log time of the state with which its life began.
     pub as_of: Option<Timestamp>,
+    /// Of a restored region: when it was restored. What was created later did not come from the backup.
+    pub restored_at: Option<Timestamp>,
 }
 
 /// A wrapping key.

@@ -4,6 +4,7 @@ use crate::grant_index::GrantIndex;
 use crate::identity::IdentityId;
 use crate::key::{Alias, Key, KeyName, Material};
 use crate::multi_region::{RecordId, Tombstone};
+use crate::peer_blocks::BlockTag;
 use crate::rows::{
     AccessKey, Account, Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Region,
     Row, RowChange, RowKey, WrappingKeyRow,

@@ -4,6 +4,7 @@
 use kms_domain::identity::IdentityId;
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::RecordId;
+use kms_domain::peer_blocks::BlockTag;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, IamId, ImportTokenId, MaterialId, Principal, RegionName,
@@ -42,6 +43,12 @@ trait Part {
 impl Part for u64 {
     fn push_to(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.to_be_bytes());
+    }
+}
+
+impl Part for BlockTag {
+    fn push_to(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(self);
     }
 }
 

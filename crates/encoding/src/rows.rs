@@ -10,6 +10,7 @@ use kms_domain::key::{
 };
 use kms_domain::last_use::LastUse;
 use kms_domain::multi_region::{Handover, MultiRegion, Replica, Tombstone};
+use kms_domain::peer_blocks::PeerBlock;
 use kms_domain::policy_text::PolicyText;
 use kms_domain::rows::{
     AccessKey, Account, Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal,
@@ -29,7 +30,7 @@ use super::wire::{Field, Wire, message_in_message, messages};
 messages! {
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
-        signing_private_wrapped, alias_revision, fenced, doubted_by, as_of,
+        signing_private_wrapped, alias_revision, fenced, doubted_by, as_of, restored_at,
     };
     WrappingKeyRow => WrappingKeyRow { id, root_key_id, wrapped, retired };
     HpkeKeyRow => HpkeKeyRow { id, public, private_wrapped, valid_until, signature };
@@ -73,6 +74,7 @@ messages! {
     ProviderKeys => ProviderKeysRow { id, key_set, fetched };
     LastUse => LastUseRow { of, at, region, service };
     Block => BlockRow { of, reason, operator, since };
+    PeerBlock => PeerBlockRow { region, tag, incarnation, block };
     Grant => GrantRow {
         key, id, name, creation_date, grantee, retiring, issuing_account, operations, constraint,
     };

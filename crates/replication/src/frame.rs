@@ -90,6 +90,16 @@ impl Route {
         }
     }
 
+    /// A request that lists the addressee's copies of the sender's blocks, and changes none.
+    pub(crate) fn copy_blocks_request(&self) -> pb::CopyBlocksRequest {
+        pb::CopyBlocksRequest {
+            cluster: self.cluster.clone(),
+            from: Some(life_message(&self.from)),
+            to: Some(life_message(&self.to)),
+            ..Default::default()
+        }
+    }
+
     /// Says in a request that is handed on between whom it travels.
     pub(crate) fn name_in(&self, request: &mut pb::HandOnRequest) {
         request.cluster.clone_from(&self.cluster);

@@ -10,6 +10,7 @@
 // In tests a panic is how an expectation fails.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod block_copy;
 mod calling_region;
 mod dial;
 mod doubt;

@@ -48,11 +48,17 @@ impl BlocksCommand {
                     reason: reason.clone(),
                 };
                 let send = async |channel, request| AdminClient::new(channel).block_identity(request).await;
-                connection.call(Repeat::Safe, request, send).await?;
-                output::done(
-                    session.format(),
-                    &format!("{who} is blocked in this region, and in no other"),
-                )
+                let answer = connection.call(Repeat::Safe, request, send).await?;
+                if !answer.peers_without_copy.is_empty() {
+                    output::tell(&format!(
+                        "note: no copy of this block is stored yet in {}. It survives a restore of this region once \
+                         a peer has one; copying is retried automatically.",
+                        answer.peers_without_copy.join(", ")
+                    ));
+                }
+                output::print(session.format(), &message::of(&answer), || {
+                    format!("{who} is blocked in this region, and in no other")
+                })
             }
             Self::Remove { who } => {
                 let request = UnblockIdentityRequest { who: who.clone() };

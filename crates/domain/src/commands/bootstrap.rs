@@ -36,6 +36,7 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         fenced: false,
         doubted_by: Default::default(),
         as_of: None,
+        restored_at: None,
     })));
     changes.put(Row::WrappingKey(Arc::new(command.wrapping_key.clone())));
     changes.put(Row::HpkeKey(Arc::new(command.hpke_key.clone())));

@@ -50,6 +50,7 @@ mod record_last_uses;
 pub(crate) mod remake_replicas;
 mod renew_peer_hpke_key;
 mod replicate_key;
+pub mod restore_blocks;
 mod rotate_key_automatically;
 mod rotate_key_on_demand;
 mod rotate_to_imported_material;
@@ -65,6 +66,7 @@ mod unpair_region;
 mod untag_resource;
 mod update_alias;
 mod update_key_description;
+pub mod update_peer_blocks;
 mod update_primary_region;
 
 pub(crate) use iam_rules::check_resource;
@@ -232,6 +234,10 @@ macro_rules! every_command {
             10 ReprieveKey(KeyName) by cancel_key_deletion::reprieve();
             /// Records when access keys and roles were last used.
             11 RecordLastUses(RecordLastUses) { uses } by record_last_uses::handle();
+            /// A peer region updates the copy of its blocks that this region stores.
+            11 UpdatePeerBlocks(UpdatePeerBlocks) { region, store, discard } by update_peer_blocks::handle();
+            /// A peer region has returned blocks that were in force here before a restore.
+            11 RestoreBlocks(RestoreBlocks) { blocks } by restore_blocks::handle();
         }
     };
 }

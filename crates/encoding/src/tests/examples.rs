@@ -552,6 +552,7 @@ fn region_row() -> Region {
         fenced: true,
         doubted_by: BTreeSet::new(),
         as_of: None,
+        restored_at: None,
     }
 }
 

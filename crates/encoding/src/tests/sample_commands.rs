@@ -4,9 +4,10 @@ use kms_domain::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, EnableKeyRotation, EndGrant, ExcludeReplicas, ImportKeyMaterial, JoinCouncil,
     LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel,
-    RecordLastUses, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion,
-    SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes,
-    UntagResource, UpdateKeyDescription, UpdatePrimaryRegion, VoteForMotion,
+    RecordLastUses, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RestoreBlocks, RotateKey,
+    ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss,
+    TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion,
+    VoteForMotion,
 };
 use kms_domain::multi_region::{
     Abandonment, AccessKeyRecord, AccountRecord, AnyReceipt, AnyShipment, Claim, IdentityReceipt,
@@ -46,6 +47,8 @@ sampled! {
     RemakeReplicas { region, keys, incarnation, as_primary }
     JoinCouncil { resolutions }
     LiftFence { alone }
+    UpdatePeerBlocks { region, store, discard }
+    RestoreBlocks { blocks }
     TakeHomes { resolution, identities }
     Claim { resolution, takes_role, incarnation, stamp, materials, replicas, possession, proofs, unconfirmed }
     Possession { material_id, tag }
@@ -181,7 +184,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// How many commands there are.
-pub(super) const COMMAND_KINDS: usize = 64;
+pub(super) const COMMAND_KINDS: usize = 66;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -249,7 +252,9 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::CreateServiceKey(_) => 60,
         Command::LinkKey(_) => 61,
         Command::ReprieveKey(_) => 62,
-        Command::RecordLastUses(_) => 63,
+        Command::UpdatePeerBlocks(_) => 63,
+        Command::RestoreBlocks(_) => 64,
+        Command::RecordLastUses(_) => 65,
     }
 }
 
@@ -319,6 +324,8 @@ impl Sample for Command {
             60 => Self::CreateServiceKey(source.draw()),
             61 => Self::LinkKey(source.draw()),
             62 => Self::ReprieveKey(source.draw()),
+            63 => Self::UpdatePeerBlocks(source.draw()),
+            64 => Self::RestoreBlocks(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -19,6 +19,7 @@ use kms_domain::multi_region::{
     AcceptOutcome, ChangesAside, Handover, HandoverProof, IdentityOutcome, MultiRegion, Replica,
     ReplicaCreation, ReplicaPhase, Role, RotationSetting, Taken, Tombstone,
 };
+use kms_domain::peer_blocks::PeerBlock;
 use kms_domain::rows::{
     AccessKey, AccessKeyStatus, Account, AccountStatus, Answer, HpkeKeyRow, ImportParameters, KeyUsageRow,
     OutboxRow, PeerRegion, Refusal, Region, UsedFor, WrappingKeyRow,
@@ -32,7 +33,7 @@ use super::sample::{Sample, Source, sampled};
 sampled! {
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
-        signing_private_wrapped, alias_revision, fenced, doubted_by, as_of,
+        signing_private_wrapped, alias_revision, fenced, doubted_by, as_of, restored_at,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }
     HpkeKeyRow { id, public, private_wrapped, valid_until, signature }
@@ -74,6 +75,7 @@ sampled! {
     ProviderKeys { id, key_set, fetched }
     LastUse { of, at, region, service }
     Block { of, reason, operator, since }
+    PeerBlock { region, tag, incarnation, block }
     PolicyVersion { document, creation_date }
     Grant { key, id, name, creation_date, grantee, retiring, issuing_account, operations, constraint }
     GrantPrincipal { arn, id }
@@ -202,7 +204,7 @@ impl Sample for StateProblem {
 }
 
 /// How many kinds of row there are.
-pub(super) const ROW_KINDS: usize = 23;
+pub(super) const ROW_KINDS: usize = 24;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -229,7 +231,8 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::Grant(_) => 19,
         Row::ProviderKeys(_) => 20,
         Row::Block(_) => 21,
-        Row::LastUse(_) => 22,
+        Row::PeerBlock(_) => 22,
+        Row::LastUse(_) => 23,
     }
 }
 
@@ -258,6 +261,7 @@ impl Sample for Row {
             19 => Self::Grant(Arc::new(source.draw())),
             20 => Self::ProviderKeys(Arc::new(source.draw())),
             21 => Self::Block(Arc::new(source.draw())),
+            22 => Self::PeerBlock(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

@@ -67,6 +67,8 @@ pub struct GreetingAnswer {
     pub settled_resolution: u64,
     /// Records that it has yet to tell this region, if its version says so.
     pub untold: Option<u64>,
+    /// Whether it stores blocks of an earlier incarnation of this region.
+    pub has_former_blocks: bool,
 }
 
 impl GreetingAnswer {
@@ -91,6 +93,8 @@ struct Contact {
     old_copy_of: Option<Incarnation>,
     /// By which it has answered its last greeting, if nothing was wrong with that.
     client: Option<ReplicationInternalClient<Channel>>,
+    /// How often it has answered again after a failure.
+    recoveries: u64,
 }
 
 /// What is known of all regions that this node greets.
@@ -120,6 +124,12 @@ impl Greetings {
     pub(super) fn client_of(&self, region: &RegionName) -> Option<ReplicationInternalClient<Channel>> {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         regions.get(region)?.client.clone()
+    }
+
+    /// How often the region has answered again after a failure.
+    pub(super) fn recoveries_of(&self, region: &RegionName) -> u64 {
+        let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
+        regions.get(region).map_or(0, |known| known.recoveries)
     }
 
     fn set(&self, region: &RegionName, known: Contact) {
@@ -174,6 +184,7 @@ impl Greeter {
             silent: false,
             old_copy_of: None,
             client: None,
+            recoveries: 0,
         };
         Self {
             seen: Seen::recall(shared.region.as_ref(), &region),
@@ -253,6 +264,7 @@ impl Greeter {
         leads: bool,
     ) {
         let now = (self.shared.clock)();
+        let had_problem = self.known.problem.is_some();
         if self.life.replace(peer.incarnation) != Some(peer.incarnation) {
             self.known.told = None;
         }
@@ -300,7 +312,12 @@ impl Greeter {
         self.known.client = connection.map(|connection| connection.client.clone());
         let offset_ms = self.known.told.map(|told| told.clock_offset_ms);
         Measures::of(&self.region).greeted(self.known.since.elapsed(), offset_ms);
+        let has_recovered = had_problem && self.known.problem.is_none();
+        self.known.recoveries += u64::from(has_recovered);
         self.shared.greetings.set(&self.region, self.known.clone());
+        if has_recovered {
+            self.shared.wake(&self.region);
+        }
     }
 }
 
@@ -314,6 +331,7 @@ fn told(answer: &pb::GreetResponse, now: Timestamp) -> GreetingAnswer {
         newest_digest: answer.newest_digest.as_slice().try_into().ok(),
         settled_resolution: answer.settled_resolution,
         untold: answer.untold,
+        has_former_blocks: answer.has_former_blocks,
     }
 }
 

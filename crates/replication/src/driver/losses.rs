@@ -290,7 +290,7 @@ fn silent_about(shared: &Shared, state: &State) -> Vec<RegionName> {
         let told = greeting.and_then(|greeting| greeting.answer);
         let is_up_to_date =
             |told: &GreetingAnswer| told.newest_resolution == newest || !state.is_member(region);
-        told.is_some_and(|told| is_up_to_date(&told) && told.untold == Some(0))
+        told.is_some_and(|told| is_up_to_date(&told) && told.untold == Some(0) && !told.has_former_blocks)
     };
     let peers = state.peers().map(|peer| &peer.name);
     let others = peers.filter(|region| !state.is_away(region) && !has_told(region));

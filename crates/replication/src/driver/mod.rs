@@ -5,7 +5,9 @@
 
 mod back_off;
 mod batch;
+mod block_copies;
 mod board;
+mod catch_up;
 mod connection;
 mod council;
 mod greeting;
@@ -34,6 +36,7 @@ pub use council::CouncilError;
 pub use greeting::{Greeting, GreetingAnswer};
 pub use losses::Outlook;
 pub(crate) use losses::{key_of, name_of};
+pub(crate) use seen::Seen;
 pub(crate) use sending::outcome_name;
 #[cfg(test)]
 pub(crate) use {
@@ -86,6 +89,17 @@ pub(crate) struct Shared {
     inquiries: Semaphore,
     /// Told when something is dirty for a peer; only of peers that have a task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
+    /// A latch, which [`Handle::catch_up`] sets by cancelling it.
+    caught_up: CancellationToken,
+}
+
+impl Shared {
+    fn wake(&self, peer: &RegionName) {
+        let wakes = self.wakes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(wake) = wakes.get(peer) {
+            wake.notify_one();
+        }
+    }
 }
 
 /// A running driver. Cheap to clone; all clones are one driver.
@@ -117,14 +131,16 @@ pub fn start(options: Options) -> Handle {
         greetings: Greetings::default(),
         inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
         wakes: Mutex::default(),
+        caught_up: CancellationToken::new(),
     });
     let cancel = CancellationToken::new();
     let shipping = supervise(Arc::clone(&shared), cancel.clone());
     let greeting = greeting::greet_all(Arc::clone(&shared), cancel.clone());
     let council = council::follow(Arc::clone(&shared), cancel.clone());
     let losses = losses::look_after(Arc::clone(&shared), cancel.clone());
+    let blocks = block_copies::maintain(Arc::clone(&shared), cancel.clone());
     let supervisor = tokio::spawn(async {
-        tokio::join!(shipping, greeting, council, losses);
+        tokio::join!(shipping, greeting, council, losses, blocks);
     });
     Handle {
         shared,
@@ -141,10 +157,7 @@ impl Handle {
     /// Something became dirty for `peer` ([`kms_domain::Effect::Ship`]). A hint: what is dirty is found without it,
     /// only later.
     pub fn wake(&self, peer: &RegionName) {
-        let wakes = self.shared.wakes.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(wake) = wakes.get(peer) {
-            wake.notify_one();
-        }
+        self.shared.wake(peer);
     }
 
     /// Whether something that a peer refused may be shipped again by this node's clock, but not by log time, which

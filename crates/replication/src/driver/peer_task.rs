@@ -36,6 +36,8 @@ pub(super) struct PeerTask {
     connections: Connections,
     back_off: BackOff,
     not_before: Instant,
+    /// The peer's recoveries that the back-off has been reset for.
+    recoveries: u64,
     looks_soon: u32,
     entry: Entry,
     counted_at: Option<Instant>,
@@ -55,6 +57,7 @@ impl PeerTask {
             connections: Connections::default(),
             back_off: BackOff::new(back_off),
             not_before: Instant::now(),
+            recoveries: 0,
             looks_soon: 0,
             counted_at: None,
         }
@@ -68,6 +71,7 @@ impl PeerTask {
                 break;
             };
             self.count(&state);
+            self.resume_if_recovered();
             self.launch(&state, &peer);
             self.show();
             let next_look = self.next_look();
@@ -80,6 +84,15 @@ impl PeerTask {
         }
         Measures::of(&self.region).outbox_rows(0);
         self.shared.board.remove(&self.region);
+    }
+
+    /// Ends the back-off when the peer answers again: it waits only briefly for what it has missed.
+    fn resume_if_recovered(&mut self) {
+        let recoveries = self.shared.greetings.recoveries_of(&self.region);
+        if std::mem::replace(&mut self.recoveries, recoveries) != recoveries {
+            self.back_off.reset();
+            self.not_before = Instant::now();
+        }
     }
 
     fn next_look(&mut self) -> Instant {

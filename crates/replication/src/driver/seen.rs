@@ -10,11 +10,11 @@ use crate::doubt::Reach;
 use crate::local_region::LocalRegion;
 
 /// The last that a region has shown and was believed.
-pub(super) struct Seen(pb::SeenLog);
+pub(crate) struct Seen(pb::SeenLog);
 
 impl Seen {
     /// What this node had seen when it last ran. One that cannot tell learns it anew: other nodes remember, too.
-    pub(super) fn recall(here: &dyn LocalRegion, region: &RegionName) -> Self {
+    pub(crate) fn recall(here: &dyn LocalRegion, region: &RegionName) -> Self {
         let noted = here.seen_of(region).map_err(|error| error.to_string());
         let seen = noted.and_then(|noted| {
             pb::SeenLog::decode(noted.unwrap_or_default().as_slice()).map_err(|error| error.to_string())
@@ -26,7 +26,7 @@ impl Seen {
     }
 
     /// As the region has told it, if that was in the life in which it is pinned now.
-    pub(super) fn of(&self, peer: &PeerRegion) -> Option<&pb::LogReach> {
+    pub(crate) fn of(&self, peer: &PeerRegion) -> Option<&pb::LogReach> {
         self.0
             .reach
             .as_ref()

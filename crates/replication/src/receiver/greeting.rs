@@ -58,6 +58,7 @@ impl Receiver {
                 .map(|newest| newest.digest.to_vec())
                 .unwrap_or_default(),
             untold: Some(state.untold(&peer.name) as u64),
+            has_former_blocks: state.former_blocks_of(&peer).next().is_some(),
             reach: Some(reach.signed(&region, self.key_ring.as_ref())),
             is_old_copy: state.awaits() == Some(Awaits::NewLife),
             ended_by: ended_by.map(encode_resolution).unwrap_or_default(),

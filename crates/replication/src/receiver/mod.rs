@@ -2,6 +2,7 @@
 //! the call and proposes through the leader.
 
 mod accept;
+mod block_copies;
 mod council;
 mod greeting;
 mod sealing_key;
@@ -214,6 +215,20 @@ impl ReplicationInternal for Receiver {
         let question = request.into_inner().question;
         let answered = self.answer_council(admitted, question, deadline).await;
         answered.map(Response::new)
+    }
+
+    async fn copy_blocks(
+        &self,
+        request: Request<pb::CopyBlocksRequest>,
+    ) -> Result<Response<pb::CopyBlocksResponse>, Status> {
+        let _place = self.place()?;
+        let deadline = Instant::now() + self.limits.region_timeout;
+        let admitted = self.admit(&request, deadline, |r| {
+            (&r.cluster, r.from.as_ref(), r.to.as_ref())
+        });
+        let admitted = admitted.await?;
+        let updated = self.update_block_copies(admitted, request.get_ref(), deadline);
+        updated.await.map(Response::new)
     }
 
     async fn hand_on(

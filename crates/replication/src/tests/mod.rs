@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods)]
 
+mod block_copies;
 mod fixture;
 mod framing;
 mod greeting;

@@ -9,6 +9,10 @@ use kms_authz::key_policy::principal_named;
 use kms_domain::identity::{Block, IdentityId};
 use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
+use std::time::Duration;
+
+/// How long a response waits for peer regions to update their copy. The change is in force before that.
+const COPY_PATIENCE: Duration = Duration::from_secs(2);
 
 impl Operating {
     /// Blocks somebody in this region.
@@ -37,7 +41,10 @@ impl Operating {
             reason,
             "somebody is blocked in this region"
         );
-        Ok(v1::BlockIdentityResponse {})
+        let missing = self.replication.copy_blocks_to_peers(COPY_PATIENCE).await;
+        Ok(v1::BlockIdentityResponse {
+            peers_without_copy: missing.iter().map(ToString::to_string).collect(),
+        })
     }
 
     /// Ends a block.
@@ -51,6 +58,7 @@ impl Operating {
         };
         self.change(&request, decide).await?;
         tracing::warn!(operator = self.operator(), who = request.who, "a block has ended");
+        self.replication.copy_blocks_to_peers(COPY_PATIENCE).await;
         Ok(v1::UnblockIdentityResponse {})
     }
 

@@ -23,29 +23,20 @@ impl Operating {
     ) -> Result<v1::LiftFenceResponse, OperationError> {
         let view = self.view().await?;
         let state = &view.state;
-        let awaits = state.awaits();
         let waits_for = self.waits_for(state);
         let mut told = told(state, waits_for.clone());
-        if request.dry_run || !told.fenced {
+        if !told.fenced {
             return Ok(told);
         }
-        let may_wait = awaits != Some(Awaits::Nobody) && waits_for.is_some();
-        if may_wait && (request.break_glass.is_none() || awaits == Some(Awaits::NewLife)) {
-            let reason = waits_for.unwrap_or_default();
-            return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
-        }
-        // Who asks for an approval does not expect the fence to fall.
-        if !may_wait && request.break_glass.as_deref() == Some("") {
-            let text =
-                "the region waits for no other one, so that one operator is enough: leave --break-glass out";
-            return Err(KmsError::Validation(text.into()).into());
-        }
-        if may_wait {
-            let glass = self.glass(state, "unfence", request.break_glass.as_deref());
-            if let Glass::Approval(approval) = glass.map_err(no_resolution)? {
-                told.approval = Some(approval);
+        match self.approval_to_lift(state, waits_for.as_deref(), request.break_glass.as_deref()) {
+            outcome if request.dry_run => {
+                told.refusal = outcome.err().map(|refusal| refusal.to_string());
                 return Ok(told);
             }
+            outcome => told.approval = outcome?,
+        }
+        if told.approval.is_some() {
+            return Ok(told);
         }
         let alone = waits_for.is_some();
         let lifted = self.step(|allowed| Ok(Decided::new(allowed, Command::LiftFence(LiftFence { alone }))));
@@ -54,6 +45,34 @@ impl Operating {
             fenced: false,
             ..told
         })
+    }
+
+    /// Checks that the fence may be lifted. Returns an approval if a second operator has to repeat the call
+    /// first.
+    fn approval_to_lift(
+        &self,
+        state: &State,
+        waits_for: Option<&str>,
+        break_glass: Option<&str>,
+    ) -> Result<Option<String>, OperationError> {
+        let awaits = state.awaits();
+        let Some(reason) = waits_for.filter(|_| awaits != Some(Awaits::Nobody)) else {
+            // Who asks for an approval does not expect the fence to fall.
+            if break_glass == Some("") {
+                let text = "the region waits for no other one, so that one operator is enough: leave --break-glass out";
+                return Err(KmsError::Validation(text.into()).into());
+            }
+            return Ok(None);
+        };
+        if break_glass.is_none() || awaits == Some(Awaits::NewLife) {
+            return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
+        }
+        Ok(
+            match self.glass(state, "unfence", break_glass).map_err(no_resolution)? {
+                Glass::Approval(approval) => Some(approval),
+                Glass::Whole | Glass::Broken(_) => None,
+            },
+        )
     }
 
     /// What a fenced region waits for, in words.
@@ -82,9 +101,26 @@ fn told(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
         enabled_keys: state.keys().filter(|key| key.enabled).count() as u64,
         active_access_keys: active.count() as u64,
         approval: None,
+        refusal: None,
+        restored_access: restored_access(state),
         destroyed_keys: destroyed
             .take(DESTROYED_KEYS_MAX)
             .map(|arn| arn.to_string())
             .collect(),
     }
+}
+
+/// What came from the backup and may have been revoked since.
+pub(super) fn restored_access(state: &State) -> Vec<v1::RestoredAccess> {
+    let kinds = state
+        .restored_access()
+        .into_iter()
+        .map(|access| v1::RestoredAccess {
+            kind: access.kind.to_owned(),
+            count: access.count as u64,
+            ids: access.ids,
+            risk: access.risk.to_owned(),
+            corrected_by_peers: access.corrected_by_peers,
+        });
+    kinds.collect()
 }

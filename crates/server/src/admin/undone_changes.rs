@@ -2,6 +2,7 @@
 
 use super::fold::time;
 use super::identities::{Page, parsed};
+use super::lift_fence::restored_access;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::SettleAside;
@@ -30,6 +31,11 @@ impl Operating {
             keys: page.entries,
             truncated: page.next_marker.is_some(),
             next_marker: page.next_marker,
+            as_of: state.region().and_then(|region| region.as_of).map(time),
+            restored_access: match request.marker {
+                None => restored_access(state),
+                Some(_) => Vec::new(),
+            },
         })
     }
 

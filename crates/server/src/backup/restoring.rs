@@ -6,6 +6,7 @@ use crate::config::Config;
 use crate::keyring::Keyring;
 use crate::node::open_disk_to_restore;
 use crate::seal;
+use kms_domain::State;
 use kms_domain::vocabulary::Timestamp;
 use kms_raft::{NodeId, first_free_node_id, lay_down};
 use std::path::PathBuf;
@@ -30,6 +31,8 @@ pub struct Restored {
     pub node_id: NodeId,
     /// Whether the region has others that can tell it what it has missed.
     pub has_peers: bool,
+    /// What the state contains that may have been revoked since, as text for the operator.
+    pub access_warning: String,
 }
 
 /// Lays the region's state into the data folder that `config` names, which must be empty. Other nodes find this one at `address`. The
@@ -71,6 +74,7 @@ pub async fn restore(
         keys: state.key_count(),
         node_id: config.node_id,
         has_peers: state.peers().next().is_some(),
+        access_warning: access_warning(&state),
     };
     let address = address.to_owned();
     let laying = tokio::task::spawn_blocking(move || {
@@ -81,4 +85,25 @@ pub async fn restore(
         .await
         .map_err(|error| ContentsError::Refused(error.to_string()))??;
     Ok(restored)
+}
+
+fn access_warning(state: &State) -> String {
+    let mut lines =
+        vec!["Warning: access that was revoked after this state was saved is in force again.".to_owned()];
+    lines.extend(state.restored_access().iter().map(|access| {
+        let remedy = match access.corrected_by_peers {
+            true => "peer regions correct that at readmission",
+            false => "check by hand",
+        };
+        format!(
+            "  {}: {}, which may have been {} since; {remedy}",
+            access.kind, access.count, access.risk
+        )
+    }));
+    let blocks = match state.peers().next() {
+        Some(_) => "Blocks that were added since return from the peer regions that have stored them.",
+        None => "Blocks that were added since are lost: add them again.",
+    };
+    lines.push(format!("{blocks} `kmsctl disaster review` lists all this again."));
+    lines.join("\n")
 }

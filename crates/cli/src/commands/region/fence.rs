@@ -2,8 +2,10 @@
 
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
+use serde_json::Value;
 
 use crate::commands::council::to_be_repeated;
+use crate::commands::restored_access::report;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -29,6 +31,7 @@ pub(crate) struct Unfence {
 const FENCE: &[Column] = &[
     ("fenced", "/Fenced"),
     ("waits for", "/WaitsFor"),
+    ("would be refused", "/Refusal"),
     ("state of", "/AsOf"),
     ("enabled keys", "/EnabledKeys"),
     ("active access keys", "/ActiveAccessKeys"),
@@ -52,14 +55,14 @@ impl Unfence {
             None if self.dry_run && answer.fenced => {
                 format!("{}\n\n{}", warning(&answer), output::record(&value, FENCE))
             }
-            None => output::record(&value, FENCE),
+            None => with_report(output::record(&value, FENCE), &value),
         })
     }
 
     async fn send(&self, session: &Session, dry_run: bool) -> Result<LiftFenceResponse, Failure> {
         let request = LiftFenceRequest {
             dry_run,
-            break_glass: self.break_glass.clone().filter(|_| !dry_run),
+            break_glass: self.break_glass.clone(),
         };
         let send = async |channel, request| AdminClient::new(channel).lift_fence(request).await;
         session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await
@@ -68,13 +71,20 @@ impl Unfence {
 
 /// What nobody can know here.
 fn warning(answer: &LiftFenceResponse) -> String {
-    let as_of = message::of(answer)["AsOf"]
-        .as_str()
-        .unwrap_or("its backup")
-        .to_owned();
-    format!(
-        "The region goes on as of {as_of}. What was disabled since then, where only this region knew, is enabled again: any of {} keys \
+    let value = message::of(answer);
+    let text = format!(
+        "The region goes on as of {}. What was disabled since then, where only this region knew, is enabled again: any of {} keys \
          and {} access keys. What was made since then is gone.",
-        answer.enabled_keys, answer.active_access_keys
-    )
+        value["AsOf"].as_str().unwrap_or("its backup"),
+        answer.enabled_keys,
+        answer.active_access_keys
+    );
+    with_report(text, &value)
+}
+
+fn with_report(text: String, response: &Value) -> String {
+    match report(response) {
+        Some(report) => format!("{text}\n\n{report}"),
+        None => text,
+    }
 }

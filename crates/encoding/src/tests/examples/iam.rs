@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kms_domain::command::{CreateAccessKey, EndGrant};
+use kms_domain::command::{CreateAccessKey, EndGrant, RestoreBlocks, UpdatePeerBlocks};
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
 use kms_domain::identity::{Block, IdentityId};
 use kms_domain::last_use::{LastUse, RecordLastUses};
 use kms_domain::multi_region::{IdentityRecord, IdentityShipment};
+use kms_domain::peer_blocks::PeerBlock;
 use kms_domain::rows::{AccessKey, AccessKeyStatus, Answer};
-use kms_domain::vocabulary::{AccessKeyId, GrantId, GrantOperation, IamId, IamKind};
+use kms_domain::vocabulary::{AccessKeyId, GrantId, GrantOperation, IamId, IamKind, Incarnation};
 use kms_domain::{Command, Guard, Proposal, Reply, Row};
 
 use super::{NOW, account, incarnation, key, other_region, principal, proposal, region, tags, wrapped};
@@ -91,6 +92,15 @@ fn last_use() -> LastUse {
     }
 }
 
+fn peer_block() -> PeerBlock {
+    PeerBlock {
+        region: other_region(),
+        tag: [0x7a; 32],
+        incarnation: Incarnation([0x1c; 16]),
+        block: block(),
+    }
+}
+
 fn block() -> Block {
     Block {
         of: IdentityId::AccessKey(access_key().id),
@@ -167,6 +177,20 @@ pub(super) fn iam_commands() -> Vec<(&'static str, Command)> {
             }),
         ),
         (
+            "update-peer-blocks",
+            Command::UpdatePeerBlocks(UpdatePeerBlocks {
+                region: other_region(),
+                store: vec![peer_block()],
+                discard: vec![[0x7b; 32]],
+            }),
+        ),
+        (
+            "restore-blocks",
+            Command::RestoreBlocks(RestoreBlocks {
+                blocks: vec![block()],
+            }),
+        ),
+        (
             "put-provider-keys",
             Command::PutProviderKeys(Box::new(provider_keys())),
         ),
@@ -221,6 +245,7 @@ pub(super) fn iam_rows() -> Vec<(&'static str, Row)> {
         ("provider-keys", Row::ProviderKeys(Arc::new(provider_keys()))),
         ("block", Row::Block(Arc::new(block()))),
         ("last-use", Row::LastUse(Arc::new(last_use()))),
+        ("peer-block", Row::PeerBlock(Arc::new(peer_block()))),
         ("access-key-of-user", Row::AccessKey(Arc::new(access_key()))),
         ("answer-grant", Row::Answer(Arc::new(answer))),
         ("outbox-iam-resource", Row::Outbox(Arc::new(outbox))),

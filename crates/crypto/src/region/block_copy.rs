@@ -1,0 +1,41 @@
+//! Authenticates the copies of its blocks that a region stores in its peers.
+
+use super::RegionLife;
+use crate::envelope::derive;
+use crate::error::CryptoError;
+use crate::fields::Fields;
+use crate::wrap::WrappingKey;
+use aws_lc_rs::hmac;
+
+const LABEL: &str = "concord.kms/block-copy/v1";
+
+/// The MAC key for copies of blocks. It is derived from a wrapping key, which a restore preserves, unlike the
+/// region's signing key.
+pub struct BlockCopyKey(hmac::Key);
+
+impl BlockCopyKey {
+    /// Derives the key.
+    ///
+    /// # Errors
+    /// [`CryptoError::Library`].
+    pub fn derive(wrapping_key: &WrappingKey, cluster: &str) -> Result<Self, CryptoError> {
+        let key = derive(&wrapping_key.key, LABEL.as_bytes(), cluster.as_bytes())?;
+        Ok(Self(hmac::Key::new(hmac::HMAC_SHA256, key.expose())))
+    }
+
+    /// The tag of an encoded block that is in force in the incarnation `owner`.
+    pub fn tag(&self, owner: &RegionLife, row: &[u8]) -> [u8; 32] {
+        let mut tag = [0; 32];
+        tag.copy_from_slice(hmac::sign(&self.0, fields(owner, row).as_bytes()).as_ref());
+        tag
+    }
+
+    /// Compares `tag` with [`BlockCopyKey::tag`] in constant time.
+    pub fn verify(&self, owner: &RegionLife, row: &[u8], tag: &[u8]) -> bool {
+        hmac::verify(&self.0, fields(owner, row).as_bytes(), tag).is_ok()
+    }
+}
+
+fn fields(owner: &RegionLife, row: &[u8]) -> Fields {
+    owner.append_to(Fields::new(LABEL)).bytes(row)
+}

@@ -1,0 +1,42 @@
+//! Copies of the blocks of peer regions.
+//!
+//! A block is regional, so a restore would lose those that were added after the backup. Each region therefore
+//! keeps a copy of its blocks in every peer, which stores it without enforcing it. A restored region is a new
+//! incarnation: it fetches the copies from its earlier incarnations before its fence is lifted.
+
+use crate::State;
+use crate::identity::Block;
+use crate::rows::PeerRegion;
+use crate::vocabulary::{Incarnation, RegionName};
+use std::sync::Arc;
+
+/// Identifies a copy. It is a MAC that only the block's own region can compute, so a peer cannot forge
+/// blocks.
+pub type BlockTag = [u8; 32];
+
+/// A copy of a peer region's block.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerBlock {
+    /// The region that enforces the block.
+    pub region: RegionName,
+    /// Covers the other fields.
+    pub tag: BlockTag,
+    /// The incarnation of that region which sent the copy.
+    pub incarnation: Incarnation,
+    /// The block.
+    pub block: Block,
+}
+
+impl State {
+    /// The copies of a peer's blocks, from all of its incarnations.
+    pub fn peer_blocks(&self, region: &RegionName) -> impl Iterator<Item = &Arc<PeerBlock>> {
+        let all = (region.clone(), [0; 32])..=(region.clone(), [0xff; 32]);
+        self.peer_blocks.range(all).map(|(_, copy)| copy)
+    }
+
+    /// The copies that a restored peer has yet to fetch: those from its earlier incarnations.
+    pub fn former_blocks_of(&self, peer: &PeerRegion) -> impl Iterator<Item = &Arc<PeerBlock>> {
+        let copies = self.peer_blocks(&peer.name);
+        copies.filter(|copy| copy.incarnation != peer.incarnation)
+    }
+}

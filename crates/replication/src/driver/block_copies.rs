@@ -1,0 +1,278 @@
+//! Keeps a copy of this region's blocks in every peer, and fetches those of earlier incarnations after a
+//! restore. See [`kms_domain::peer_blocks`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kms_crypto::region::{BlockCopyKey, RegionLife};
+use kms_domain::command::RestoreBlocks;
+use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
+use kms_domain::identity::Block;
+use kms_domain::limits::{BLOCKS_PER_COMMAND_MAX, PEER_BLOCKS_MAX};
+use kms_domain::new_life::Awaits;
+use kms_domain::rows::{PeerRegion, Region};
+use kms_domain::vocabulary::{Incarnation, RegionName};
+use kms_domain::{Command, State};
+use kms_proto::internal::replication::v1 as pb;
+use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
+
+use super::connection::{answer_within, client};
+use super::council::propose;
+use super::{Handle, Shared};
+use crate::ReplicationError;
+use crate::block_copy::{decode_copy, encode_block};
+use crate::doubt::Reach;
+use crate::frame::Route;
+use crate::reseal::{life_of_peer, life_of_region};
+
+/// How often a copy is compared although nothing has changed here.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The wait after a failure.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Requests in one synchronization: enough to fetch a full list and to store it again.
+const REQUESTS_MAX: usize = 2 * PEER_BLOCKS_MAX / BLOCKS_PER_COMMAND_MAX + 2;
+
+impl Handle {
+    /// Updates the copy of this region's blocks in every peer. Returns the peers that were not updated within
+    /// `patience`; the leader retries those.
+    pub async fn copy_blocks_to_peers(&self, patience: Duration) -> Vec<RegionName> {
+        let peers = self.shared.region.state().peers().cloned().collect();
+        let outcomes = synchronize_all(&self.shared, peers, patience).await;
+        let failed = outcomes.into_iter().filter(|(_, succeeded)| !succeeded);
+        let mut failed: Vec<RegionName> = failed.map(|(peer, _)| peer.name.clone()).collect();
+        failed.sort();
+        failed
+    }
+}
+
+/// The leader's last synchronization with one peer.
+struct Attempt {
+    incarnation: Incarnation,
+    blocks: Vec<Arc<Block>>,
+    succeeded: bool,
+    at: Instant,
+}
+
+/// While this node leads, synchronizes with the peers whose copy may differ.
+pub(super) async fn maintain(shared: Arc<Shared>, cancel: CancellationToken) {
+    let mut attempts: BTreeMap<RegionName, Attempt> = BTreeMap::new();
+    let maintaining = async {
+        loop {
+            tokio::time::sleep(shared.limits.look_interval).await;
+            if !shared.region.leads() {
+                attempts.clear();
+                continue;
+            }
+            let state = shared.region.state();
+            attempts.retain(|name, last| {
+                state
+                    .peer(name)
+                    .is_some_and(|peer| peer.incarnation == last.incarnation)
+            });
+            let due = state
+                .peers()
+                .filter(|peer| is_due(&shared, &state, peer, attempts.get(&peer.name)));
+            let due = due.cloned().collect();
+            for (peer, succeeded) in synchronize_all(&shared, due, COMPARE_INTERVAL).await {
+                let attempt = Attempt {
+                    incarnation: peer.incarnation,
+                    blocks: state.blocks().cloned().collect(),
+                    succeeded,
+                    at: Instant::now(),
+                };
+                attempts.insert(peer.name.clone(), attempt);
+            }
+        }
+    };
+    cancel.run_until_cancelled(maintaining).await;
+}
+
+fn is_due(shared: &Shared, state: &State, peer: &PeerRegion, last: Option<&Attempt>) -> bool {
+    let greeting = shared
+        .greetings
+        .of(&peer.name)
+        .filter(|greeting| greeting.problem.is_none());
+    let answer = greeting.and_then(|greeting| greeting.answer);
+    let Some(answer) = answer.filter(|answer| answer.feature_level >= PEER_BLOCKS_LEVEL) else {
+        return false;
+    };
+    last.is_none_or(|last| match last.succeeded {
+        true => {
+            answer.has_former_blocks
+                || last.at.elapsed() >= COMPARE_INTERVAL
+                || !state.blocks().eq(&last.blocks)
+        }
+        false => last.at.elapsed() >= RETRY_INTERVAL,
+    })
+}
+
+/// Synchronizes with these peers in parallel, and reports for each whether that succeeded.
+async fn synchronize_all(
+    shared: &Arc<Shared>,
+    peers: Vec<Arc<PeerRegion>>,
+    patience: Duration,
+) -> Vec<(Arc<PeerRegion>, bool)> {
+    let mut tasks = JoinSet::new();
+    for peer in peers {
+        let shared = Arc::clone(shared);
+        tasks.spawn(async move {
+            let outcome = tokio::time::timeout(patience, synchronize(&shared, &peer)).await;
+            if let Ok(Err(error)) = &outcome {
+                tracing::debug!(peer = %peer.name, %error, "the peer's copy of the blocks was not updated");
+            }
+            (peer, matches!(outcome, Ok(Ok(()))))
+        });
+    }
+    tasks.join_all().await
+}
+
+/// Enforces the blocks that the peer holds from earlier incarnations, and makes its copy equal this region's
+/// list.
+async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), ReplicationError> {
+    let (own, key) = own_key(shared)?;
+    let route = Route {
+        cluster: own.cluster.clone(),
+        from: life_of_region(&own),
+        to: life_of_peer(peer),
+    };
+    let mut request = route.copy_blocks_request();
+    let (mut client, mut held) = list_copies(shared, peer, &request).await?;
+    for _ in 0..REQUESTS_MAX {
+        restore(shared, &own, &key, &held.former).await?;
+        // Read after the listing, so that a block which another node has just copied is not taken for
+        // removed.
+        let state = shared
+            .region
+            .read(Instant::now() + shared.limits.region_timeout)
+            .await?;
+        let (store, discard) = difference(&state, &route.from, &key, held);
+        if store.is_empty() && discard.is_empty() {
+            return Ok(());
+        }
+        if store == request.store && discard == request.discard {
+            break;
+        }
+        let reach = Reach::of(shared.region.as_ref()).signed(&own, shared.key_ring.as_ref());
+        (request.reach, request.store, request.discard) = (Some(reach), store, discard);
+        held = answer_within(shared.limits.call_timeout, client.copy_blocks(request.clone())).await?;
+    }
+    Err(ReplicationError::Answer("its copy of the blocks still differs"))
+}
+
+/// This region and its key for tags. A region that was rolled back has none, because its list is out of date.
+fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationError> {
+    let state = shared.region.state();
+    let own = state.region().filter(|_| state.awaits() != Some(Awaits::NewLife));
+    // Every backup contains the first wrapping key.
+    let Some((own, row)) = own.zip(state.wrapping_keys().next()) else {
+        return Err(ReplicationError::Region("its state is out of date".to_owned()));
+    };
+    let wrapping_key = shared.key_ring.wrapping_key(own, row);
+    let wrapping_key = wrapping_key.map_err(|error| ReplicationError::KeyRing(error.0))?;
+    let key = BlockCopyKey::derive(&wrapping_key, &own.cluster);
+    let key = key.map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
+    Ok((Arc::clone(own), key))
+}
+
+/// Tries the connection of the last heartbeat, then each endpoint. Returns the one that answers, with its
+/// listing.
+async fn list_copies(
+    shared: &Shared,
+    peer: &PeerRegion,
+    request: &pb::CopyBlocksRequest,
+) -> Result<(ReplicationInternalClient<Channel>, pb::CopyBlocksResponse), ReplicationError> {
+    let mut last = ReplicationError::Dial("the region is pinned without endpoints".to_owned());
+    let mut known = shared.greetings.client_of(&peer.name);
+    let mut endpoints = peer.endpoints.iter();
+    loop {
+        let mut client = match known.take() {
+            Some(known) => known,
+            None => client(peer, endpoints.next().ok_or(last)?, shared.dial.as_ref())?,
+        };
+        match answer_within(
+            shared.limits.greeting_timeout,
+            client.copy_blocks(request.clone()),
+        )
+        .await
+        {
+            Ok(held) => return Ok((client, held)),
+            Err(error) => last = error,
+        }
+    }
+}
+
+/// Enforces the authentic ones among the copies from earlier incarnations.
+async fn restore(
+    shared: &Shared,
+    own: &Region,
+    key: &BlockCopyKey,
+    former: &[pb::BlockCopy],
+) -> Result<(), ReplicationError> {
+    let authentic = |sent: &pb::BlockCopy| {
+        let copy = decode_copy(&own.name, sent).filter(|copy| copy.incarnation != own.incarnation)?;
+        let owner = RegionLife {
+            region: copy.region,
+            incarnation: copy.incarnation,
+        };
+        key.verify(&owner, &sent.row, &copy.tag).then_some(copy.block)
+    };
+    if former.len() > BLOCKS_PER_COMMAND_MAX {
+        return Err(ReplicationError::Answer("too many blocks"));
+    }
+    let mut blocks: Vec<Block> = former.iter().filter_map(authentic).collect();
+    if blocks.len() < former.len() {
+        let count = former.len() - blocks.len();
+        tracing::warn!(
+            count,
+            "ignoring returned blocks that were not made with this region's keys"
+        );
+    }
+    let state = shared.region.state();
+    blocks.retain(|block| state.block(&block.of).is_none());
+    if blocks.is_empty() {
+        return Ok(());
+    }
+    let count = blocks.len();
+    let command = Command::RestoreBlocks(RestoreBlocks { blocks });
+    let restored = propose(shared, command, Instant::now() + shared.limits.region_timeout).await;
+    restored.map_err(|error| ReplicationError::Region(error.to_string()))?;
+    tracing::warn!(count, "blocks from before the restore are in force again");
+    Ok(())
+}
+
+/// The next copies that the peer must store, and the next tags that it must discard.
+fn difference(
+    state: &State,
+    owner: &RegionLife,
+    key: &BlockCopyKey,
+    held: pb::CopyBlocksResponse,
+) -> (Vec<pb::BlockCopy>, Vec<Vec<u8>>) {
+    let mut surplus: BTreeSet<Vec<u8>> = held.tags.into_iter().collect();
+    let mut store = Vec::new();
+    for block in state.blocks() {
+        let row = encode_block(block);
+        let tag = key.tag(owner, &row).to_vec();
+        if !surplus.remove(&tag) {
+            let incarnation = owner.incarnation.0.to_vec();
+            store.push(pb::BlockCopy {
+                incarnation,
+                row,
+                tag,
+            });
+        }
+    }
+    // Earlier copies are discarded only with the last of their replacements, so the peer always has each
+    // block.
+    if store.len() <= BLOCKS_PER_COMMAND_MAX {
+        surplus.extend(held.former.into_iter().map(|copy| copy.tag));
+    }
+    store.truncate(BLOCKS_PER_COMMAND_MAX);
+    (store, surplus.into_iter().take(BLOCKS_PER_COMMAND_MAX).collect())
+}

@@ -1,0 +1,82 @@
+//! Stores a copy of a peer region's blocks, and returns it when that region was restored.
+
+use kms_domain::command::UpdatePeerBlocks;
+use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
+use kms_domain::limits::BLOCKS_PER_COMMAND_MAX;
+use kms_domain::peer_blocks::BlockTag;
+use kms_domain::rows::PeerRegion;
+use kms_domain::{Command, Guard, Proposal};
+use kms_proto::internal::replication::v1 as pb;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{Admitted, Receiver};
+use crate::block_copy::{decode_copy, encode_copy};
+use crate::doubt::Reach;
+use crate::driver::Seen;
+
+impl Receiver {
+    pub(super) async fn update_block_copies(
+        &self,
+        Admitted { mut state, peer, .. }: Admitted,
+        request: &pb::CopyBlocksRequest,
+        deadline: Instant,
+    ) -> Result<pb::CopyBlocksResponse, Status> {
+        if !state.has_level(PEER_BLOCKS_LEVEL) {
+            let text = format!("storing blocks needs feature level {PEER_BLOCKS_LEVEL}");
+            return Err(Status::failed_precondition(text));
+        }
+        let mut update = decode_update(&peer, request)
+            .ok_or_else(|| Status::invalid_argument("the blocks are malformed, or too many"))?;
+        // A region that was rolled back lacks its newest blocks, and would discard exactly those.
+        if !update.discard.is_empty() && self.is_rolled_back(&peer, request) {
+            update.discard.clear();
+        }
+        if !(update.store.is_empty() && update.discard.is_empty()) {
+            let proposal = Proposal {
+                time: (self.clock)(),
+                principal: None,
+                request: None,
+                guard: Guard::default(),
+                command: Command::UpdatePeerBlocks(update),
+            };
+            let applied = self.region.propose(proposal, deadline).await;
+            let reply = applied
+                .map_err(|error| Status::unavailable(error.to_string()))?
+                .reply;
+            reply.map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;
+            state = self.confirmed_state(deadline).await?;
+        }
+        let present = state
+            .peer_blocks(&peer.name)
+            .filter(|copy| copy.incarnation == peer.incarnation);
+        let former = state.former_blocks_of(&peer).take(BLOCKS_PER_COMMAND_MAX);
+        Ok(pb::CopyBlocksResponse {
+            tags: present.map(|copy| copy.tag.to_vec()).collect(),
+            former: former.map(|copy| encode_copy(copy)).collect(),
+        })
+    }
+
+    fn is_rolled_back(&self, peer: &PeerRegion, request: &pb::CopyBlocksRequest) -> bool {
+        let shown = Reach::from(&request.reach.clone().unwrap_or_default());
+        let seen = Seen::recall(self.region.as_ref(), &peer.name);
+        seen.of(peer)
+            .is_some_and(|known| shown.is_of_an_old_copy(&known.into()))
+    }
+}
+
+fn decode_update(peer: &PeerRegion, request: &pb::CopyBlocksRequest) -> Option<UpdatePeerBlocks> {
+    if request.store.len().max(request.discard.len()) > BLOCKS_PER_COMMAND_MAX {
+        return None;
+    }
+    let store = request.store.iter().map(|copy| decode_copy(&peer.name, copy));
+    let discard = request
+        .discard
+        .iter()
+        .map(|tag| BlockTag::try_from(tag.as_slice()).ok());
+    Some(UpdatePeerBlocks {
+        region: peer.name.clone(),
+        store: store.collect::<Option<_>>()?,
+        discard: discard.collect::<Option<_>>()?,
+    })
+}

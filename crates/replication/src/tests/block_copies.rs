@@ -1,0 +1,120 @@
+//! A peer stores a copy of a region's blocks, but can neither forge blocks nor lose them to a rollback.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kms_domain::Command;
+use kms_domain::command::{RaiseFeatureLevel, UpdatePeerBlocks};
+use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
+use kms_domain::identity::{Block, IdentityId};
+use kms_domain::peer_blocks::PeerBlock;
+use kms_domain::vocabulary::Timestamp;
+use kms_proto::internal::replication::v1 as pb;
+use prost::Message;
+
+use super::fixture::{TestDial, TestRegion, account_id, clock};
+use crate::{Handle, Limits, LocalRegion, Options, start};
+
+const LIVE: &str = "https://live";
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn block(account: u32) -> Block {
+    Block {
+        of: IdentityId::Account(account_id(account)),
+        reason: "INC-4211".to_owned(),
+        operator: "carol".to_owned(),
+        since: Timestamp(1),
+    }
+}
+
+fn region(name: &str) -> Arc<TestRegion> {
+    let region = TestRegion::new(name);
+    let level = PEER_BLOCKS_LEVEL;
+    region
+        .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
+        .unwrap();
+    region
+}
+
+/// Pairs the regions, and starts a driver for `source` that copies only on request.
+async fn connect(source: &Arc<TestRegion>, peer: &Arc<TestRegion>) -> Handle {
+    source.pin(peer, &[LIVE]);
+    peer.pin(source, &["https://us"]);
+    source.lead(false);
+    let dial = Arc::new(TestDial::default());
+    dial.set(LIVE, peer.serve(source).await);
+    start(Options {
+        witness: None,
+        region: Arc::clone(source) as Arc<dyn LocalRegion>,
+        key_ring: Arc::new(source.keys.clone()),
+        dial,
+        clock: clock(),
+        limits: Limits::default(),
+    })
+}
+
+fn copies(peer: &TestRegion, of: &TestRegion) -> usize {
+    peer.state().peer_blocks(&of.row().name).count()
+}
+
+#[tokio::test]
+async fn forged_copy_is_discarded_and_not_enforced() {
+    let (former, restored, peer) = (region("us-east-1"), region("us-east-1"), region("eu-west-1"));
+    peer.pin(&former, &["https://us"]);
+    let forged = PeerBlock {
+        region: former.row().name.clone(),
+        tag: [7; 32],
+        incarnation: former.row().incarnation,
+        block: block(1),
+    };
+    peer.apply(Command::UpdatePeerBlocks(UpdatePeerBlocks {
+        region: forged.region.clone(),
+        store: vec![forged],
+        discard: Vec::new(),
+    }))
+    .unwrap();
+    let handle = connect(&restored, &peer).await;
+    assert!(handle.copy_blocks_to_peers(PATIENCE).await.is_empty());
+    assert_eq!(
+        (restored.state().blocks().len(), copies(&peer, &restored)),
+        (0, 0)
+    );
+    handle.shutdown().await;
+}
+
+#[tokio::test]
+async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
+    let (source, peer) = (region("us-east-1"), region("eu-west-1"));
+    let handle = connect(&source, &peer).await;
+    let old_disks = source.disks();
+    for account in 1..=300 {
+        source.create_account(account);
+        source
+            .apply(Command::BlockIdentity(Box::new(block(account))))
+            .unwrap();
+    }
+    assert!(handle.copy_blocks_to_peers(PATIENCE).await.is_empty());
+    assert_eq!((peer.state().blocks().len(), copies(&peer, &source)), (0, 300));
+
+    let seen = pb::SeenLog {
+        life: source.row().incarnation.0.to_vec(),
+        reach: Some(pb::LogReach {
+            log_index: source.applied_index(),
+            ..Default::default()
+        }),
+    };
+    peer.note_seen(&source.row().name, seen.encode_to_vec())
+        .await
+        .unwrap();
+    source.apply(Command::UnblockIdentity(block(1).of)).unwrap();
+    assert!(handle.copy_blocks_to_peers(PATIENCE).await.is_empty());
+    assert_eq!(copies(&peer, &source), 299);
+
+    source.run_on(old_disks);
+    assert_eq!(
+        handle.copy_blocks_to_peers(PATIENCE).await,
+        [peer.row().name.clone()]
+    );
+    assert_eq!(copies(&peer, &source), 299);
+    handle.shutdown().await;
+}
