@@ -3,6 +3,8 @@
 //! Each node's data folder is a file system of a set size, which the test fills to the last block, and again whenever a block
 //! becomes free.
 
+mod revocations;
+
 use crate::backups::{keep_backups, kmsd, plan_first, restore_on};
 use crate::support::{CALL, any_kms, create_key, describe, encrypt, log_lines, same_state_hash};
 use anyhow::Context;

@@ -4,13 +4,12 @@
 //! A proposal needs room on a majority. One node with a full disk stops nobody: it gives up the lead, and falls behind when
 //! what it keeps aside is used up. When a majority has only that, what takes rights away is accepted and nothing else.
 
+mod revocations;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kms_domain::Command;
-use kms_domain::command::{SetAccessKeyStatus, SetAccountStatus};
-use kms_domain::identity::{AccessKeyStatus, AccountStatus};
-use kms_domain::multi_region::IdentityRecord;
 use kms_proto::internal::raft::v1 as pb;
 use kms_proto::protocol_text::disk_full;
 use kms_storage::Writable;
@@ -71,14 +70,22 @@ impl Core {
         }
         let accepted = match majority {
             Writable::Everything => return Ok(()),
-            Writable::KeptAside if takes_rights_away(proposal) => return Ok(()),
-            Writable::KeptAside => "only changes that take rights away are accepted",
+            Writable::KeptAside if self.may_use_reserve(proposal) => return Ok(()),
+            Writable::KeptAside => {
+                "only deletions, removals, policy changes and other revocations are accepted"
+            }
             Writable::Accepted | Writable::Membership => "nothing can be changed",
         };
         let full = names_of_full(&disks);
         Err(Attempt::DiskFull(disk_full(&format!(
             "{full}; until there is space {accepted}"
         ))))
+    }
+
+    fn may_use_reserve(&self, proposal: &Bytes) -> bool {
+        let view = Arc::clone(&self.views.borrow());
+        let proposal = kms_encoding::decode_proposal(proposal);
+        proposal.is_ok_and(|proposal| revocations::may_use_reserve(&view.state, &proposal.command))
     }
 
     /// Lets another node lead that has more room, the one whose log is the longest.
@@ -134,35 +141,6 @@ fn writable_by_majority(membership: &StoredMembership, disks: &Disks) -> Writabl
     };
     let sets = membership.membership().get_joint_config().iter();
     sets.filter_map(of_set).min().unwrap_or(Writable::Everything)
-}
-
-/// What must be possible while a disk is full: to end what somebody may do, and to let time go on, which ends the rest.
-fn takes_rights_away(proposal: &Bytes) -> bool {
-    let Ok(proposal) = kms_encoding::decode_proposal(proposal) else {
-        return false;
-    };
-    match proposal.command {
-        Command::Pulse(_)
-        | Command::DisableKey(_)
-        | Command::ScheduleKeyDeletion(_)
-        | Command::DeleteImportedKeyMaterial(_)
-        | Command::DeleteAlias(_)
-        | Command::UntagResource(_)
-        | Command::UnpairRegion(_)
-        | Command::DeleteAccount(_)
-        | Command::DeleteAccessKey(_)
-        | Command::EndGrant(_)
-        | Command::BlockIdentity(_)
-        | Command::SetAccountStatus(SetAccountStatus { enabled: false, .. })
-        | Command::SetAccessKeyStatus(SetAccessKeyStatus { enabled: false, .. }) => true,
-        Command::PutIamResource(row) => row.deleted,
-        Command::AcceptIdentity(shipment) => match &shipment.record {
-            IdentityRecord::Account(account) => account.status != AccountStatus::Active,
-            IdentityRecord::AccessKey(key) => key.status != AccessKeyStatus::Active,
-            IdentityRecord::IamResource(row) => row.deleted,
-        },
-        _ => false,
-    }
 }
 
 #[cfg(test)]

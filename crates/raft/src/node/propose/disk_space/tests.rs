@@ -2,8 +2,8 @@ use std::collections::BTreeSet;
 
 use kms_domain::command::{SetAccessKeyStatus, UpdateKeyDescription};
 use kms_domain::key::KeyName;
-use kms_domain::vocabulary::{KeyId, Timestamp};
-use kms_domain::{Guard, Proposal};
+use kms_domain::vocabulary::KeyId;
+use kms_domain::{Command, State};
 
 use super::*;
 use crate::type_config::{Member, Membership};
@@ -86,15 +86,7 @@ fn what_takes_rights_away_is_told_from_what_gives_them() {
         (access_key(true), false),
     ];
     for (command, expected) in cases {
-        let text = format!("{command:?}");
-        let proposal = Proposal {
-            time: Timestamp(1),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command,
-        };
-        let bytes = crate::encoding::encode_proposal(&proposal);
-        assert_eq!(takes_rights_away(&bytes), expected, "{text}");
+        let accepted = revocations::may_use_reserve(&State::default(), &command);
+        assert_eq!(accepted, expected, "{command:?}");
     }
 }

@@ -1,0 +1,79 @@
+//! The commands that a region with full disks still accepts, and writes to its reserved space.
+
+use kms_domain::command::{SetAccessKeyStatus, SetAccountStatus};
+use kms_domain::council::Motion;
+use kms_domain::iam::IamResource;
+use kms_domain::identity::{AccessKeyStatus, AccountStatus};
+use kms_domain::multi_region::{IdentityRecord, ShipmentBody};
+use kms_domain::{Command, State};
+
+/// Whether the command deletes, removes or disables something, changes a policy, or completes such a change.
+///
+/// Policies are not compared: any change of one may revoke a permission.
+pub(super) fn may_use_reserve(state: &State, command: &Command) -> bool {
+    let dismisses = |motion: &Motion| motion.members.len() < state.council().len();
+    match command {
+        // Log time ends waiting periods and expires key material.
+        Command::Pulse(_)
+        | Command::DisableKey(_)
+        | Command::DisableKeyRotation(_)
+        | Command::ScheduleKeyDeletion(_)
+        | Command::DeleteImportedKeyMaterial(_)
+        | Command::PutKeyPolicy(_)
+        | Command::DeleteAlias(_)
+        | Command::UntagResource(_)
+        | Command::EndGrant(_)
+        | Command::DeleteAccount(_)
+        | Command::DeleteAccessKey(_)
+        | Command::SetAccountStatus(SetAccountStatus { enabled: false, .. })
+        | Command::SetAccessKeyStatus(SetAccessKeyStatus { enabled: false, .. })
+        | Command::BlockIdentity(_)
+        | Command::UnblockIdentity(_)
+        | Command::UpdatePeerBlocks(_)
+        | Command::RestoreBlocks(_)
+        | Command::UnpairRegion(_)
+        | Command::AbandonReplicas(_)
+        | Command::ExcludeReplicas(_)
+        // The provider may have withdrawn a signing key.
+        | Command::PutProviderKeys(_)
+        // It fences a region that was rolled back.
+        | Command::NoteDoubt(_)
+        // Without its receipt, a revocation is never confirmed and is shipped again and again.
+        | Command::NoteReceipt(_)
+        | Command::NoteIdentityReceipt(_)
+        // A promise does not show yet whether the resolution dismisses a region.
+        | Command::PledgeBallot(_) => true,
+        Command::VoteForMotion(vote) => dismisses(&vote.motion),
+        Command::AdoptResolution(resolution) => dismisses(&resolution.motion),
+        Command::LinkKey(link) => !link.links,
+        Command::SettleAside(settle) => !settle.adopts,
+        Command::PutIamResource(row) => state.iam_resource(&row.id).is_some_and(|held| {
+            // A stale revision is refused when it is applied, and the caller's node then decides again.
+            row.deleted || row.revision != held.revision || adds_only_policies(held, row)
+        }),
+        // A shipped record is the sum of all changes since the last one, so any update may contain a
+        // revocation.
+        Command::AcceptIdentity(shipment) => match &shipment.record {
+            IdentityRecord::Account(account) => account.status != AccountStatus::Active,
+            IdentityRecord::AccessKey(key) => key.status != AccessKeyStatus::Active,
+            IdentityRecord::IamResource(row) => row.deleted || state.iam_resource(&row.id).is_some(),
+        },
+        Command::AcceptShipment(shipment) => {
+            state.key(&shipment.key).is_some() || !matches!(shipment.body, ShipmentBody::Record { .. })
+        }
+        _ => false,
+    }
+}
+
+/// Whether `new` only removes from `old`, apart from its policies, its session limit and a provider's keys.
+fn adds_only_policies(old: &IamResource, new: &IamResource) -> bool {
+    let providers = new.provider.as_ref().zip(old.provider.as_ref());
+    (&new.name, &new.path) == (&old.name, &old.path)
+        && (new.description.is_empty() || new.description == old.description)
+        && new
+            .tags
+            .iter()
+            .all(|(key, value)| old.tags.get(key) == Some(value))
+        && new.groups.is_subset(&old.groups)
+        && providers.is_none_or(|(new, old)| new.client_ids.is_subset(&old.client_ids))
+}
