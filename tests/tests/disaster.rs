@@ -4,6 +4,8 @@
 mod cut_off;
 mod excluded;
 mod glass;
+mod reports;
+mod returning;
 
 pub(crate) use glass::{add_operator, two_operators};
 
@@ -221,7 +223,12 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
     let foretold = until("a dry run that leaves the log unchanged", SETTLED, || async {
         let before = cluster.same_state_hash(HEIR, SETTLED).await?;
-        let foretold = disaster(&cluster, HEIR, &[&ask[..], &["--dry-run"]].concat()).unwrap();
+        let foretold = disaster(
+            &cluster,
+            HEIR,
+            &[&ask[..], &["--dry-run", "--although-it-answers"]].concat(),
+        )
+        .unwrap();
         let after = cluster.same_state_hash(HEIR, SETTLED).await?;
         anyhow::ensure!(before == after, "the state went from {before:?} to {after:?}");
         Ok(foretold)

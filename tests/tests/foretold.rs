@@ -75,7 +75,11 @@ async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
         }
         cluster.kill_all(&cluster.nodes_of(LOST))?;
         let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
-        let foretold = disaster(&cluster, HEIR, &[&ask[..], &["--dry-run"]].concat())?;
+        let foretold = disaster(
+            &cluster,
+            HEIR,
+            &[&ask[..], &["--dry-run", "--although-it-answers"]].concat(),
+        )?;
         let told = foretold["Keys"].as_array().context("a list")?;
         let mut told: BTreeMap<&str, &str> = told
             .iter()
@@ -123,7 +127,10 @@ async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
             Ok(())
         })
         .await?;
-        disaster(&cluster, HEIR, &["give-back", LOST, "--yes"])?;
+        until("all keys to be given back", SETTLED, || async {
+            disaster(&cluster, HEIR, &["give-back", LOST, "--yes"])
+        })
+        .await?;
     }
     figure(
         "losses and returns",

@@ -27,3 +27,9 @@ pub(crate) fn confirm(question: &str, assumed: bool) -> Result<(), Failure> {
         Err(Failure::NotConfirmed)
     }
 }
+
+/// Whether to ask, for a command that was released without a question: scripts have no terminal and no
+/// `--yes`.
+pub(crate) fn is_interactive(yes: bool) -> bool {
+    !yes && io::stdin().is_terminal()
+}

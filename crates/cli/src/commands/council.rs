@@ -8,7 +8,8 @@ use kms_proto::admin::v1::{
 use serde_json::{Value, json};
 
 use super::refound::Refound;
-use crate::connection::Repeat;
+use crate::confirm::{confirm, is_interactive};
+use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -41,6 +42,9 @@ pub(crate) enum CouncilCommand {
         /// repeats the command with the approval
         #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
         break_glass: Option<String>,
+        /// Do not ask. Without a terminal it never asks
+        #[arg(long)]
+        yes: bool,
     },
     /// Found the council anew after all its regions were restored from backups, each paired anew with all others
     Refound(Refound),
@@ -84,11 +88,7 @@ impl CouncilCommand {
                 let send = async |channel, request| AdminClient::new(channel).form_council(request).await;
                 connection.call(Repeat::Safe, request, send).await?.council
             }
-            Self::Status | Self::Refound(_) => {
-                let request = GetCouncilRequest {};
-                let send = async |channel, request| AdminClient::new(channel).get_council(request).await;
-                connection.call(Repeat::Reads, request, send).await?.council
-            }
+            Self::Status | Self::Refound(_) => get_council(&connection).await?,
             Self::Admit { region, why } => {
                 let request = AdmitToCouncilRequest {
                     region: region.clone(),
@@ -101,7 +101,13 @@ impl CouncilCommand {
                 region,
                 why,
                 break_glass,
+                yes,
             } => {
+                // A request for an approval changes nothing.
+                if is_interactive(*yes) && break_glass.as_deref() != Some("") {
+                    let council = get_council(&connection).await?;
+                    confirm(&dismissal_warning(council, region, break_glass.is_some()), false)?;
+                }
                 let request = DismissFromCouncilRequest {
                     region: region.clone(),
                     reason: why.reason.clone(),
@@ -120,6 +126,33 @@ impl CouncilCommand {
         };
         show(session, council)
     }
+}
+
+async fn get_council(connection: &Connection) -> Result<Option<Council>, Failure> {
+    let send = async |channel, request| AdminClient::new(channel).get_council(request).await;
+    Ok(connection
+        .call(Repeat::Reads, GetCouncilRequest {}, send)
+        .await?
+        .council)
+}
+
+fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost: bool) -> String {
+    let members = council.unwrap_or_default().members;
+    let is_live = members
+        .iter()
+        .any(|member| member.region == region && member.problem.is_none());
+    let live = match is_live {
+        true => format!("Warning: {region} is running and answers. "),
+        false => String::new(),
+    };
+    let who = match dismisses_all_lost {
+        true => format!("{region} and every other lost region leave"),
+        false => format!("{region} leaves"),
+    };
+    format!(
+        "{live}{who} the council: a dismissed region does not vote, and its keys cannot fail over. A region that is \
+         dismissed while it is lost can never return with its old disks."
+    )
 }
 
 /// What a first operator is told where two are needed.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::council::to_be_repeated;
 use super::drill::Drill;
-use super::undone::{self, GiveBack, Settle, Which};
+use super::undone::{self, Discard, GiveBack, Settle, Which};
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -42,12 +42,12 @@ pub(crate) enum DisasterCommand {
     Status,
     /// Give way to another region after one was named lost with --break-glass; run it in the region that gives way
     Settle(Settle),
-    /// List changes of keys that this region had told nobody when it was lost, and that are undone
+    /// List what a loss or a restore of this region has undone, or may have
     Review(Page),
     /// Ask for undone changes again; the keys must have been given back
     Adopt(Which),
     /// Let undone changes go
-    Discard(Which),
+    Discard(Discard),
     /// Move the primary roles back that came here when another region was lost
     GiveBack(GiveBack),
     /// Try it while all is well: a real promotion, the return, and the keys given back; says how long each took
@@ -63,7 +63,7 @@ pub(crate) struct Promote {
     /// Why, at most 256 characters; it is kept for ever
     #[arg(long, default_value = "")]
     reason: String,
-    /// Change nothing, and show who would take how many keys
+    /// Change nothing, and show who would take how many keys; fails where the real command would be refused
     #[arg(long)]
     dry_run: bool,
     /// Go on only if this is still the newest resolution, as a dry run has shown it
@@ -161,7 +161,7 @@ impl DisasterCommand {
             Self::Settle(settle) => settle.run(session).await,
             Self::Review(page) => undone::review(session, page).await,
             Self::Adopt(which) => undone::settle(session, which, true).await,
-            Self::Discard(which) => undone::settle(session, which, false).await,
+            Self::Discard(discard) => discard.run(session).await,
             Self::GiveBack(give_back) => give_back.run(session).await,
         }
     }

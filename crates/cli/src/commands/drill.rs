@@ -188,9 +188,11 @@ impl Drilling<'_> {
             // A key goes back once the region has acknowledged all of it; one that is disabled never does.
             let mut left = None;
             let all_go = async || {
-                let (moving, stay) = give_back(&admin, lost).await?;
-                given_back += moving;
-                match left.insert(stay).is_empty() {
+                let outcome = give_back(&admin, lost).await?;
+                given_back += outcome.moving;
+                left = Some(outcome.refused.iter().map(crate::json::of).collect::<Vec<_>>());
+                // Offering a declined key again would not change the region's answer.
+                match outcome.refused.len() as u64 == outcome.declined {
                     true => Ok(()),
                     false => Err(Failure::NotYet(String::new())),
                 }

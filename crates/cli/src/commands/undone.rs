@@ -5,13 +5,14 @@ use std::time::Duration;
 use clap::Args;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
-    GiveBackKeysRequest, ListUndoneChangesRequest, SettleLossRequest, SettleUndoneChangesRequest,
-    UndoneChanges,
+    GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest, SettleLossRequest,
+    SettleUndoneChangesRequest, UndoneChanges,
 };
 use serde_json::{Value, json};
 
 use super::replication::REFUSED;
-use crate::confirm::confirm;
+use super::restored_access;
+use crate::confirm::{confirm, is_interactive};
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::Column;
@@ -34,6 +35,16 @@ pub(crate) struct Which {
     /// All that `kmsctl disaster review` shows
     #[arg(long, conflicts_with = "keys")]
     all: bool,
+}
+
+/// Arguments of `kmsctl disaster discard`.
+#[derive(Args, Debug)]
+pub(crate) struct Discard {
+    #[command(flatten)]
+    which: Which,
+    /// Do not ask. Without a terminal it never asks
+    #[arg(long)]
+    yes: bool,
 }
 
 /// Arguments of `kmsctl disaster give-back`.
@@ -69,9 +80,11 @@ pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure
     let answer = fetch(session, page).await?;
     output::print(session.format(), &answer, || {
         let rows: Vec<Value> = pages::rows(&answer, "Keys").iter().map(in_words).collect();
-        match rows.is_empty() {
-            true => "nothing was undone, or all of it is settled".to_owned(),
-            false => output::list(&rows, UNDONE),
+        match (rows.is_empty(), restored_access::report(&answer)) {
+            (true, None) => "nothing was undone, or all of it is settled".to_owned(),
+            (true, Some(report)) => report,
+            (false, None) => output::list(&rows, UNDONE),
+            (false, Some(report)) => format!("{}\n\n{report}", output::list(&rows, UNDONE)),
         }
     })
 }
@@ -155,6 +168,19 @@ pub(crate) async fn settle(session: &Session, which: &Which, adopt: bool) -> Res
     })
 }
 
+impl Discard {
+    /// Forgets rolled-back changes.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if is_interactive(self.yes) {
+            confirm(
+                "The rolled-back changes are forgotten, and cannot be adopted afterwards.",
+                false,
+            )?;
+        }
+        settle(session, &self.which, false).await
+    }
+}
+
 impl Settle {
     /// Has this region take over what the other one has decided.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
@@ -176,41 +202,61 @@ impl Settle {
 }
 
 impl GiveBack {
-    /// Begins the moves of all keys that came from the region.
+    /// Moves all keys that came from the region, and fails unless all have arrived.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let region = &self.region;
         let question =
             format!("The primary roles that came here when {region} was lost will move back to it.");
         confirm(&question, self.yes)?;
         let connection = session.admin(GIVE_BACK_TIMEOUT)?;
-        let (moving, refused) = give_back(&connection, region).await?;
-        let value = json!({ "Moving": moving, "Refused": refused });
+        let outcome = give_back(&connection, region).await?;
+        let value = message::of(&outcome);
         output::print(session.format(), &value, || {
-            let begun = format!("{moving} keys move to {region}");
-            match refused.is_empty() {
-                true => begun,
-                false => format!(
-                    "{begun}; these stay for now:\n\n{}",
-                    output::list(&refused, REFUSED)
+            let done = match outcome.moved {
+                Some(moved) => format!("{moved} keys moved to {region}"),
+                None => format!("{} keys move to {region}", outcome.moving),
+            };
+            match pages::rows(&value, "Refused") {
+                [] => done,
+                refused => format!(
+                    "{done}; these stay for now:\n\n{}",
+                    output::list(refused, REFUSED)
                 ),
             }
-        })
+        })?;
+        match (outcome.unfinished, outcome.refused.len()) {
+            (0, 0) => Ok(()),
+            (0, staying) => Err(Failure::PartlyDone(format!(
+                "{staying} keys did not move to {region}: fix the reasons shown, and repeat the command"
+            ))),
+            (unfinished, _) => Err(Failure::NotYet(format!(
+                "{region} has neither accepted nor declined {unfinished} keys yet: repeat the command"
+            ))),
+        }
     }
 }
 
-/// Begins the moves; gives how many, and the keys that stay with their reasons.
-pub(super) async fn give_back(connection: &Connection, region: &str) -> Result<(u64, Vec<Value>), Failure> {
-    let (mut moving, mut refused, mut marker) = (0, Vec::new(), None);
+/// Moves all keys, and returns the sum of the responses.
+pub(super) async fn give_back(
+    connection: &Connection,
+    region: &str,
+) -> Result<GiveBackKeysResponse, Failure> {
+    let mut sum = GiveBackKeysResponse::default();
     loop {
-        let region = region.to_owned();
-        let request = GiveBackKeysRequest { region, marker };
+        let request = GiveBackKeysRequest {
+            region: region.to_owned(),
+            marker: sum.next_marker.take(),
+        };
         let send = async |channel, request| AdminClient::new(channel).give_back_keys(request).await;
-        let answer = connection.call(Repeat::Safe, request, send).await?;
-        moving += answer.moving;
-        refused.extend(answer.refused.iter().map(message::of));
-        marker = answer.next_marker;
-        if marker.is_none() {
-            return Ok((moving, refused));
+        let page = connection.call(Repeat::Safe, request, send).await?;
+        sum.moving += page.moving;
+        sum.moved = page.moved.map(|moved| moved + sum.moved.unwrap_or(0));
+        sum.unfinished += page.unfinished;
+        sum.declined += page.declined;
+        sum.refused.extend(page.refused);
+        sum.next_marker = page.next_marker;
+        if sum.next_marker.is_none() {
+            return Ok(sum);
         }
     }
 }

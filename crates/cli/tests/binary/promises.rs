@@ -417,7 +417,9 @@ fn keys_are_given_back_and_replicas_excluded() {
     let (regions, _node) = one_node(Behaviour::Serve);
     let unconfirmed = regions.kmsctl(&["disaster", "give-back", "us-east-1"], b"");
     assert_eq!(code(&unconfirmed), 2, "without a terminal it wants --yes");
-    let begun = stdout(&regions.kmsctl(&["disaster", "give-back", "us-east-1", "--yes"], b""));
+    let begun = regions.kmsctl(&["disaster", "give-back", "us-east-1", "--yes"], b"");
+    assert_eq!(code(&begun), 5, "a key stays");
+    let begun = stdout(&begun);
     let excluded = stdout(&regions.kmsctl(&["replication", "exclude", "us-east-1"], b""));
     for (shown, text) in [
         (&begun, "1198 keys move to us-east-1"),

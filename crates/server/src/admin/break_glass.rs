@@ -37,6 +37,17 @@ impl Glass {
             _ => motion,
         }
     }
+
+    /// The motion as it will be proposed, with a placeholder for an operator who has yet to approve it.
+    pub(super) fn preview(&self, motion: Motion) -> Motion {
+        match self {
+            Self::Approval(_) => Motion {
+                second_operator: Some("(second operator)".to_owned()),
+                ..motion
+            },
+            _ => self.sign(motion),
+        }
+    }
 }
 
 impl Operating {

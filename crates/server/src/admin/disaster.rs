@@ -9,9 +9,10 @@ use super::council::{VOTES_PATIENCE, member, no_resolution, of_this_region, own_
 use super::fold::time;
 use super::operating::Operating;
 use crate::errors::OperationError;
-use kms_domain::council::{CouncilMember, Motion};
+use kms_domain::council::{CouncilMember, Motion, validate_motion};
 use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL};
 use kms_domain::key::KeyName;
+use kms_domain::new_life::Awaits;
 use kms_domain::rows::{Account, AccountStatus};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
@@ -45,13 +46,21 @@ impl Operating {
         let state = &view.state;
         let planned = self.plan(state, &request, &named, first.as_ref());
         let Succession { lost, order } = planned.map_err(no_resolution)?;
-        let given = request.break_glass.as_deref().filter(|_| !request.dry_run);
-        let glass = self.glass(state, &lost_regions(&lost), given);
+        let mut resolution = state.newest_resolution().map_or(0, |newest| newest.number);
+        let glass = self.glass(state, &lost_regions(&lost), request.break_glass.as_deref());
         let glass = glass.map_err(no_resolution)?;
-        if let Glass::Approval(approval) = glass {
+        if let Some(motion) = self
+            .motion(state, &request, &lost, &order, resolution)
+            .map_err(no_resolution)?
+        {
+            validate_motion(state, &glass.preview(motion))?;
+        }
+        if let Glass::Approval(approval) = &glass
+            && !request.dry_run
+        {
             return Ok(v1::PromoteAfterLossResponse {
-                resolution: state.newest_resolution().map_or(0, |newest| newest.number),
-                approval: Some(approval),
+                resolution,
+                approval: Some(approval.clone()),
                 ..Default::default()
             });
         }
@@ -63,16 +72,15 @@ impl Operating {
                 "{silent} does not answer: wait for it, or name it lost, too"
             ))));
         }
-        let mut resolution = state.newest_resolution().map_or(0, |newest| newest.number);
+        let is_done = named.iter().all(|region| state.is_away(region)) && outlook.copies.is_empty();
+        if is_done && !request.readmits && matches!(glass, Glass::Whole) {
+            return Err(no_resolution(CouncilError::Refused(format!(
+                "resolution {} has named {} already, and no key waits for a primary: nothing is left to do",
+                state.generation(),
+                names(&named)
+            ))));
+        }
         if !request.dry_run {
-            let is_done = named.iter().all(|region| state.is_away(region)) && outlook.copies.is_empty();
-            if is_done && !request.readmits && matches!(glass, Glass::Whole) {
-                return Err(no_resolution(CouncilError::Refused(format!(
-                    "resolution {} has named {} already, and no key waits for a primary: nothing is left to do",
-                    state.generation(),
-                    names(&named)
-                ))));
-            }
             let decided = self.replication.resolve(
                 |state| {
                     let motion = self.motion(state, &request, &lost, &order, resolution)?;
@@ -160,6 +168,9 @@ impl Operating {
         }
         let members = members_after(state, request)?;
         let own = own_name(state)?;
+        if state.awaits() == Some(Awaits::NewLife) {
+            return refuse(format!("{own} is fenced, and does not vote: {}", Awaits::NewLife));
+        }
         if request.readmits && named.len() != 1 {
             return refuse("one region is readmitted at a time".into());
         }
@@ -197,7 +208,6 @@ impl Operating {
         if let Some(region) = named.iter().find(|region| self.answers(region))
             && !request.although_it_answers
             && !request.readmits
-            && !request.dry_run
         {
             return refuse(format!(
                 "{region} answers: move its keys with `kmsctl promote`, or give --although-it-answers"
@@ -209,7 +219,7 @@ impl Operating {
         let mut lost: BTreeSet<&RegionName> = away.chain(named).collect();
         let up = members.len() - lost.len();
         let is_majority = up * 2 > members.len();
-        if !is_majority && request.break_glass.is_none() && !request.dry_run {
+        if !is_majority && request.break_glass.is_none() {
             return refuse(format!(
                 "{up} of {} regions would be left, which is no majority: wait until another one answers, or see --break-glass",
                 members.len()

@@ -8,7 +8,7 @@ use super::disaster::ANSWERS_WITHIN;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::State;
-use kms_domain::council::{CouncilMember, Motion};
+use kms_domain::council::{CouncilMember, Motion, validate_motion};
 use kms_domain::feature_level::FOUNDING_LEVEL;
 use kms_domain::vocabulary::RegionName;
 use kms_proto::admin::v1;
@@ -38,13 +38,19 @@ impl Operating {
         let founding = self.founding(&view.state, &without, first.as_ref());
         let founding = founding.map_err(no_resolution)?;
         let told = told(&view.state, &founding);
+        let names: Vec<&str> = founding.founders.iter().map(RegionName::as_str).collect();
+        let subject = format!("refound-{}", names.join(","));
+        // A dry run predicts the command of two operators, which is the only one that can succeed.
+        let given = request.break_glass.as_deref().or(request.dry_run.then_some(""));
+        let glass = self.glass(&view.state, &subject, given).map_err(no_resolution)?;
+        if !matches!(glass, Glass::Whole) {
+            let motion = self.motion_to_refound(&view.state, &founding, &request.reason);
+            validate_motion(&view.state, &glass.preview(motion))?;
+        }
         if request.dry_run {
             return Ok(told);
         }
-        let names: Vec<&str> = founding.founders.iter().map(RegionName::as_str).collect();
-        let subject = format!("refound-{}", names.join(","));
-        let glass = self.glass(&view.state, &subject, request.break_glass.as_deref());
-        let glass = match glass.map_err(no_resolution)? {
+        let glass = match glass {
             Glass::Approval(approval) => {
                 return Ok(v1::RefoundCouncilResponse {
                     approval: Some(approval),

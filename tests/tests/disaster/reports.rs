@@ -1,0 +1,187 @@
+//! Failover commands report what happened, dry runs predict it, and a dismissal is confirmed first.
+
+use super::*;
+use crate::support::kmsctl_json;
+use kms_tests::summary::skipped;
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+/// Asserts that a promotion and its dry run are both refused with `reason`.
+fn both_are_refused(cluster: &Cluster, arguments: &[&str], reason: &str) {
+    for mode in ["--dry-run", "--yes"] {
+        let outcome = disaster(cluster, HEIR, &[&["promote", mode], arguments].concat());
+        let outcome = format!("{outcome:?}");
+        assert!(
+            outcome.starts_with("Err") && outcome.contains(reason),
+            "{mode}: {outcome}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("dry-run", &THREE_REGIONS, 1).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    until("the regions to hear each other", SETTLED, || async {
+        let shown = disaster(&cluster, HEIR, &["promote", "--lost", LOST, "--dry-run"]);
+        anyhow::ensure!(shown.is_err(), "the dry run succeeds for a live region");
+        Ok(())
+    })
+    .await?;
+    both_are_refused(&cluster, &["--lost", LOST], "us-east-1 answers");
+    let lost = ["--lost", LOST, "--although-it-answers"];
+    both_are_refused(&cluster, &[&lost[..], &["--lost", THIRD]].concat(), "no majority");
+    both_are_refused(
+        &cluster,
+        &[&lost[..], &["--reason", &"x".repeat(257)]].concat(),
+        "at most 256 characters",
+    );
+    let alone = ["--lost", THIRD, "--break-glass", "forged"];
+    both_are_refused(
+        &cluster,
+        &[&lost[..], &alone].concat(),
+        "the approval is for something else",
+    );
+    disaster(&cluster, HEIR, &[&["promote", "--dry-run"], &lost[..]].concat())?;
+    kill_and_promote(&cluster)?;
+    both_are_refused(&cluster, &lost, "nothing is left to do");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("give-back", &THREE_REGIONS, 1).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let mut kms = any_kms(&cluster, LOST)?;
+    let (doomed, healthy) = (
+        create_key(&mut kms, true).await?,
+        create_key(&mut kms, true).await?,
+    );
+    for key in [&doomed, &healthy] {
+        replicate(&cluster, LOST, HEIR, key).await?;
+    }
+    cluster.kmsctl(&[
+        "--context",
+        LOST,
+        "keys",
+        "schedule-deletion",
+        &doomed,
+        "--days",
+        "30",
+    ])?;
+    kill_and_promote(&cluster)?;
+    let give_back = || {
+        let mut command = Command::new(&cluster.binaries().kmsctl);
+        command.arg("--config").arg(cluster.kmsctl_config());
+        let output = command
+            .args(["--context", HEIR, "disaster", "give-back", LOST, "--yes"])
+            .output()?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        anyhow::Ok((output.status.code(), text))
+    };
+    until("the region to be known as silent", SETTLED, || async {
+        let peers = cluster.kmsctl(&["--context", HEIR, "council", "status"])?;
+        anyhow::ensure!(peers.contains("did not answer"), "{peers}");
+        Ok(())
+    })
+    .await?;
+    let (code, text) = give_back()?;
+    assert!(
+        code == Some(5) && text.contains("has not returned"),
+        "{code:?} {text}"
+    );
+
+    cluster.start(&NodeName::new(LOST, 1))?;
+    until("the region to follow", SETTLED, || async {
+        let status = disaster(&cluster, HEIR, &["status"])?;
+        anyhow::ensure!(status["Losses"]["Regions"][0]["Returned"] == true, "{status}");
+        for key in [&doomed, &healthy] {
+            anyhow::ensure!(primary(&cluster, LOST, key).await? == HEIR, "{key} does not");
+        }
+        let shipping = kmsctl_json(&cluster, HEIR, &["replication", "status"])?["Keys"].to_string();
+        anyhow::ensure!(!shipping.contains("DirtySince"), "{shipping}");
+        Ok(())
+    })
+    .await?;
+    let (code, text) = give_back()?;
+    assert_eq!(code, Some(5), "{text}");
+    for expected in ["1 keys moved to us-east-1", &doomed, "pending deletion"] {
+        assert!(text.contains(expected), "{text}");
+    }
+    assert_eq!(primary(&cluster, HEIR, &doomed).await?, HEIR);
+    assert_eq!(primary(&cluster, HEIR, &healthy).await?, LOST);
+
+    for command in ["cancel-deletion", "enable"] {
+        cluster.kmsctl(&["--context", LOST, "keys", command, &doomed])?;
+    }
+    let (code, text) = give_back()?;
+    assert!(
+        code == Some(0) && text.contains("1 keys moved"),
+        "{code:?} {text}"
+    );
+    assert_eq!(primary(&cluster, HEIR, &doomed).await?, LOST);
+    cluster.passed();
+    Ok(())
+}
+
+/// Runs `kmsctl` on a pseudo-terminal, types `answer`, and returns the exit code and the screen.
+fn on_terminal(cluster: &Cluster, arguments: &str, answer: &str) -> anyhow::Result<(Option<i32>, String)> {
+    let mut child = Command::new("script")
+        .args(["--quiet", "--return", "--command"])
+        .arg(format!(
+            r#""$KMSCTL" --config "$CONFIG" --context {HEIR} {arguments}"#
+        ))
+        .arg("/dev/null")
+        .env("SHELL", "/bin/sh")
+        .env("KMSCTL", &cluster.binaries().kmsctl)
+        .env("CONFIG", cluster.kmsctl_config())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()?;
+    writeln!(child.stdin.take().context("a pipe")?, "{answer}")?;
+    let output = child.wait_with_output()?;
+    Ok((output.status.code(), String::from_utf8(output.stdout)?))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> {
+    if Command::new("script").arg("--version").output().is_err() {
+        skipped("confirmation on a terminal", "it needs script(1)");
+        return Ok(());
+    }
+    let cluster = TestCluster::start("dismiss", &THREE_REGIONS, 1).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let is_member = || {
+        anyhow::Ok(
+            cluster
+                .kmsctl(&["--context", HEIR, "council", "status"])?
+                .contains(THIRD),
+        )
+    };
+    let dismiss = format!("council dismiss {THIRD}");
+    let (code, screen) = on_terminal(&cluster, &dismiss, "no")?;
+    assert!(
+        code == Some(2) && screen.contains("ap-southeast-1 is running"),
+        "{code:?} {screen}"
+    );
+    assert!(is_member()?);
+    let (code, screen) = on_terminal(&cluster, "disaster discard --all", "no")?;
+    assert!(
+        code == Some(2) && screen.contains("not confirmed"),
+        "{code:?} {screen}"
+    );
+
+    for (arguments, answer) in [(dismiss.clone(), "yes"), (format!("{dismiss} --yes"), "no")] {
+        let (code, screen) = on_terminal(&cluster, &arguments, answer)?;
+        assert!(code == Some(0) && !is_member()?, "{code:?} {screen}");
+        until("the region to be admitted again", SETTLED, || async {
+            cluster.kmsctl(&["--context", HEIR, "council", "admit", THIRD])
+        })
+        .await?;
+    }
+    cluster.kmsctl(&["--context", HEIR, "council", "dismiss", THIRD])?;
+    assert!(!is_member()?);
+    cluster.passed();
+    Ok(())
+}
