@@ -62,6 +62,9 @@ pub(crate) enum Failure {
     /// A condition that `--wait` waited for did not come true in time.
     #[error("{0}")]
     NotYet(String),
+    /// The command ran, but the state of some keys kept it from doing all that was asked.
+    #[error("{0}")]
+    PartlyDone(String),
     /// A local file, or standard input or output, could not be used.
     #[error("{doing}: {source}")]
     Local {
@@ -120,6 +123,7 @@ impl Failure {
                 ..
             } => ExitCode::Denied,
             Self::Unreachable { .. } | Self::NoAnswer { .. } | Self::NotYet(_) => ExitCode::Unavailable,
+            Self::PartlyDone(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
             Self::Local { .. } | Self::Incomplete(_) => ExitCode::Unexpected,
@@ -159,7 +163,7 @@ impl Failure {
             Self::NotYet(_) => Some("`kmsctl replication status` shows what it waits for".to_owned()),
             Self::Usage(_) => Some("`kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
             Self::PolicyProblems(_) => Some("docs/POLICIES.md explains each kind of problem".to_owned()),
-            Self::NotConfirmed | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) => None,
+            Self::NotConfirmed | Self::PartlyDone(_) | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) => None,
         }
     }
 

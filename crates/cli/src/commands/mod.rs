@@ -35,6 +35,7 @@ pub(crate) mod refound;
 pub(crate) mod region;
 pub(crate) mod replicate;
 pub(crate) mod replication;
+mod restored_access;
 pub(crate) mod rotation;
 pub(crate) mod setup;
 pub(crate) mod sign;

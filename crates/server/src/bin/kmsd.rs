@@ -246,6 +246,7 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
         keys,
         node_id,
         has_peers,
+        access_warning,
     } = restored;
     let as_of = jiff::Timestamp::from_millisecond(i64::try_from(as_of.0)?)?;
     writeln!(
@@ -265,6 +266,7 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
              readmit"
         )?,
     }
+    writeln!(out, "\n{access_warning}")?;
     Ok(())
 }
 

@@ -166,6 +166,9 @@ impl AwsApi {
         };
         let (region, now) = (authenticator.region(), authenticator.clock().now());
         let claim = claim_of(&mut parts, protocol, region, now)?;
+        self.service
+            .await_catch_up(Instant::now() + CALL_DURATION_MAX)
+            .await?;
         // Before the body, so that whoever has no access key can make nobody keep one.
         let mut key = authenticator
             .key_of(&claim, Instant::now() + CALL_DURATION_MAX)

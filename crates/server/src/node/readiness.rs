@@ -88,11 +88,19 @@ fn not(reason: &str) -> ReadinessStatus {
 }
 
 /// Keeps `readiness` true to the node, for ever.
-pub(super) async fn follow(node: Node, keyring: Arc<Keyring>, audit: Arc<Audit>, readiness: Readiness) {
+pub(super) async fn follow(
+    node: Node,
+    replication: kms_replication::Handle,
+    keyring: Arc<Keyring>,
+    audit: Arc<Audit>,
+    readiness: Readiness,
+) {
     let mut leadership = node.watch_leadership();
     let mut views = node.watch_views();
     let mut recovering = pin!(recover(&node));
     let mut recovered = false;
+    let mut catching_up = pin!(replication.catch_up());
+    let mut caught_up = false;
     let mut proven = false;
     loop {
         let known = *leadership.borrow_and_update();
@@ -107,6 +115,7 @@ pub(super) async fn follow(node: Node, keyring: Arc<Keyring>, audit: Arc<Audit>,
             quorum: node.hears_quorum(),
             exclusion: node.exclusion().map(|why| why.to_string()),
             recovered,
+            caught_up,
             unrecorded: audit.problem(),
         };
         readiness.set(judge(hearing, &view.state, proof));
@@ -114,6 +123,10 @@ pub(super) async fn follow(node: Node, keyring: Arc<Keyring>, audit: Arc<Audit>,
         let changed = tokio::select! {
             () = &mut recovering, if !recovered => {
                 recovered = true;
+                Ok(())
+            }
+            () = &mut catching_up, if !caught_up => {
+                caught_up = true;
                 Ok(())
             }
             changed = leadership.changed() => changed,
@@ -146,6 +159,8 @@ struct Hearing {
     exclusion: Option<String>,
     /// Whether it has again what it knew before it was started.
     recovered: bool,
+    /// Whether it has finished waiting for the changes that peer regions had for it.
+    caught_up: bool,
     /// Why it can put nothing on record.
     unrecorded: Option<String>,
 }
@@ -171,7 +186,10 @@ fn judge(hearing: Hearing, state: &State, proof: Result<(), String>) -> Readines
     }
     match hearing.leadership.leader {
         None => not("no leader is known"),
-        Some(_) if hearing.quorum && hearing.recovered => ReadinessStatus::Serving,
+        Some(_) if hearing.quorum && hearing.recovered => match hearing.caught_up {
+            true => ReadinessStatus::Serving,
+            false => not("this node has just started, and waits up to 5 s for changes from peer regions"),
+        },
         Some(_) if hearing.quorum => {
             not("this node is still reading what was committed before it was started")
         }
@@ -204,6 +222,7 @@ mod tests {
             quorum,
             exclusion: None,
             recovered: true,
+            caught_up: true,
             unrecorded: None,
         }
     }

@@ -25,7 +25,14 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     let raft = running.raft.clone();
     let keyring = Arc::clone(&running.keyring);
     let audit = Arc::clone(&running.audit);
-    tokio::spawn(readiness::follow(raft, keyring, audit, running.readiness.clone()));
+    let replication = running.replication.clone();
+    tokio::spawn(readiness::follow(
+        raft,
+        replication,
+        keyring,
+        audit,
+        running.readiness.clone(),
+    ));
     tokio::spawn(audit::sign_for_ever(Arc::clone(&running)));
     let certificates = running.tls.all().map(Arc::clone).collect();
     let reload_period = running.config.limits.certificate_reload();

@@ -4,6 +4,7 @@ pub(crate) mod answer;
 pub mod authorization;
 pub mod cache;
 pub mod call;
+mod catch_up;
 pub mod change;
 mod conditions;
 mod confirmation;
@@ -207,6 +208,7 @@ impl Service {
     }
 
     async fn see(&self, deadline: Instant) -> Result<Seen, OperationError> {
+        self.await_catch_up(deadline).await?;
         let view = self.node.read(deadline).await?;
         #[cfg(feature = "faults")]
         let view = crate::planted::read(view);
@@ -252,6 +254,7 @@ impl Service {
         decide: impl Fn(&T) -> Result<Decided, OperationError>,
     ) -> Result<Changed<T>, OperationError> {
         self.rates.count(call)?;
+        self.await_catch_up(call.deadline).await?;
         let wanted = Wanted {
             call,
             request,
@@ -276,6 +279,7 @@ impl Service {
         decide: impl Fn(&T) -> Result<Decided, OperationError>,
     ) -> Result<Changed<T>, OperationError> {
         self.rates.count(call)?;
+        self.await_catch_up(call.deadline).await?;
         let parameters = v1::IamRequest {
             action: String::new(),
             parameters: parameters.clone(),
