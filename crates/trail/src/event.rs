@@ -16,6 +16,9 @@ pub const NOTE: &str = "AwsServiceEvent";
 /// The `eventSource` of notes.
 const TRAIL: &str = "audit.concord-kms";
 
+/// The `eventSource` of calls to STS.
+pub const STS_SOURCE: &str = "sts.amazonaws.com";
+
 /// The version of CloudTrail's form.
 const VERSION: &str = "1.11";
 
@@ -27,6 +30,9 @@ const USUAL_TERMS: usize = 12;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Event<'a> {
+    /// When it happened, if that is not when its line is written. This member must come first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event_time: Option<Cow<'a, str>>,
     /// Of the form.
     pub event_version: Cow<'a, str>,
     /// Who asked.
@@ -75,11 +81,17 @@ pub struct Event<'a> {
     /// The account that asked.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub recipient_account_id: Cow<'a, str>,
+    /// Links the caller's record of a cross-account call to the one that the resource's owner sees.
+    #[serde(rename = "sharedEventID", skip_serializing_if = "Option::is_none")]
+    pub shared_event_id: Option<Cow<'a, str>>,
     /// The same as `management_event`.
     pub event_category: Cow<'a, str>,
     /// What a note says.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_event_details: Option<Box<RawValue>>,
+    /// In the chain of changes, the place that the record had in the main trail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy_of: Option<crate::Link>,
 }
 
 /// What is known of a call beside CloudTrail's form.
@@ -95,7 +107,7 @@ pub struct Additional {
 #[serde(rename_all = "camelCase", default)]
 pub struct Identity<'a> {
     /// `IAMUser`, `AssumedRole`, `WebIdentityUser`, `AWSAccount`; `Operator` for whoever runs the region.
-    #[serde(rename = "type")]
+    #[serde(rename = "type", skip_serializing_if = "str::is_empty")]
     pub kind: Cow<'a, str>,
     /// The unique id of the user or role.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -200,6 +212,8 @@ pub enum Term<'a> {
     ReadOnly(bool),
     /// An event. Found by the time in its id; only what was noted later has an entry of its own.
     Id(&'a str),
+    /// A record in the chain of changes.
+    Copy,
 }
 
 impl Term<'_> {
@@ -217,6 +231,7 @@ impl Term<'_> {
             Self::ReadOnly(true) => (8, "true"),
             Self::ReadOnly(false) => (8, "false"),
             Self::Id(value) => (9, value),
+            Self::Copy => (10, ""),
         };
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         std::iter::once(kind)
@@ -229,7 +244,17 @@ impl Term<'_> {
 const OWN_NOTES: [&str; 2] = ["SegmentBegun", "Checkpoint"];
 
 /// The error code of a call whose node ended before it had an outcome.
-pub(crate) const INTERRUPTED: &str = "OutcomeUnknown";
+pub const INTERRUPTED: &str = "OutcomeUnknown";
+
+/// The error message of such a call.
+pub(crate) const NODE_ENDED: &str = "The node ended before the call had an outcome.";
+
+/// The error codes of a change that may have been made.
+const UNDECIDED: [&str; 3] = [
+    INTERRUPTED,
+    "DependencyTimeoutException",
+    "ServiceUnavailableException",
+];
 
 impl Event<'_> {
     /// An event of which only the form is known.
@@ -275,9 +300,11 @@ impl Event<'_> {
                 terms.push(Term::Account(&resource.account_id));
             }
         }
-        if self.error_code.as_deref() == Some(INTERRUPTED) {
+        let is_copy = self.copy_of.is_some();
+        if self.error_code.as_deref() == Some(INTERRUPTED) || self.is_automatic() || is_copy {
             terms.push(Term::Id(&self.event_id));
         }
+        terms.extend(is_copy.then_some(Term::Copy));
         terms.sort_unstable();
         terms.dedup();
         terms
@@ -286,9 +313,51 @@ impl Event<'_> {
     /// Whether it is one that is looked for.
     pub fn has(&self, term: Term<'_>) -> bool {
         match term {
-            Term::Id(id) => self.event_id == id && self.event_type != INTENT,
+            Term::Id(id) => {
+                let is_owners = || self.owners_event_id().is_some_and(|owners| owners == id);
+                (self.event_id == id || is_owners()) && self.event_type != INTENT
+            }
             term => self.terms().contains(&term),
         }
+    }
+
+    /// Whether it records something that the service did to a key without a call. Every node records those.
+    pub fn is_automatic(&self) -> bool {
+        self.event_type == NOTE && self.user_identity.is_some()
+    }
+
+    /// Whether the call was authorized.
+    pub fn was_allowed(&self) -> bool {
+        self.additional_event_data.as_ref().is_some_and(|data| {
+            let reasons = &data.decided_by;
+            !reasons.is_empty() && reasons.iter().all(|reason| !reason.starts_with("refused"))
+        })
+    }
+
+    /// Whether it records a change that was or may have been made. A caller without permissions cannot cause
+    /// such a record. Services start a session for each of their requests, so sessions do not count.
+    pub(crate) fn is_change(&self) -> bool {
+        let may_be_made = self.error_code.as_deref().is_none_or(|code| {
+            UNDECIDED.contains(&code)
+                && (self.was_allowed() || self.error_message.as_deref() == Some(NODE_ENDED))
+        });
+        may_be_made && !self.read_only && self.event_type != INTENT && self.event_source != STS_SOURCE
+    }
+
+    /// Whether the call concerns a resource of another account, whose owner sees it too.
+    pub fn is_cross_account(&self) -> bool {
+        let is_foreign = |resource: &Resource<'_>| {
+            !resource.account_id.is_empty() && resource.account_id != self.recipient_account_id
+        };
+        self.is_shown_to_owners() && self.resources.iter().any(is_foreign)
+    }
+
+    /// Returns the `eventID` that the resource's owner sees. As in CloudTrail, it differs from the caller's.
+    /// It begins with the same time, by which events are found.
+    pub fn owners_event_id(&self) -> Option<String> {
+        let (time, _) = self.event_id.rsplit_once('-')?;
+        let (_, random) = self.shared_event_id.as_ref()?.rsplit_once('-')?;
+        Some(format!("{time}-{random}"))
     }
 
     /// Whoever owns what a stranger was refused learns nothing of it, as the stranger learns nothing of what is there.
@@ -325,6 +394,9 @@ pub enum Note {
         from: u64,
         /// The last.
         through: u64,
+        /// The file and its damage, if the node was running. `verify` shows which lines are still intact.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<String>,
     },
     /// A part of the last segment cannot be read any more.
     LinesDamaged {
@@ -337,6 +409,9 @@ pub enum Note {
         through: u64,
         /// Its digest, which the first that is left names.
         digest: Digest,
+        /// How far the node's chain of changes went, if it has one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        changes: Option<crate::Head>,
     },
     /// Nothing could be written for a while.
     WritingResumed {
@@ -345,6 +420,31 @@ pub enum Note {
     },
     /// The node has signed its trail.
     Checkpoint(Box<crate::Checkpoint>),
+    /// The region was restored on this node.
+    RegionRestored {
+        /// Its members before.
+        #[serde(rename = "formerNodes")]
+        former_nodes: Vec<u64>,
+        /// The key that signed their trails.
+        #[serde(rename = "formerKey")]
+        former_key: crate::Hex<32>,
+    },
+    /// This node keeps a copy of a former node's trail, up to this line.
+    TrailCopied(crate::Head),
+    /// The copy of a former node's trail was deleted at the end of its retention.
+    CopyExpired {
+        /// The former node.
+        node: u64,
+    },
+    /// An operator has acknowledged that a former node's trail was lost with its disk.
+    LossAcknowledged {
+        /// The former node.
+        node: u64,
+        /// The operator's name.
+        operator: String,
+        /// The operator's explanation.
+        reason: String,
+    },
 }
 
 use crate::Digest;
@@ -359,6 +459,10 @@ impl Note {
             Self::LinesRemoved { .. } => "LinesRemoved",
             Self::WritingResumed { .. } => "WritingResumed",
             Self::Checkpoint(_) => "Checkpoint",
+            Self::RegionRestored { .. } => "RegionRestored",
+            Self::TrailCopied(_) => "TrailCopied",
+            Self::CopyExpired { .. } => "CopyExpired",
+            Self::LossAcknowledged { .. } => "LossAcknowledged",
         }
     }
 

@@ -1,17 +1,18 @@
 //! What is done to segments that get no more lines: their index is kept, they are compressed, and removed when they are old.
 
+use crate::changes::Evicted;
+use crate::damage::FileId;
 use crate::index::Index;
 use crate::store::{Closed, index_path, keep_index, packed_path, raw_path, read_at, read_index, write_whole};
-use crate::trail::Shared;
-use crate::writer::{Job, Message};
-use crate::{Entry, Note, Options};
+use crate::trail::{Shared, write_blocking};
+use crate::writer::Message;
+use crate::{Entry, Head, Note, Options, changes_of};
 use std::fs;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// How often there is something to do.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -47,27 +48,35 @@ impl Keeper {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            self.look_for_missing(&mut missing);
+            self.look_for_damage(&mut missing);
             if let Err(error) = self.keep(closed) {
                 tracing::warn!(%error, "old files of the audit trail stay as they are");
             }
         }
     }
 
-    /// Files that somebody has deleted would hold up all behind them. The trail does not excuse them, so that `verify` names their lines.
-    fn look_for_missing(&self, missing: &mut Vec<Closed>) {
-        let is_gone = |closed: &Closed| {
-            let paths = [raw_path, packed_path].map(|path| path(&self.options.folder, closed.first));
-            paths.iter().all(|path| matches!(path.try_exists(), Ok(false)))
-        };
-        let store = &self.shared.store;
-        for back in missing.extract_if(.., |closed| !is_gone(closed)) {
+    /// Records files that another process has deleted, replaced or truncated. Deleted ones are unlisted until
+    /// they come back, because they would hold up the removal of all later ones.
+    fn look_for_damage(&self, missing: &mut Vec<Closed>) {
+        let (store, folder) = (&self.shared.store, &self.options.folder);
+        for back in missing.extract_if(.., |closed| closed.path(folder).exists()) {
             store.change_closed().insert(back.first, back);
         }
         let all: Vec<Closed> = store.closed().values().cloned().collect();
-        for gone in all.into_iter().filter(is_gone) {
-            tracing::error!(first = gone.first, "a file of the audit trail is gone");
-            missing.extend(store.change_closed().remove(&gone.first));
+        for closed in all {
+            let path = closed.path(folder);
+            let Ok(file) = FileId::at(&path) else { continue };
+            if let Some(damage) = closed.file.and_then(|known| known.damage(file)) {
+                self.note(&damage.report(&self.shared, &path, closed.first..closed.next));
+            }
+            let closed = Closed { file, ..closed };
+            match file {
+                Some(_) => drop(store.change_closed().insert(closed.first, closed)),
+                None => {
+                    store.change_closed().remove(&closed.first);
+                    missing.push(closed);
+                }
+            }
         }
     }
 
@@ -103,31 +112,13 @@ impl Keeper {
         };
         let Some(first) = due else { return Ok(false) };
         let folder = &self.options.folder;
-        let raw = raw_path(folder, first);
-        let length = u32::try_from(raw.metadata()?.len()).unwrap_or(u32::MAX);
-        let mut index = read_index(folder, first, false)?;
-        let mut packed = Vec::new();
-        for block in 0..index.blocks.len() {
-            let end = index.end_of(block);
-            let Some(found) = index.blocks.get_mut(block) else {
-                continue;
-            };
-            found.packed_start = u32::try_from(packed.len()).map_err(io::Error::other)?;
-            // What is cut off is for `verify` to name.
-            let text = read_at(&raw, found.start, end.min(length))?;
-            let mut encoder = lz4_flex::frame::FrameEncoder::new(&mut packed);
-            encoder.write_all(&text)?;
-            encoder.finish().map_err(io::Error::other)?;
-        }
-        index.packed_bytes = u32::try_from(packed.len()).map_err(io::Error::other)?;
-        let encoded = index.encode();
-        write_whole(&packed_path(folder, first), &packed)?;
-        write_whole(&index_path(folder, first), &encoded)?;
+        let packed = pack(folder, first)?;
         if let Some(closed) = self.shared.store.change_closed().get_mut(&first) {
             closed.is_packed = true;
-            closed.disk_bytes = (packed.len() + encoded.len()) as u64;
+            closed.disk_bytes = packed.disk_bytes;
+            closed.file = packed.file;
         }
-        fs::remove_file(raw)?;
+        fs::remove_file(raw_path(folder, first))?;
         Ok(true)
     }
 
@@ -145,12 +136,40 @@ impl Keeper {
         let is_old = now
             .zip(latest_ms)
             .is_some_and(|(now, ms)| now.saturating_sub(ms) > self.options.keep_ms);
-        let is_full = self.shared.store.disk_bytes() > self.options.bytes_max;
+        // The chain of changes enforces its own half of the limit.
+        let of_changes = self
+            .shared
+            .changes
+            .get()
+            .map_or(0, |changes| changes.store().disk_bytes());
+        let bytes = self.shared.store.disk_bytes() + of_changes.min(self.options.bytes_max / 2);
+        let is_full = bytes > self.options.bytes_max;
         let oldest = self.shared.store.closed().values().next().cloned();
         let oldest = oldest.filter(|_| is_full || is_old);
         let Some(oldest) = oldest else { return Ok(false) };
         let folder = &self.options.folder;
+        if !is_old && self.shared.keeps_changes {
+            let evicted = Evicted::read(&self.shared.store, &oldest)?;
+            if !evicted.is_empty() {
+                let changes = self
+                    .shared
+                    .open_changes(&self.options)
+                    .map_err(io::Error::other)?;
+                evicted.write_to(changes, &self.options.region)?;
+            }
+        }
+        let changes = self
+            .shared
+            .changes
+            .get()
+            .and_then(|changes| changes.standing().head);
         let note = Note::LinesRemoved {
+            changes: changes.map(|(sequence, digest)| Head {
+                region: self.options.region.clone(),
+                node: changes_of(self.options.node),
+                sequence,
+                digest,
+            }),
             through: oldest.next - 1,
             digest: read_index(folder, oldest.first, oldest.is_packed)?.last,
         };
@@ -181,16 +200,38 @@ impl Keeper {
 
     /// Whether a note is on the disk.
     fn note(&self, note: &Note) -> bool {
-        let (done, written) = oneshot::channel();
         let entry = Entry::note(note, &self.options.region);
-        let job = Job {
-            entry,
-            done: Some(done),
-        };
-        self.shared
-            .waiting
-            .fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        self.messages.send(Message::Write(job)).is_ok()
-            && written.blocking_recv().is_ok_and(|written| written.is_ok())
+        write_blocking(&self.shared, &self.messages, vec![entry]).is_ok()
     }
+}
+
+/// Writes the compressed form of a segment, and its index. The caller deletes the uncompressed file.
+pub(crate) fn pack(folder: &Path, first: u64) -> io::Result<Closed> {
+    let raw = raw_path(folder, first);
+    let length = u32::try_from(raw.metadata()?.len()).unwrap_or(u32::MAX);
+    let mut index = read_index(folder, first, false)?;
+    let mut packed = Vec::new();
+    for block in 0..index.blocks.len() {
+        let end = index.end_of(block);
+        let Some(found) = index.blocks.get_mut(block) else {
+            continue;
+        };
+        found.packed_start = u32::try_from(packed.len()).map_err(io::Error::other)?;
+        // What is cut off is for `verify` to name.
+        let text = read_at(&raw, found.start, end.min(length))?;
+        let mut encoder = lz4_flex::frame::FrameEncoder::new(&mut packed);
+        encoder.write_all(&text)?;
+        encoder.finish().map_err(io::Error::other)?;
+    }
+    index.packed_bytes = u32::try_from(packed.len()).map_err(io::Error::other)?;
+    let encoded = index.encode();
+    let path = packed_path(folder, first);
+    write_whole(&path, &packed)?;
+    write_whole(&index_path(folder, first), &encoded)?;
+    Ok(Closed {
+        is_packed: true,
+        disk_bytes: (packed.len() + encoded.len()) as u64,
+        file: FileId::at(&path)?,
+        ..Closed::of(&index, folder)
+    })
 }

@@ -12,6 +12,9 @@ use std::str::FromStr;
 /// nothing that a caller has sent looks like it from here on.
 const CHAIN: &[u8] = b",\"chain\":";
 
+/// The member that replaces [`CHAIN`] in the copy of a line.
+const COPY_OF: &str = ",\"copyOf\":";
+
 /// SHA-256 over a line without its end.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Digest(pub [u8; 32]);
@@ -36,12 +39,29 @@ pub fn digest_of(line: &[u8]) -> Digest {
 
 /// The place that a line names, if it is whole and one of a trail.
 pub fn link_of(line: &[u8]) -> Option<Link> {
-    let at = line.windows(CHAIN.len()).rposition(|window| window == CHAIN)?;
+    let at = chain_at(line)?;
     let chain = line.get(at + CHAIN.len()..)?.strip_suffix(b"}")?;
     serde_json::from_slice(chain).ok()
 }
 
+fn chain_at(line: &[u8]) -> Option<usize> {
+    line.windows(CHAIN.len()).rposition(|window| window == CHAIN)
+}
+
+/// Turns a line into an event for another chain, keeping its original place as `copyOf`.
+pub(crate) fn as_copy(line: &[u8]) -> Option<Vec<u8>> {
+    let (event, chain) = line.split_at_checked(chain_at(line)?)?;
+    Some([event, COPY_OF.as_bytes(), chain.get(CHAIN.len()..)?].concat())
+}
+
+/// Restores the original line from its copy, byte for byte.
+pub(crate) fn original_of(copy: &str) -> Option<String> {
+    let (event, link) = copy.get(..chain_at(copy.as_bytes())?)?.rsplit_once(COPY_OF)?;
+    Some(format!("{event},\"chain\":{link}}}"))
+}
+
 /// Writes an event, as JSON, with its time before it and its place behind. Gives its digest; the end of the line follows it.
+/// An event that has its own `eventTime` keeps it.
 pub(crate) fn write_line(out: &mut Vec<u8>, event: &[u8], link: &Link) -> Digest {
     let start = out.len();
     let inner = event
@@ -56,7 +76,10 @@ pub(crate) fn write_line(out: &mut Vec<u8>, event: &[u8], link: &Link) -> Digest
         previous,
     } = link;
     // Writing to memory does not fail.
-    let _ = write!(out, "{{\"eventTime\":\"{time}\",");
+    match event.starts_with(b"{\"eventTime\":") {
+        true => out.push(b'{'),
+        false => drop(write!(out, "{{\"eventTime\":\"{time}\",")),
+    }
     out.extend_from_slice(inner.unwrap_or_default());
     out.extend_from_slice(CHAIN);
     let _ = write!(

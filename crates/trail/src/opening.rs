@@ -1,15 +1,16 @@
 //! Finding out how a trail ended when its node did.
 
-use crate::event::{INTERRUPTED, Note};
+use crate::damage::FileId;
+use crate::event::{INTERRUPTED, NODE_ENDED, Note};
 use crate::index::Index;
 use crate::store::{
-    Closed, Scanned, Store, index_path, packed_path, raw_path, read_index, scan, sync_folder_of,
+    Closed, Scanned, Store, index_path, make_folder, packed_path, raw_path, read_index, scan, sync_folder_of,
 };
 use crate::{CALL, Digest, Entry, Event, Options, Record, link_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Why a trail cannot be opened.
@@ -46,6 +47,8 @@ pub(crate) struct Tail {
     pub(crate) head: Option<(u64, Digest)>,
     /// What is to be written before anything else.
     pub(crate) first: Vec<Entry>,
+    /// Whether lines were lost or damaged while the node was down.
+    pub(crate) is_damaged: bool,
 }
 
 /// Opens the folder of a trail.
@@ -55,8 +58,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         let what = format!("cannot {what} {}", folder.display());
         move |error| TrailError::new(what.clone(), error)
     };
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
-    made.map_err(cannot("make"))?;
+    make_folder(folder).map_err(cannot("make"))?;
     let mut closed = closed_segments(folder).map_err(cannot("read"))?;
     let last = closed
         .last_key_value()
@@ -66,6 +68,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         next: closed.last_key_value().map_or(1, |(_, last)| last.next),
         last: Digest::default(),
         head: None,
+        is_damaged: false,
         first: vec![Entry::note(
             &Note::NodeStarted {
                 version: options.version.clone(),
@@ -80,6 +83,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
             let scanned = go_on_in(folder, first, &mut tail).map_err(cannot("read"))?;
             tail.first.extend(interrupted(folder, &closed, &scanned));
             if scanned.damaged > 0 {
+                tail.is_damaged = true;
                 let note = Note::LinesDamaged {
                     lines: scanned.damaged,
                 };
@@ -88,6 +92,9 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
             if tail.file.is_some() {
                 closed.remove(&first);
                 active = scanned.index;
+            } else if let Some(segment) = closed.get_mut(&first) {
+                // An incomplete last line may just have been cut off.
+                segment.file = FileId::at(&segment.path(folder)).map_err(cannot("read"))?;
             }
         }
         None => {}
@@ -100,7 +107,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
 }
 
 /// All segments, as if none were written any more.
-fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>> {
+pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>> {
     let mut firsts = BTreeSet::new();
     for entry in fs::read_dir(folder)? {
         let name = entry?.file_name();
@@ -133,6 +140,7 @@ fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>> {
                 disk_bytes: size(if is_packed { &packed } else { &raw }) + size(&index_path(folder, first)),
                 is_packed,
                 closed: None,
+                file: FileId::at(if is_packed { &packed } else { &raw })?,
             },
         );
     }
@@ -181,7 +189,7 @@ fn interrupted(folder: &Path, closed: &BTreeMap<u64, Closed>, scanned: &Scanned)
         }
         event.event_type = CALL.into();
         event.error_code = Some(INTERRUPTED.into());
-        event.error_message = Some("The node ended before the call had an outcome.".into());
+        event.error_message = Some(NODE_ENDED.into());
         let id = event.event_id.to_string();
         found.push(Entry::new(&event, Record::Outcome(id)));
     }
@@ -208,10 +216,12 @@ fn note_loss(options: &Options, tail: &mut Tail, active: &mut Index, closed: &mu
     let note = Note::LinesLost {
         from: tail.next,
         through: known,
+        cause: None,
     };
+    tail.is_damaged = true;
     tail.first.push(Entry::note(&note, &options.region));
     if active.next() > active.first {
-        closed.insert(active.first, Closed::of(active));
+        closed.insert(active.first, Closed::of(active, &options.folder));
     }
     tail.file = None;
     tail.next = known + 1;

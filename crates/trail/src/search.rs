@@ -150,7 +150,7 @@ impl Finding<'_> {
             (*first, *read) == (index.first, block) && has_line
         });
         if !is_read {
-            let lines = self.store.read_block(index, block)?;
+            let lines = self.store.read_what_is_left(index, block)?;
             self.read = Some((index.first, block, lines));
         }
         let Some((.., lines)) = &self.read else {

@@ -1,12 +1,13 @@
 //! The segments of a trail: which there are, and how lines are read from them while others are written, compressed and removed.
 
+use crate::damage::FileId;
 use crate::index::Index;
 use crate::line::digest_of;
 use crate::{Digest, Event, INTENT, NOTE, Note, link_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Instant;
@@ -38,12 +39,15 @@ pub(crate) struct Closed {
     pub(crate) is_packed: bool,
     /// When it was closed, if this process did that.
     pub(crate) closed: Option<Instant>,
+    /// Its file as it was last seen, or `None` if it is known to be gone.
+    pub(crate) file: Option<FileId>,
 }
 
 impl Closed {
     /// One that is closed now.
-    pub(crate) fn of(index: &Index) -> Self {
+    pub(crate) fn of(index: &Index, folder: &Path) -> Self {
         Self {
+            file: FileId::at(&raw_path(folder, index.first)).ok().flatten(),
             first: index.first,
             next: index.next(),
             earliest_ms: index.earliest_ms(),
@@ -51,6 +55,13 @@ impl Closed {
             disk_bytes: u64::from(index.bytes),
             is_packed: false,
             closed: Some(Instant::now()),
+        }
+    }
+
+    pub(crate) fn path(&self, folder: &Path) -> PathBuf {
+        match self.is_packed {
+            true => packed_path(folder, self.first),
+            false => raw_path(folder, self.first),
         }
     }
 }
@@ -139,15 +150,30 @@ impl Store {
         let Some(older) = older else {
             return self.read_in(&active, from);
         };
-        let read = self.read_in(&*self.index_of(&older)?, from)?;
-        Ok(read.or(Some((Vec::new(), older.next))))
+        let read = match self.index_of(&older) {
+            Ok(index) => self.read_in(&index, from)?,
+            Err(error) if self.is_damage(older.first, &error) => None,
+            Err(error) => return Err(error),
+        };
+        let (lines, next) = read.unwrap_or((Vec::new(), older.next));
+        Ok(Some((lines, next.min(older.next))))
+    }
+
+    /// Whether a failed read means that lines are lost. Retention unlists a segment before deleting its file.
+    fn is_damage(&self, first: u64, error: &io::Error) -> bool {
+        match error.kind() {
+            io::ErrorKind::NotFound => {
+                let active = self.active().first;
+                active == first || self.closed().contains_key(&first)
+            }
+            _ => error.raw_os_error().is_none_or(|code| code == EIO),
+        }
     }
 
     /// A block that is damaged has no lines, so that `verify` names them, and comes to those behind them.
-    fn read_what_is_left(&self, index: &Index, block: usize) -> io::Result<Lines> {
+    pub(crate) fn read_what_is_left(&self, index: &Index, block: usize) -> io::Result<Lines> {
         self.read_block(index, block).or_else(|error| {
-            if error.raw_os_error().is_some_and(|code| code != EIO) || error.kind() == io::ErrorKind::NotFound
-            {
+            if !self.is_damage(index.first, &error) {
                 return Err(error);
             }
             tracing::error!(first = index.first, block, %error, "a file of the audit trail is damaged");
@@ -307,7 +333,7 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
         let terms: Vec<u64> = event.terms().iter().map(|term| term.hash()).collect();
         let digest = digest_of(text);
         scanned.index.add(length(line), link.ms, digest, &terms);
-        if event.event_type != NOTE {
+        if event.event_type != NOTE || event.is_automatic() || event.copy_of.is_some() {
             scanned.head = Some((link.sequence, digest));
         }
         match &*event.event_type {
@@ -366,6 +392,11 @@ pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
             Err(error)
         }
     }
+}
+
+/// Creates a folder and its parents, readable by their owner alone.
+pub(crate) fn make_folder(folder: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
 pub(crate) fn sync_folder_of(path: &Path) -> io::Result<()> {

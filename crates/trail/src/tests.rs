@@ -1,4 +1,5 @@
 mod auditing;
+mod retention;
 
 use crate::{
     Checkpoint, Digest, Disk, Entry, Event, Head, Hex, INTENT, Identity, Note, Options, PlainDisk, Record,

@@ -1,5 +1,6 @@
 //! The trail as the rest of the node has it: something to write to, to look things up in, and to read from.
 
+use crate::changes::{self, changes_of};
 use crate::event::Note;
 use crate::keeper::Keeper;
 use crate::opening::{Opened, open};
@@ -12,7 +13,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
@@ -67,6 +68,8 @@ pub enum Record {
     Outcome(String),
     /// The call could change nothing.
     Look,
+    /// A record that the chain of changes takes over.
+    Copy,
     /// No call.
     Note,
 }
@@ -113,6 +116,8 @@ pub struct Standing {
     pub oldest_ms: Option<u64>,
     /// Lines that were removed for want of room since it was opened.
     pub removed_early: u64,
+    /// Files that were found deleted, replaced or truncated since it was opened.
+    pub files_damaged: u64,
 }
 
 /// What writer and readers share.
@@ -120,12 +125,54 @@ pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) standing: Mutex<Standing>,
     pub(crate) waiting: AtomicUsize,
+    /// Whether evicted changes move to a second chain. False in that chain itself.
+    pub(crate) keeps_changes: bool,
+    /// The chain of changes, once there is one.
+    pub(crate) changes: OnceLock<Trail>,
 }
 
 impl Shared {
     pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {
         self.standing.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Returns the chain of changes, which is opened or created at the first call.
+    pub(crate) fn open_changes(&self, main: &Options) -> Result<&Trail, TrailError> {
+        if let Some(changes) = self.changes.get() {
+            return Ok(changes);
+        }
+        let options = Options {
+            folder: main.folder.join(changes::FOLDER),
+            node: changes_of(main.node),
+            segment_bytes: main.segment_bytes / 2,
+            bytes_max: main.bytes_max / 2,
+            known: None,
+            ..main.clone()
+        };
+        let changes = Trail::open_chain(options, false)?;
+        Ok(self.changes.get_or_init(|| changes))
+    }
+}
+
+/// Writes notes or copies with one sync, and blocks the thread until they are on the disk.
+pub(crate) fn write_blocking(
+    shared: &Shared,
+    messages: &Sender<Message>,
+    entries: Vec<Entry>,
+) -> Result<(), Unwritten> {
+    let (done, written) = oneshot::channel();
+    let mut done = Some(done);
+    let jobs = entries.into_iter().map(|entry| Job {
+        entry,
+        done: done.take(),
+    });
+    let jobs: Vec<Job> = jobs.collect();
+    shared.waiting.fetch_add(jobs.len(), Ordering::Relaxed);
+    drop(done);
+    messages
+        .send(Message::Write(jobs))
+        .map_err(|_| Unwritten::Closed)?;
+    written.blocking_recv().unwrap_or(Err(Unwritten::Closed))
 }
 
 /// An open trail. Dropping it writes what waits.
@@ -150,16 +197,26 @@ impl Trail {
     /// # Errors
     /// When the folder cannot be read. One that cannot be written is no error: [`Trail::standing`] says so.
     pub fn open(options: Options) -> Result<Self, TrailError> {
+        Self::open_chain(options, true)
+    }
+
+    fn open_chain(options: Options, keeps_changes: bool) -> Result<Self, TrailError> {
         let Opened { store, tail } = open(&options)?;
         let head = tail.head;
         let shared = Arc::new(Shared {
             store,
             standing: Mutex::new(Standing {
                 head,
+                files_damaged: u64::from(tail.is_damaged),
                 ..Standing::default()
             }),
             waiting: AtomicUsize::new(0),
+            keeps_changes,
+            changes: OnceLock::new(),
         });
+        if keeps_changes && options.folder.join(changes::FOLDER).is_dir() {
+            shared.open_changes(&options)?;
+        }
         let (messages, received) = channel();
         let (closed, to_keep) = channel();
         let keeper = Keeper::new(Arc::clone(&shared), options.clone(), messages.clone());
@@ -208,12 +265,34 @@ impl Trail {
         self.write(Entry::note(note, &self.region)).await
     }
 
+    /// Writes a note that becomes the trail's head, so that the next signature covers it.
+    ///
+    /// # Errors
+    /// As [`Trail::write`].
+    pub async fn note_to_sign(&self, note: &Note) -> Result<(), Unwritten> {
+        self.write(Entry::new(&note.event(&self.region), Record::Look))
+            .await
+    }
+
+    pub(crate) fn write_blocking(&self, entries: Vec<Entry>) -> Result<(), Unwritten> {
+        write_blocking(&self.shared, &self.messages, entries)
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.shared.store
+    }
+
+    /// Returns the chain of changes. It exists once the size limit has evicted the record of a change.
+    pub fn changes(&self) -> Option<&Self> {
+        self.shared.changes.get()
+    }
+
     fn send(&self, entry: Entry, done: Option<Waiting>) -> Result<(), Unwritten> {
         if self.shared.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
             return Err(Unwritten::Overloaded);
         }
-        let message = Message::Write(Job { entry, done });
+        let message = Message::Write(vec![Job { entry, done }]);
         self.messages.send(message).map_err(|_| Unwritten::Closed)
     }
 
@@ -231,6 +310,11 @@ impl Trail {
     pub fn standing(&self) -> Standing {
         let mut standing = self.shared.standing().clone();
         standing.bytes = self.shared.store.disk_bytes();
+        if let Some(changes) = self.changes().map(Self::standing) {
+            standing.bytes += changes.bytes;
+            standing.removed_early += changes.removed_early;
+            standing.files_damaged += changes.files_damaged;
+        }
         let active = self.shared.store.active();
         let closed = self.shared.store.closed();
         let first = active.blocks.first().map(|block| block.earliest_ms);
@@ -243,7 +327,7 @@ impl Trail {
     /// # Errors
     /// When a segment cannot be read.
     pub fn search(&self, wanted: &Wanted<'_>) -> io::Result<Vec<Line>> {
-        self.shared.store.search(wanted)
+        changes::search(self.store(), self.changes().map(Self::store), wanted)
     }
 
     /// Whole lines from this sequence number on, or from the first that is left, as many as are read at once; and the number

@@ -1,8 +1,10 @@
 //! Whether trails are whole: line after line, each against the one before it, what is signed, and what others have seen.
 
+use crate::changes::node_of;
 use crate::event::Note;
+use crate::former_nodes::{Absence, FormerNodes};
 use crate::line::digest_of;
-use crate::{Checkpoint, Digest, Event, Link, NOTE, link_of};
+use crate::{Checkpoint, Digest, Event, Head, Link, NOTE, link_of};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +16,15 @@ const RECENT_MAX: usize = 1 << 20;
 const UNSIGNED_MS_MAX: u64 = 60_000;
 
 /// Whose a trail is: a region, and a node of it.
-type Place = (String, u64);
+pub(crate) type Place = (String, u64);
+
+/// Names a trail for people: `us-east-1/2`, or `us-east-1/2 (changes)` for that node's chain of changes.
+pub fn trail_name((region, trail): &Place) -> String {
+    match node_of(*trail) {
+        node if node == *trail => format!("{region}/{node}"),
+        node => format!("{region}/{node} (changes)"),
+    }
+}
 
 /// Something that is wrong, and where.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,8 +39,8 @@ pub struct Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (region, node) = &self.trail;
-        write!(f, "{region}/{node}, line {}: {}", self.sequence, self.problem)
+        let trail = trail_name(&self.trail);
+        write!(f, "{trail}, line {}: {}", self.sequence, self.problem)
     }
 }
 
@@ -60,6 +70,10 @@ pub struct Report {
     pub trails: BTreeMap<Place, NodeReport>,
     /// What is wrong, in order.
     pub findings: Vec<Finding>,
+    /// Trails that were lost with the disks of former nodes, wholly or from some line on.
+    pub losses: Vec<Finding>,
+    /// Such losses that an operator has acknowledged.
+    pub acknowledged_losses: Vec<Finding>,
 }
 
 /// One trail, as far as it was read.
@@ -71,7 +85,7 @@ struct Reading {
     before_first: Digest,
     /// Digests of the last lines, of which the last has the number `report.last`.
     recent: VecDeque<Digest>,
-    /// Where it was signed.
+    /// Where it was signed, or where another trail refers to it.
     signed: BTreeMap<u64, Digest>,
     /// What it says to have removed.
     removed: BTreeMap<u64, Digest>,
@@ -84,6 +98,8 @@ struct Reading {
     /// No later line but a signature makes up for that.
     was_overdue: bool,
     overlap: Overlap,
+    /// Notes about former nodes, by line, that wait for a signature.
+    unsigned_notes: Vec<(u64, Note)>,
 }
 
 /// Exports that follow each other have lines in common.
@@ -114,10 +130,10 @@ impl Reading {
     }
 
     /// Notes a signature that fits. It covers nothing if its line was not read.
-    fn sign(&mut self, at: u64, checkpoint: &Checkpoint, trusted: Option<&str>) {
+    fn sign(&mut self, at: u64, checkpoint: &Checkpoint, is_trusted: impl Fn(&str) -> bool) {
         let (head, key) = (&checkpoint.head, Digest(checkpoint.key.0).to_string());
         let is_read = self.digest(head.sequence).is_some();
-        if trusted.is_some_and(|trusted| !trusted.eq_ignore_ascii_case(&key)) {
+        if !is_trusted(&key) {
             self.signed_by_another.get_or_insert(at);
         } else if is_read {
             self.signed_by_another = None;
@@ -167,6 +183,7 @@ pub struct Verifier {
     current: Place,
     /// The only key whose signatures count, as hexadecimal digits.
     trusted: Option<String>,
+    former: FormerNodes,
 }
 
 impl Verifier {
@@ -189,6 +206,11 @@ impl Verifier {
             self.seen.entry(trail.clone()).or_default().extend(sights.clone());
         }
         !self.seen.is_empty() && witness.trails.keys().all(|(of, _)| of != region)
+    }
+
+    /// Names a region's present members. Without them, only the trails show which nodes have left.
+    pub fn set_members(&mut self, region: &str, members: BTreeSet<u64>) {
+        self.former.members.insert(region.to_owned(), members);
     }
 
     /// The next file may begin with lines that this one has.
@@ -260,6 +282,10 @@ impl Verifier {
                 reading.recent.pop_front();
             }
             reading.recent.push_back(digest);
+            let sights = self.seen.get(&self.current);
+            if sights.is_some_and(|sights| sights.contains_key(&(link.sequence, digest))) {
+                reading.signed.insert(link.sequence, digest);
+            }
             if event.event_type != NOTE || event.user_identity.is_some() {
                 reading.unsigned.push_back((link.sequence, link.ms));
             }
@@ -270,6 +296,7 @@ impl Verifier {
         if event.event_type == NOTE {
             self.note(link.sequence, &event);
         }
+        self.former.read_call(&event);
     }
 
     /// The last line of a trail of which the others speak; 0 if they do not. It has to be read that far.
@@ -288,14 +315,54 @@ impl Verifier {
         });
     }
 
+    /// Remembers how far another trail went according to the current one.
+    fn see(&mut self, head: Head, witness: &Arc<Place>) {
+        let sights = self.seen.entry((head.region, head.node)).or_default();
+        sights
+            .entry((head.sequence, head.digest))
+            .or_insert_with(|| Arc::clone(witness));
+    }
+
     fn note(&mut self, sequence: u64, event: &Event<'_>) {
         let details = event.service_event_details.as_ref();
         let note = details.and_then(|details| serde_json::from_str(details.get()).ok());
         let Some(reading) = self.trails.get_mut(&self.current) else {
             return;
         };
+        let witness = Arc::new(self.current.clone());
         match note {
-            Some(Note::LinesRemoved { through, digest }) => drop(reading.removed.insert(through, digest)),
+            Some(Note::LinesRemoved {
+                through,
+                digest,
+                changes,
+            }) => {
+                reading.removed.insert(through, digest);
+                if let Some(changes) = changes {
+                    self.see(changes, &witness);
+                }
+            }
+            Some(Note::LinesDamaged { lines }) if node_of(self.current.1) != self.current.1 => {
+                self.find(
+                    sequence,
+                    format!("{lines} lines were already damaged when records were copied from their file"),
+                );
+            }
+            Some(Note::TrailCopied(head)) => {
+                let copied = self
+                    .former
+                    .copied
+                    .entry((head.region.clone(), head.node))
+                    .or_default();
+                *copied = head.sequence.max(*copied);
+                self.see(head, &witness);
+            }
+            Some(
+                note @ (Note::RegionRestored { .. }
+                | Note::LossAcknowledged { .. }
+                | Note::CopyExpired { .. }),
+            ) => {
+                reading.unsigned_notes.push((sequence, note));
+            }
             Some(Note::NodeStarted { .. } | Note::WritingResumed { .. }) => {
                 reading.resumed_ms = reading.report.last_ms
             }
@@ -305,14 +372,19 @@ impl Verifier {
                 let is_own = (&head.region, head.node) == (&self.current.0, self.current.1);
                 let holds = is_own && checkpoint.is_signed() && own.is_none_or(|own| *own == head.digest);
                 if holds {
-                    reading.sign(sequence, &checkpoint, self.trusted.as_deref());
+                    reading.sign(sequence, &checkpoint, |key| {
+                        self.trusted
+                            .as_ref()
+                            .is_none_or(|trusted| trusted.eq_ignore_ascii_case(key))
+                            || self.former.had_key(&self.current, key)
+                    });
+                    let signed = reading.report.signed;
+                    for (_, note) in reading.unsigned_notes.extract_if(.., |(at, _)| *at <= signed) {
+                        self.former.read_signed(&self.current, note);
+                    }
                 }
-                let witness = Arc::new(self.current.clone());
                 for seen in checkpoint.seen {
-                    let sights = self.seen.entry((seen.region, seen.node)).or_default();
-                    sights
-                        .entry((seen.sequence, seen.digest))
-                        .or_insert_with(|| Arc::clone(&witness));
+                    self.see(seen, &witness);
                 }
                 if !holds {
                     self.find(
@@ -352,42 +424,78 @@ impl Verifier {
                 });
             }
         }
-        self.compare_with_seen();
+        let mut report = Report::default();
+        for (finding, absence) in self
+            .compare_with_seen()
+            .into_iter()
+            .chain(self.absent_since_restore())
+        {
+            match absence {
+                Absence::Unexplained => self.findings.push(finding),
+                Absence::Lost => report.losses.push(finding),
+                Absence::Acknowledged => report.acknowledged_losses.push(finding),
+                Absence::Expired => {}
+            }
+        }
         self.findings.sort();
         let trails = self.trails.into_iter();
         Report {
             trails: trails.map(|(trail, reading)| (trail, reading.report)).collect(),
             findings: self.findings,
+            ..report
         }
     }
 
     /// Each trail against what others have seen of it: the first sight that does not fit is named.
-    fn compare_with_seen(&mut self) {
+    fn compare_with_seen(&self) -> Vec<(Finding, Absence)> {
+        let mut found = Vec::new();
         for (trail, sights) in &self.seen {
             let reading = self.trails.get(trail);
             // Another region's trails are checked where they are.
             if !self.trails.keys().any(|(known, _)| *known == trail.0) {
                 continue;
             }
-            self.findings
-                .extend(sights.iter().find_map(|((sequence, digest), witness)| {
-                    let (region, node) = &**witness;
-                    let problem = match reading {
-                        None => format!("the whole trail is missing, and {region}/{node} has seen this line"),
-                        Some(reading) if *sequence > reading.report.last => format!(
-                            "the trail ends at line {}, and {region}/{node} has seen this one",
-                            reading.report.last
-                        ),
-                        Some(reading) if *sequence < reading.report.first => return None,
-                        Some(reading) if reading.digest(*sequence) == Some(digest) => return None,
-                        Some(_) => format!("{region}/{node} has seen another line there"),
-                    };
-                    Some(Finding {
-                        trail: trail.clone(),
-                        sequence: *sequence,
-                        problem,
-                    })
-                }));
+            let last = reading.map_or(0, |reading| reading.report.last);
+            found.extend(sights.iter().find_map(|((sequence, digest), witness)| {
+                let witness = || trail_name(witness);
+                let problem = match reading {
+                    None => format!("the whole trail is missing, and {} has seen this line", witness()),
+                    Some(_) if *sequence > last => {
+                        format!(
+                            "the trail ends at line {last}, and {} has seen this one",
+                            witness()
+                        )
+                    }
+                    Some(reading) if *sequence < reading.report.first => return None,
+                    Some(reading) if reading.digest(*sequence) == Some(digest) => return None,
+                    Some(_) => format!("{} has seen another line there", witness()),
+                };
+                let finding = Finding {
+                    trail: trail.clone(),
+                    sequence: *sequence,
+                    problem,
+                };
+                Some(match *sequence > last {
+                    true => (finding, self.former.absence(trail, last)),
+                    false => (finding, Absence::Unexplained),
+                })
+            }));
         }
+        found
+    }
+
+    /// Finds the members from before a restore whose trails are gone and that no other trail refers to.
+    fn absent_since_restore(&self) -> Vec<(Finding, Absence)> {
+        let nodes = self.former.restored.iter();
+        let absent = nodes.filter(|node| !self.trails.contains_key(*node) && !self.seen.contains_key(*node));
+        let findings = absent.map(|node| {
+            let finding = Finding {
+                trail: node.clone(),
+                sequence: 1,
+                problem: "the whole trail is missing since the region was restored".to_owned(),
+            };
+            (finding, self.former.absence(node, 0))
+        });
+        findings.collect()
     }
 }

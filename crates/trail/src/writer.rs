@@ -1,10 +1,11 @@
 //! The one writer of a trail: whatever waits gets its places in the chain, is written together, and is on the disk after one
 //! sync.
 
+use crate::damage::{Damage, FileId};
 use crate::index::Index;
 use crate::line::write_line;
 use crate::opening::Tail;
-use crate::store::{Closed, raw_path, sync_folder_of};
+use crate::store::{Closed, make_folder, raw_path, read_index, sync_folder_of};
 use crate::trail::Shared;
 use crate::waking::{Waiting, Waking};
 use crate::{Digest, Entry, Link, Note, Options, Record, Unwritten};
@@ -23,6 +24,9 @@ const GROUP_BYTES: usize = 4 << 20;
 /// How often a disk that has failed is tried again though nobody calls.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often an idle writer checks that its file is intact. A busy one checks before each write.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Outcomes of changes that are written when that is possible again. Each had an intent on the disk, so that there are few.
 const OWED_MAX: usize = 10_000;
 
@@ -31,7 +35,8 @@ const SEGMENT_MS_MAX: u64 = 24 * 3_600 * 1_000;
 
 /// What the writer is told.
 pub(crate) enum Message {
-    Write(Job),
+    /// Entries that are written together or not at all.
+    Write(Vec<Job>),
     End,
 }
 
@@ -87,7 +92,7 @@ impl Writer {
     pub(crate) fn run(mut self, messages: &Receiver<Message>) {
         loop {
             let message = match self.first.is_empty() {
-                true => messages.recv().map_err(|_| RecvTimeoutError::Disconnected),
+                true => messages.recv_timeout(CHECK_INTERVAL),
                 false => messages.try_recv().or_else(|_| {
                     self.write(Vec::new());
                     let patience = if self.first.is_empty() {
@@ -99,31 +104,34 @@ impl Writer {
                 }),
             };
             let mut ends = match message {
-                Ok(Message::Write(job)) => self.write_with(job, messages),
+                Ok(Message::Write(jobs)) => self.write_with(jobs, messages),
                 Ok(Message::End) | Err(RecvTimeoutError::Disconnected) => true,
-                Err(RecvTimeoutError::Timeout) => false,
+                Err(RecvTimeoutError::Timeout) => {
+                    self.close_if_damaged();
+                    false
+                }
             };
             if ends {
                 // What was sent before the end is written.
-                while let Ok(Message::Write(job)) = messages.try_recv() {
-                    ends = self.write_with(job, messages) || ends;
+                while let Ok(Message::Write(jobs)) = messages.try_recv() {
+                    ends = self.write_with(jobs, messages) || ends;
                 }
                 return;
             }
         }
     }
 
-    /// Writes a job, and all that wait. Says whether the end was among them.
-    fn write_with(&mut self, first: Job, messages: &Receiver<Message>) -> bool {
+    /// Writes jobs, and all that wait. Says whether the end was among them.
+    fn write_with(&mut self, mut jobs: Vec<Job>, messages: &Receiver<Message>) -> bool {
         self.waking.let_gather();
-        let mut bytes = first.entry.json.len();
-        let mut jobs = vec![first];
+        let length = |jobs: &[Job]| jobs.iter().map(|job| job.entry.json.len()).sum::<usize>();
+        let mut bytes = length(&jobs);
         let mut ends = false;
         while bytes < GROUP_BYTES && !ends {
             match messages.try_recv() {
-                Ok(Message::Write(job)) => {
-                    bytes += job.entry.json.len();
-                    jobs.push(job);
+                Ok(Message::Write(more)) => {
+                    bytes += length(&more);
+                    jobs.extend(more);
                 }
                 Ok(Message::End) => ends = true,
                 Err(_) => break,
@@ -134,6 +142,7 @@ impl Writer {
     }
 
     fn write(&mut self, jobs: Vec<Job>) {
+        self.close_if_damaged();
         let outcome = self.begin_segment_if_due().and_then(|()| self.append(&jobs));
         self.shared.waiting.fetch_sub(jobs.len(), Ordering::Relaxed);
         let outcome = outcome.map_err(|error| {
@@ -144,8 +153,10 @@ impl Writer {
         let mut calls = Vec::with_capacity(jobs.len());
         for Job { entry, done } in jobs {
             match done {
-                // The keeper waits for notes, also when no task runs any more.
-                Some(done) if entry.record == Record::Note => drop(done.send(outcome.clone())),
+                // The keeper waits for notes and copies, also when no task runs any more.
+                Some(done) if matches!(entry.record, Record::Note | Record::Copy) => {
+                    drop(done.send(outcome.clone()))
+                }
                 done => calls.extend(done),
             }
             // The change may have been made: its outcome follows when there is room.
@@ -155,6 +166,35 @@ impl Writer {
             }
         }
         self.waking.tell_all(calls, outcome);
+    }
+
+    /// Closes the segment if another process has deleted, replaced or truncated its file. The next write then
+    /// begins a new segment, which continues the chain and records the gap.
+    fn close_if_damaged(&mut self) {
+        let Some(file) = &self.file else { return };
+        let (store, folder) = (&self.shared.store, &self.options.folder);
+        let first = store.active().first;
+        let path = raw_path(folder, first);
+        let (Ok(own), Ok(found)) = (file.metadata(), FileId::at(&path)) else {
+            return;
+        };
+        let mut expected = FileId::of(&own);
+        // A failed write may have left bytes that could not be cut off.
+        if expected.bytes < self.written || self.shared.standing().problem.is_none() {
+            expected.bytes = self.written;
+        }
+        let Some(damage) = expected.damage(found) else {
+            return;
+        };
+        let from = match damage {
+            Damage::Truncated => read_index(folder, first, false).map_or(first, |left| left.next()),
+            Damage::Deleted | Damage::Replaced => first,
+        };
+        let note = damage.report(&self.shared, &path, from..self.next);
+        self.first.push(Entry::note(&note, &self.options.region));
+        self.file = None;
+        // Its index no longer describes the file, and is rebuilt from what is left.
+        self.close_segment();
     }
 
     /// Says once that nothing can be written, here and, when that is possible again, in the trail.
@@ -214,7 +254,7 @@ impl Writer {
             match &entry.record {
                 Record::Intent(id) => drop(self.open.insert(id.clone(), placed.link.sequence)),
                 Record::Outcome(id) => drop(self.open.remove(id)),
-                Record::Look => {}
+                Record::Look | Record::Copy => {}
                 Record::Note => continue,
             }
             head = Some((placed.link.sequence, placed.digest));
@@ -253,7 +293,20 @@ impl Writer {
         }
     }
 
+    /// Replaces the active segment with an empty one, and returns the index of the closed one.
+    fn close_segment(&self) -> Index {
+        let mut active = self.shared.store.change_active();
+        let before = std::mem::replace(&mut *active, Index::new(self.next));
+        // Before others see the new one, so that no line is nowhere meanwhile.
+        if before.next() > before.first {
+            let closed = Closed::of(&before, &self.options.folder);
+            self.shared.store.change_closed().insert(before.first, closed);
+        }
+        before
+    }
+
     fn begin_segment(&mut self) -> io::Result<()> {
+        make_folder(&self.options.folder)?;
         let path = raw_path(&self.options.folder, self.next);
         let file = File::options()
             .write(true)
@@ -266,16 +319,7 @@ impl Writer {
             open: self.open.values().copied().collect(),
         };
         self.first.insert(0, Entry::note(&begun, &self.options.region));
-        let before = {
-            let mut active = self.shared.store.change_active();
-            let before = std::mem::replace(&mut *active, Index::new(self.next));
-            // Before others see the new one, so that no line is nowhere meanwhile.
-            if before.next() > before.first {
-                let mut closed = self.shared.store.change_closed();
-                closed.insert(before.first, Closed::of(&before));
-            }
-            before
-        };
+        let before = self.close_segment();
         // What is signed from now on is a line of this one, which outlasts the others.
         self.shared.standing().head = None;
         self.file = Some(file);
