@@ -79,6 +79,9 @@ pub(crate) enum Failure {
     /// `policy check` found this many problems, and has printed them.
     #[error("problems found in policies: {0}")]
     PolicyProblems(usize),
+    /// Audit trails were lost with the disks of former nodes.
+    #[error("{0}")]
+    TrailLost(String),
     /// The service's answer lacks something that it must have.
     #[error("the answer has no {0}")]
     Incomplete(&'static str),
@@ -126,6 +129,7 @@ impl Failure {
             Self::PartlyDone(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
+            Self::TrailLost(_) => ExitCode::NotFound,
             Self::Local { .. } | Self::Incomplete(_) => ExitCode::Unexpected,
         }
     }
@@ -161,6 +165,7 @@ impl Failure {
             }
             Self::NoAnswer { invocation_id, repeat, .. } => Some(unknown_outcome(*repeat, invocation_id)),
             Self::NotYet(_) => Some("`kmsctl replication status` shows what it waits for".to_owned()),
+            Self::TrailLost(_) => Some("`kmsctl audit acknowledge-loss NODE --reason TEXT` records that the loss is known".to_owned()),
             Self::Usage(_) => Some("`kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
             Self::PolicyProblems(_) => Some("docs/POLICIES.md explains each kind of problem".to_owned()),
             Self::NotConfirmed | Self::PartlyDone(_) | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) => None,

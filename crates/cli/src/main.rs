@@ -47,9 +47,11 @@ fn main() -> process::ExitCode {
     };
     let format = options.output;
     let result = match command {
-        Command::Audit(AuditCommand::Verify { files, signed_by, .. }) if !files.is_empty() => {
-            verify_files(format, &files, signed_by.as_deref())
-        }
+        Command::Audit(AuditCommand::Verify {
+            files,
+            signed_by,
+            sources,
+        }) if !files.is_empty() => verify_files(format, &files, signed_by.as_deref(), &sources),
         Command::Completions(completions) => completions.run(),
         Command::ManPages(pages) => pages.run(),
         Command::Setup(setup) => setup.run(format),

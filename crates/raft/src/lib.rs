@@ -39,7 +39,7 @@ pub use node::{
     Applied, Clock, Leadership, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus, Role,
     Started,
 };
-pub use restoring::{first_free_node_id, lay_down, state_hash, surviving_state};
+pub use restoring::{first_free_node_id, lay_down, member_ids, state_hash, surviving_state};
 pub use settings::RaftSettings;
 pub use state_machine::{AppliedId, EmittedEffect, View};
 pub use type_config::NodeId;

@@ -37,6 +37,15 @@ pub fn first_free_node_id(members: &[u8]) -> Result<NodeId, StorageError> {
     Ok(used.keys().next_back().map_or(1, |last| last + 1))
 }
 
+/// Returns the ids of the members. `members` is as for [`first_free_node_id`].
+///
+/// # Errors
+/// [`StorageError::Corrupt`] when it cannot be decoded.
+pub fn member_ids(members: &[u8]) -> Result<Vec<NodeId>, StorageError> {
+    let members = decode_membership(members).map_err(|error| StorageError::Corrupt(error.to_string()))?;
+    Ok(members.membership().nodes().map(|(id, _)| *id).collect())
+}
+
 /// The hash of a state, as views have it.
 pub fn state_hash(state: &State) -> StateHash {
     let mut hash = StateHash::default();

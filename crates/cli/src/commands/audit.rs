@@ -1,6 +1,7 @@
 //! `kmsctl audit`: what became of calls, and whether the trails that say so are whole.
 
 pub(crate) mod checking;
+pub(crate) mod copying;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -57,10 +58,10 @@ pub(crate) enum AuditCommand {
         lines: bool,
     },
     /// Check that no line was changed, taken out or cut off: of all nodes of the region, or of files that `export` has written. Ends with 8
-    /// if one was
+    /// if one was, and with 3 if a former node's trail was lost with its disk
     Verify {
         /// Files; of one node's, the oldest first
-        #[arg(conflicts_with_all = ["without", "witness"])]
+        #[arg(conflicts_with = "witness")]
         files: Vec<PathBuf>,
         /// The region's key, as `export` has shown it: anybody can sign a file with another one
         #[arg(long, value_name = "KEY", requires = "files")]
@@ -73,6 +74,17 @@ pub(crate) enum AuditCommand {
         /// The file; it must not exist, and is there only when it is whole
         #[arg(long)]
         out: PathBuf,
+        #[command(flatten)]
+        sources: checking::Sources,
+    },
+    /// Record that the trails of former nodes were lost with their disks, so that `verify` succeeds again
+    AcknowledgeLoss {
+        /// The ids of the former nodes
+        #[arg(required = true, value_name = "NODE")]
+        nodes: Vec<u64>,
+        /// The explanation for auditors, such as an incident number
+        #[arg(long)]
+        reason: String,
         #[command(flatten)]
         sources: checking::Sources,
     },
@@ -141,9 +153,16 @@ impl AuditCommand {
             Self::Verify { files, sources, .. } if files.is_empty() => {
                 checking::verify_region(session, sources).await
             }
-            Self::Verify { files, signed_by, .. } => {
-                checking::verify_files(session.format(), files, signed_by.as_deref())
-            }
+            Self::AcknowledgeLoss {
+                nodes,
+                reason,
+                sources,
+            } => checking::acknowledge_loss(session, sources, nodes, reason).await,
+            Self::Verify {
+                files,
+                signed_by,
+                sources,
+            } => checking::verify_files(session.format(), files, signed_by.as_deref(), sources),
             Self::Export { out, sources } => checking::export(session, sources, out).await,
         }
     }
@@ -239,7 +258,11 @@ async fn tail(session: &Session, wanted: &Wanted, lines: bool) -> Result<(), Fai
         };
         from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
         let mut events = found(session, &filter, u32::MAX).await?;
-        let id = |event: &AuditEvent| kms_trail::digest_of(event.record.as_bytes());
+        // Each node has its own copy of an automatic event. Notes have no id.
+        let id = |event: &AuditEvent| match event_of(event).event_id {
+            id if id.is_empty() => kms_trail::digest_of(event.record.as_bytes()),
+            id => kms_trail::digest_of(id.as_bytes()),
+        };
         let before = std::mem::replace(&mut shown, events.iter().map(id).collect());
         // Each look is on record itself, and shown only to who asks for that.
         let is_look =
@@ -278,7 +301,11 @@ fn row(event: &AuditEvent) -> Value {
     let record: Value = serde_json::from_str(&event.record).unwrap_or_default();
     let (node, event) = (event.node_id, event_of(event));
     let identity = event.user_identity.unwrap_or_default();
-    let who = match identity.user_name.or(identity.principal_id) {
+    let who = match identity
+        .user_name
+        .or(identity.principal_id)
+        .or(identity.invoked_by)
+    {
         Some(name) => format!("{}/{name}", identity.account_id),
         None => format!("node {node}"),
     };

@@ -203,6 +203,8 @@ impl Admin for Service {
         },
         search_audit_trail: admin::SearchAuditTrailRequest => admin::SearchAuditTrailResponse,
         read_audit_trail: admin::ReadAuditTrailRequest => admin::ReadAuditTrailResponse,
+        copy_audit_trail: admin::CopyAuditTrailRequest => admin::CopyAuditTrailResponse { caught_up: true, finished: true },
+        acknowledge_audit_trail_loss: admin::AcknowledgeAuditTrailLossRequest => admin::AcknowledgeAuditTrailLossResponse,
         lift_fence: admin::LiftFenceRequest => admin::LiftFenceResponse,
         settle_loss: admin::SettleLossRequest => admin::SettleLossResponse { resolution: 9 },
         list_undone_changes: admin::ListUndoneChangesRequest => admin::ListUndoneChangesResponse {

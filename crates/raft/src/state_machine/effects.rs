@@ -36,6 +36,12 @@ impl EffectSender {
             if !is_for_every_node(&effect) && !self.leads.load(Ordering::Relaxed) {
                 continue;
             }
+            // The other effects leave half of the queue to those that cannot be found again.
+            if !matches!(effect, Effect::Record(_))
+                && self.sender.capacity() <= self.sender.max_capacity() / 2
+            {
+                continue;
+            }
             if self.sender.try_send(EmittedEffect { log_index, effect }).is_err() {
                 tracing::debug!(log_index, "an effect was dropped; it will be found by looking");
             }
@@ -45,7 +51,7 @@ impl EffectSender {
 
 fn is_for_every_node(effect: &Effect) -> bool {
     match effect {
-        Effect::Evict { .. } => true,
+        Effect::Evict { .. } | Effect::Record(_) => true,
         Effect::Ship { .. } | Effect::MakeRotationMaterial { .. } => false,
     }
 }

@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
+use kms_domain::key_event::key_events;
 use kms_domain::rows::RowChange;
-use kms_domain::{KmsError, Reply, State};
+use kms_domain::{Effect, KmsError, Reply, State};
 use kms_storage::{SnapshotStore, StateHash, StorageError};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -136,7 +137,10 @@ impl StateMachine {
                 let applied = self.state.apply(index, &proposal);
                 must_be_known(&self.state, self.feature_level).map_err(too_old)?;
                 changes = self.note_changes(&applied.changes);
-                self.effects.emit(index, applied.effects);
+                let mut effects = applied.effects;
+                let events = key_events(&self.state, &proposal, &applied.changes);
+                effects.extend(events.into_iter().map(Effect::Record));
+                self.effects.emit(index, effects);
                 Some(applied.result)
             }
         };

@@ -1,7 +1,7 @@
-//! SearchAuditTrail and ReadAuditTrail: the trails of all nodes of the region.
+//! The operators' calls on the audit trails of the region's nodes.
 
 use super::operating::Operating;
-use crate::audit::Position;
+use crate::audit::{self, Position};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
@@ -14,7 +14,42 @@ const LISTING: &str = "SearchAuditTrail";
 const EVENTS_DEFAULT: u32 = 100;
 const EVENTS_MAX: u32 = 1_000;
 
+/// The longest reason for acknowledging a loss.
+const REASON_BYTES_MAX: usize = 1_024;
+
 impl Operating {
+    /// Starts or polls the copying of a node's trails to another member.
+    pub(super) async fn copy_audit_trail(
+        &self,
+        request: v1::CopyAuditTrailRequest,
+    ) -> Result<v1::CopyAuditTrailResponse, OperationError> {
+        let v1::CopyAuditTrailRequest { node_id, holder_id } = request;
+        if node_id == holder_id {
+            return Err(
+                KmsError::Validation("holder_id must be another node than node_id".to_owned()).into(),
+            );
+        }
+        let progress = audit::copy_trail(self.running(), node_id, holder_id).await;
+        Ok(progress.unwrap_or_else(|problem| v1::CopyAuditTrailResponse {
+            holder_unavailable: Some(problem),
+            ..Default::default()
+        }))
+    }
+
+    /// Records that a former node's trail was lost with its disk.
+    pub(super) async fn acknowledge_audit_trail_loss(
+        &self,
+        request: v1::AcknowledgeAuditTrailLossRequest,
+    ) -> Result<v1::AcknowledgeAuditTrailLossResponse, OperationError> {
+        if request.reason.trim().is_empty() || request.reason.len() > REASON_BYTES_MAX {
+            return Err(
+                KmsError::Validation(format!("reason must have 1 to {REASON_BYTES_MAX} bytes")).into(),
+            );
+        }
+        audit::acknowledge_loss(self.running(), request.node_id, self.operator(), request.reason).await?;
+        Ok(v1::AcknowledgeAuditTrailLossResponse {})
+    }
+
     /// What became of calls, newest first.
     pub(super) async fn search_audit_trail(
         &self,
@@ -56,7 +91,10 @@ impl Operating {
         &self,
         request: v1::ReadAuditTrailRequest,
     ) -> Result<v1::ReadAuditTrailResponse, OperationError> {
-        let read = self.audit.read(request.node_id, request.from).await;
+        let read = self
+            .audit
+            .read(request.node_id, request.trail, request.from)
+            .await;
         read.map_err(|problem| {
             OperationError::Unavailable(format!(
                 "the trail of node {} cannot be read: {problem}",

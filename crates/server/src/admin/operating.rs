@@ -44,6 +44,10 @@ impl Operating {
         Ok(Self { running, call })
     }
 
+    pub(super) const fn running(&self) -> &Arc<Running> {
+        &self.running
+    }
+
     /// The operator's name, as the certificate says it.
     pub(super) fn operator(&self) -> &str {
         let arn = self.call.principal().arn();

@@ -2,17 +2,23 @@
 //! is cut off shows, and nobody can write a trail anew who has not all machines.
 
 use super::Audit;
+use super::copying::expire_copies;
 use crate::node::Running;
 use kms_domain::vocabulary::RegionName;
 use kms_replication::Witness;
-use kms_trail::{Checkpoint, Head, Hex, Note, signed_fields};
+use kms_trail::{Checkpoint, Head, Hex, Note, Trail, changes_of, signed_fields};
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 /// How long a line waits for the region's signature.
 const INTERVAL: Duration = Duration::from_secs(5);
+
+/// How often, and how many times, a starting node tries its first signature. After a restore, the former
+/// nodes' trails cannot be verified without it.
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
+const FIRST_ATTEMPTS: usize = 20;
 
 /// What another region is told, in bytes.
 const TOLD_BYTES_MAX: usize = 8 << 10;
@@ -25,6 +31,8 @@ const OTHERS_MAX: usize = 1_000;
 pub(super) struct Heads {
     /// This node's, as it was signed last.
     own: Option<Head>,
+    /// The same for its chain of changes.
+    changes: Option<Head>,
     known: BTreeMap<(String, u64), Head>,
     /// What stands in this node's trail of them.
     written: BTreeMap<(String, u64), Head>,
@@ -51,11 +59,19 @@ impl Heads {
 
 /// Signs the trail until the node ends.
 pub(crate) async fn sign_for_ever(running: Arc<Running>) {
+    for _ in 0..FIRST_ATTEMPTS {
+        sign(&running).await;
+        if running.audit.heads().own.is_some() {
+            break;
+        }
+        sleep(FIRST_INTERVAL).await;
+    }
     let mut tick = interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         running.audit.ask_others().await;
+        expire_copies(&running).await;
         sign(&running).await;
     }
 }
@@ -63,15 +79,19 @@ pub(crate) async fn sign_for_ever(running: Arc<Running>) {
 /// Signs what is new in the trail, and writes down what is new in others.
 pub(crate) async fn sign(running: &Running) {
     let audit = &running.audit;
-    let Some((sequence, digest)) = audit.trail.standing().head else {
+    let _signing = audit.signing.lock().await;
+    if let Some(changes) = audit.trail.changes()
+        && let Some(head) = audit.head_of(changes, changes_of(running.config.node_id))
+    {
+        let is_new = audit.heads().changes.as_ref() != Some(&head);
+        if is_new && audit.write_checkpoint(changes, &head, Vec::new()).await.is_some() {
+            audit.heads().changes = Some(head);
+        }
+    }
+    let Some(own) = audit.head_of(&audit.trail, running.config.node_id) else {
         return;
     };
-    let own = Head {
-        region: audit.region.clone(),
-        node: running.config.node_id,
-        sequence,
-        digest,
-    };
+    let (sequence, digest) = (own.sequence, own.digest);
     let (is_new, seen) = {
         let heads = audit.heads();
         (heads.own.as_ref() != Some(&own), heads.grown())
@@ -79,25 +99,10 @@ pub(crate) async fn sign(running: &Running) {
     if !is_new && seen.is_empty() {
         return;
     }
-    // Before bootstrap nobody can sign, and nobody calls.
-    let Ok(key) = audit.keyring.signing_key(&audit.node.view().state) else {
-        return;
-    };
-    let Ok(signature) = key.sign(&signed_fields(&audit.cluster, &own)) else {
-        return;
-    };
-    let checkpoint = Checkpoint {
-        cluster: audit.cluster.clone(),
-        head: own.clone(),
-        key: Hex(*key.verifying_key().as_bytes()),
-        signature: Hex(signature.0),
-        seen: seen.clone(),
-    };
     if audit
-        .trail
-        .note(&Note::Checkpoint(Box::new(checkpoint)))
+        .write_checkpoint(&audit.trail, &own, seen.clone())
         .await
-        .is_err()
+        .is_none()
     {
         return;
     }
@@ -117,6 +122,31 @@ pub(crate) async fn sign(running: &Running) {
 impl Audit {
     fn heads(&self) -> MutexGuard<'_, Heads> {
         self.heads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn head_of(&self, trail: &Trail, id: u64) -> Option<Head> {
+        let (sequence, digest) = trail.standing().head?;
+        Some(Head {
+            region: self.region.clone(),
+            node: id,
+            sequence,
+            digest,
+        })
+    }
+
+    /// Signs a trail up to `head`. Returns `None` if the checkpoint was not written.
+    async fn write_checkpoint(&self, trail: &Trail, head: &Head, seen: Vec<Head>) -> Option<()> {
+        // Before bootstrap nobody can sign, and nobody calls.
+        let key = self.keyring.signing_key(&self.node.view().state).ok()?;
+        let signature = key.sign(&signed_fields(&self.cluster, head)).ok()?;
+        let checkpoint = Checkpoint {
+            cluster: self.cluster.clone(),
+            head: head.clone(),
+            key: Hex(*key.verifying_key().as_bytes()),
+            signature: Hex(signature.0),
+            seen,
+        };
+        trail.note(&Note::Checkpoint(Box::new(checkpoint))).await.ok()
     }
 
     /// How far this node's trail is signed, as JSON.

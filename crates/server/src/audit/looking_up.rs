@@ -1,12 +1,16 @@
 //! What became of calls, on all nodes of the region: newest first, each once, whatever is written meanwhile.
 
 use super::Audit;
+use super::automatic::SERVICE;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1::AuditFilter;
-use kms_proto::internal::trail::v1::{SearchRequest, TrailLine};
-use kms_trail::{Term, Wanted};
+use kms_proto::internal::trail::v1::{SearchRequest, SearchResponse, TrailLine};
+use kms_trail::{Event, Term, Wanted, node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+
+/// How often a page is filled up after repeated events were dropped from it.
+const ROUNDS_MAX: usize = 4;
 
 /// Where a listing goes on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -68,6 +72,37 @@ pub(crate) struct Page {
     pub(crate) silent: Vec<(u64, String)>,
 }
 
+/// A node whose records are searched, and the member that keeps them. They differ for a former node.
+#[derive(Debug, Clone, Copy)]
+struct Source {
+    node: u64,
+    holder: u64,
+}
+
+impl Source {
+    fn request(self, filter: AuditFilter, before: u64, limit: u32) -> (u64, SearchRequest) {
+        let request = SearchRequest {
+            filter: Some(filter),
+            before,
+            limit,
+            former_node: (self.node != self.holder).then_some(self.node),
+        };
+        (self.holder, request)
+    }
+}
+
+/// Returns the id and the key of an automatic event, of which each node has a copy.
+fn automatic(line: &TrailLine) -> Option<(String, String)> {
+    let text = Some(&line.text).filter(|text| text.contains(SERVICE))?;
+    let event = serde_json::from_str::<Event<'_>>(text)
+        .ok()
+        .filter(Event::is_automatic)?;
+    Some((
+        event.event_id.to_string(),
+        event.resources.first()?.arn.to_string(),
+    ))
+}
+
 /// What a filter asks for.
 pub(crate) fn terms_of(filter: &AuditFilter) -> Vec<Term<'_>> {
     let terms = [
@@ -109,6 +144,97 @@ fn newest_first(lines: Vec<(u64, TrailLine)>) -> Vec<(u64, TrailLine)> {
 impl Audit {
     /// The next part of a listing.
     pub(crate) async fn look_up(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
+        let mut page = self.next_lines(filter, position, limit).await;
+        for _ in 1..ROUNDS_MAX {
+            let room = limit.saturating_sub(u32::try_from(page.events.len()).unwrap_or(limit));
+            // Each round would wait for a silent node again.
+            let Some(next) = page
+                .next
+                .as_ref()
+                .filter(|next| room > 0 && next.named.is_empty())
+            else {
+                break;
+            };
+            let more = self.next_lines(filter, next, room).await;
+            page.events.extend(more.events);
+            (page.next, page.silent) = (more.next, more.silent);
+        }
+        page
+    }
+
+    /// Searches the trails of all members, and then those of former nodes that the members keep.
+    async fn search_all(
+        &self,
+        ask: impl Fn(Source) -> (u64, SearchRequest),
+    ) -> Vec<(Source, Result<SearchResponse, String>)> {
+        let own = self.node.node_id();
+        let others = self
+            .node
+            .status()
+            .members
+            .into_iter()
+            .map(|member| member.node_id);
+        // This node comes first: its search blocks, which must not count against the others' timeouts.
+        let members = std::iter::once(own).chain(others.filter(|node| *node != own));
+        let mut sources: Vec<Source> = members.map(|node| Source { node, holder: node }).collect();
+        let mut answers = self.search_on(sources.iter().copied().map(&ask).collect()).await;
+        let mut longest: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+        for (source, answer) in sources.iter().zip(&answers) {
+            for (node, last) in answer.iter().flat_map(|answer| &answer.former_nodes) {
+                let copy = longest.entry(*node).or_default();
+                *copy = (*last, source.holder).max(*copy);
+            }
+        }
+        longest.retain(|node, _| sources.iter().all(|member| member.node != *node));
+        let former: Vec<Source> = longest
+            .into_iter()
+            .map(|(node, (_, holder))| Source { node, holder })
+            .collect();
+        answers.extend(self.search_on(former.iter().copied().map(&ask).collect()).await);
+        sources.extend(former);
+        sources.into_iter().zip(answers).collect()
+    }
+
+    /// Keeps only the copy of each automatic event that comes last in the listing, which was written first.
+    /// `unfinished` has the sources with more lines to come, and the line before which each continues.
+    async fn drop_repetitions(
+        &self,
+        events: &mut Vec<(u64, TrailLine)>,
+        filter: &AuditFilter,
+        unfinished: &[(Source, u64)],
+    ) {
+        let mut copies: BTreeMap<(String, String), Vec<(usize, u64)>> = BTreeMap::new();
+        for (place, (node, line)) in events.iter().enumerate() {
+            if let Some(event) = automatic(line) {
+                copies.entry(event).or_default().push((place, *node));
+            }
+        }
+        let mut dropped = BTreeSet::new();
+        for ((id, arn), mut copies) in copies {
+            let filter = AuditFilter {
+                event_id: Some(id),
+                resource: Some(arn),
+                read_only: Some(false),
+                ..filter.clone()
+            };
+            let lacking = unfinished
+                .iter()
+                .filter(|(source, _)| copies.iter().all(|(_, node)| *node != source.node));
+            let requests: Vec<_> = lacking
+                .map(|(source, before)| source.request(filter.clone(), *before, 1))
+                .collect();
+            let later = self.search_on(requests).await;
+            if later.iter().flatten().all(|answer| answer.lines.is_empty()) {
+                copies.pop();
+            }
+            dropped.extend(copies.into_iter().map(|(place, _)| place));
+        }
+        let mut places = 0..;
+        events.retain(|_| places.next().is_some_and(|place| !dropped.contains(&place)));
+    }
+
+    /// Takes the next `limit` lines of a listing, and drops the repeated events among them.
+    async fn next_lines(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
         let until = ms_of(filter.to.as_ref())
             .unwrap_or(u64::MAX)
             .min(position.until_ms);
@@ -118,32 +244,31 @@ impl Audit {
             seconds,
             nanos: i32::try_from(until % 1_000 * 1_000_000).unwrap_or(0),
         });
-        let ask = |node| SearchRequest {
-            filter: Some(
-                match position.given.is_empty() || position.given.contains_key(&node) {
-                    true => filter.clone(),
-                    false => until_it_began.clone(),
-                },
-            ),
-            before: position.given.get(&node).copied().unwrap_or(u64::MAX),
-            limit,
+        let ask = |source: Source| {
+            let before = position.given.get(&source.node).copied();
+            let filter = match position.given.is_empty() || before.is_some() {
+                true => filter.clone(),
+                false => until_it_began.clone(),
+            };
+            source.request(filter, before.unwrap_or(u64::MAX), limit)
         };
-        let answers = self.ask_all(ask).await;
+        let answers = self.search_all(ask).await;
         let mut page = Page {
             events: Vec::new(),
             next: None,
             silent: Vec::new(),
         };
         let mut next = position.clone();
-        let mut has_more = false;
-        for (node, answer) in answers {
+        let mut answered = Vec::new();
+        for (source, answer) in answers {
+            let node = source.node;
             match answer {
-                Ok(lines) => {
+                Ok(SearchResponse { lines, .. }) => {
                     let behind_newest = lines
                         .first()
                         .map_or(0, |newest| newest.sequence.saturating_add(1));
                     next.given.insert(node, behind_newest);
-                    has_more |= lines.len() >= limit as usize;
+                    answered.push((source, lines.len()));
                     page.events.extend(lines.into_iter().map(|line| (node, line)));
                 }
                 Err(problem) => {
@@ -154,32 +279,53 @@ impl Audit {
             }
         }
         page.events = newest_first(page.events);
-        has_more |= page.events.len() > limit as usize;
         page.events.truncate(limit as usize);
         for (node, line) in &page.events {
             let given = next.given.entry(*node).or_insert(line.sequence);
             *given = line.sequence.min(*given);
         }
-        page.next = has_more.then_some(next);
+        let unfinished = answered.into_iter().filter_map(|(source, found)| {
+            let taken = page
+                .events
+                .iter()
+                .filter(|(node, _)| *node == source.node)
+                .count();
+            let before = *next.given.get(&source.node)?;
+            (found >= limit as usize || found > taken).then_some((source, before))
+        });
+        let unfinished: Vec<(Source, u64)> = unfinished.collect();
+        self.drop_repetitions(&mut page.events, filter, &unfinished).await;
+        page.next = (!unfinished.is_empty()).then_some(next);
         page
     }
 
-    /// Looks into this node's trail. Reads files.
-    pub(super) fn search(&self, asked: &SearchRequest) -> io::Result<Vec<TrailLine>> {
+    /// Looks into this node's trail, or into its copy of a former node's. Reads files.
+    pub(super) fn search(&self, asked: &SearchRequest) -> io::Result<SearchResponse> {
         let filter = asked.filter.clone().unwrap_or_default();
-        let found = self.trail.search(&Wanted {
+        let wanted = Wanted {
             terms: terms_of(&filter),
             from_ms: ms_of(filter.from.as_ref()).unwrap_or(0),
             to_ms: ms_of(filter.to.as_ref()).unwrap_or(u64::MAX),
             before: asked.before,
             limit: asked.limit as usize,
-        })?;
+        };
+        let found = match asked.former_node {
+            Some(node) => self.archive.search(node, &wanted)?,
+            None => self.trail.search(&wanted)?,
+        };
         let lines = found.into_iter().map(|line| TrailLine {
             sequence: line.sequence,
             ms: line.ms,
             text: line.text,
         });
-        Ok(lines.collect())
+        let former = self
+            .former_trails()
+            .into_iter()
+            .filter(|trail| node_of(*trail) == *trail);
+        Ok(SearchResponse {
+            lines: lines.collect(),
+            former_nodes: former.map(|node| (node, self.archive.last(node))).collect(),
+        })
     }
 }
 

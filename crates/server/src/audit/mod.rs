@@ -7,18 +7,27 @@
 //! | a call as its record tells it | `recording.rs`, `identity.rs`, `told.rs`, `words.rs` |
 //! | signing the trail, and what other nodes and regions have seen of theirs | `checkpoints.rs` |
 //! | looking up and reading, on all nodes of the region | `looking_up.rs`, `peers.rs` |
+//! | the size limits of a record | `size.rs` |
+//! | what the service does to keys automatically | `automatic.rs` |
+//! | the trails of former nodes | `copying.rs`, `restoring.rs` |
 
+mod automatic;
 mod checkpoints;
+mod copying;
 mod identity;
 mod looking_up;
 mod peers;
 mod recording;
+mod restoring;
+mod size;
 mod told;
 mod words;
 
 pub(crate) use checkpoints::{sign, sign_for_ever};
+pub(crate) use copying::acknowledge_loss;
 pub(crate) use looking_up::Position;
-pub(crate) use peers::TrailService;
+pub(crate) use peers::{TrailService, copy_trail};
+pub(crate) use restoring::begin_after_restore;
 pub(crate) use told::{Tell, Untold};
 pub(crate) use words::reasons;
 
@@ -30,13 +39,12 @@ use crate::tls::NodeDialler;
 use checkpoints::Heads;
 use kms_raft::Node;
 use kms_storage::{DataFolder, DiskCalls, DiskSpace, KeptRoom};
-use kms_trail::{Digest, Disk, Options, Standing, Trail, digest_of};
+use kms_trail::{Archive, Digest, Disk, Options, Standing, Trail};
 use peers::Peers;
-use serde_json::json;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 /// Bytes of a segment, unless all together may be few.
@@ -47,9 +55,6 @@ const SEGMENTS_MIN: u64 = 8;
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
-/// What a record tells of a request, and of an answer, once the disk is full.
-const TOLD_BYTES_MAX_WHEN_FULL: usize = 1_024;
-
 /// What it means for the trail that the disk is full.
 const MEANING: &str = "the disk is full: the audit trail uses the room that is kept aside for it, and no call is answered when \
                        that is gone";
@@ -57,6 +62,13 @@ const MEANING: &str = "the disk is full: the audit trail uses the room that is k
 /// The trail, and what its records are made of.
 pub(crate) struct Audit {
     trail: Trail,
+    archive: Archive,
+    copies: Mutex<copying::Copies>,
+    keep_ms: u64,
+    /// When the trail was opened, in milliseconds since the Unix epoch.
+    opened_ms: u64,
+    /// Held while signing, so that checkpoints are written in order.
+    signing: tokio::sync::Mutex<()>,
     room: Arc<KeptRoom>,
     node: Node,
     keyring: Arc<Keyring>,
@@ -92,11 +104,7 @@ impl Audit {
         clock: Clock,
         calls: impl FnOnce(&Path) -> Arc<dyn DiskCalls>,
     ) -> Result<Self, NodeError> {
-        let folder = config
-            .audit
-            .folder
-            .clone()
-            .unwrap_or_else(|| config.data_dir.join("audit"));
+        let folder = folder_of(config);
         let unusable = |error: &dyn std::fmt::Display| NodeError::Audit(error.to_string());
         let made = std::fs::create_dir_all(&folder);
         made.map_err(|error| unusable(&format!("cannot make {}: {error}", folder.display())))?;
@@ -107,7 +115,10 @@ impl Audit {
         let kept = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
         let room = KeptRoom::open(&folder, kept, calls(&folder), MEANING)?;
         let room = Arc::new(room);
-        let agreed = clock.clone();
+        let archive = Archive::open(&folder);
+        let archive =
+            archive.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
+        let (agreed, opened_ms) = (clock.clone(), clock.now().0);
         let options = Options {
             folder,
             region: config.region.to_string(),
@@ -126,6 +137,11 @@ impl Audit {
             runtime: tokio::runtime::Handle::current(),
         };
         Ok(Self {
+            archive,
+            copies: Mutex::default(),
+            keep_ms: options.keep_ms,
+            opened_ms,
+            signing: tokio::sync::Mutex::default(),
             trail: Trail::open(options).map_err(|error| unusable(&error))?,
             room,
             node,
@@ -150,15 +166,18 @@ impl Audit {
         self.room.space()
     }
 
-    /// What a record tells of a request or an answer. On a full disk long ones are named only, so that the room lasts.
-    fn told(&self, thing: &dyn Tell) -> Option<Box<RawValue>> {
-        let told = thing.tell()?;
-        if told.get().len() <= TOLD_BYTES_MAX_WHEN_FULL || !self.room.is_short() {
-            return Some(told);
+    /// Limits parameters or a response to `bytes_max`, or to less while the disk is full.
+    fn shortened(&self, json: Option<&RawValue>, bytes_max: usize) -> Option<Box<RawValue>> {
+        let json = json?;
+        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.room.is_short() {
+            true => size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full"),
+            false => size::shorten(json, bytes_max, "too large"),
         }
-        let digest = digest_of(told.get().as_bytes());
-        let omitted = json!({ "omitted": "the disk is full", "bytes": told.get().len(), "sha256": digest });
-        to_raw_value(&omitted).ok()
+    }
+
+    fn is_member(&self, node: u64) -> bool {
+        let members = self.node.status().members;
+        members.iter().any(|member| member.node_id == node)
     }
 
     /// Why no call can be answered, if it is so.
@@ -166,6 +185,11 @@ impl Audit {
         let problem = self.trail.problem()?;
         Some(format!("the audit trail cannot be written: {problem}"))
     }
+}
+
+fn folder_of(config: &Config) -> PathBuf {
+    let configured = config.audit.folder.clone();
+    configured.unwrap_or_else(|| config.data_dir.join("audit"))
 }
 
 /// Half of it is the trail's, unless the configuration says otherwise.

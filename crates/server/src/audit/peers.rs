@@ -1,13 +1,16 @@
 //! What the nodes of a region ask each other of their trails.
 
 use super::Audit;
+use super::copying::copy_here;
+use crate::node::Running;
 use crate::tls::NodeDialler;
 use futures_util::future::join_all;
-use kms_proto::admin::v1::ReadAuditTrailResponse;
+use kms_proto::admin::v1::{CopyAuditTrailResponse, ReadAuditTrailResponse};
 use kms_proto::internal::trail::v1 as pb;
 use kms_proto::internal::trail::v1::trail_internal_client::TrailInternalClient;
 use kms_proto::internal::trail::v1::trail_internal_server::{TrailInternal, TrailInternalServer};
 use kms_raft::CallingNode;
+use kms_trail::{changes_of, node_of};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,6 +26,8 @@ const READ_BYTES: usize = 1 << 20;
 
 /// The longest answer: as many lines as are asked for, of which few are long.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+pub(super) type Client = TrailInternalClient<Channel>;
 
 /// Connections to the region's other nodes.
 pub(super) struct Peers {
@@ -41,7 +46,7 @@ impl Peers {
 
 impl Audit {
     /// The region's other nodes, and how to ask them.
-    fn others(&self) -> Vec<(u64, Result<TrailInternalClient<Channel>, String>)> {
+    fn others(&self) -> Vec<(u64, Result<Client, String>)> {
         let status = self.node.status();
         let mut channels = self.peers.channels.lock().unwrap_or_else(PoisonError::into_inner);
         let members = status.members.iter();
@@ -81,50 +86,78 @@ impl Audit {
         join_all(asking).await.into_iter().flatten().collect()
     }
 
-    /// Looks into the trails of all nodes.
-    pub(super) async fn ask_all(
-        &self,
-        ask: impl Fn(u64) -> pb::SearchRequest,
-    ) -> Vec<(u64, Result<Vec<pb::TrailLine>, String>)> {
-        let own = self.node.node_id();
-        let asking = self.others().into_iter().map(|(node, client)| {
-            let asked = ask(node);
-            async move {
-                let answer = in_time(client, async |mut client| client.search(asked).await).await;
-                (node, answer.map(|answer| answer.lines))
-            }
-        });
-        let asked = ask(own);
-        let here = tokio::task::block_in_place(|| self.search(&asked)).map_err(|error| error.to_string());
-        let mut answers = join_all(asking).await;
-        answers.push((own, here));
-        answers
+    pub(super) fn client_of(&self, node: u64) -> Result<Client, String> {
+        let other = self.others().into_iter().find(|(other, _)| *other == node);
+        other.ok_or_else(|| format!("the region has no node {node}"))?.1
     }
 
-    /// Lines of a node's trail as they are.
+    /// Sends each request to its node, and returns the responses in the same order.
+    pub(super) async fn search_on(
+        &self,
+        requests: Vec<(u64, pb::SearchRequest)>,
+    ) -> Vec<Result<pb::SearchResponse, String>> {
+        let asking = requests.into_iter().map(|(node, asked)| async move {
+            match node == self.node.node_id() {
+                true => {
+                    tokio::task::block_in_place(|| self.search(&asked)).map_err(|error| error.to_string())
+                }
+                false => {
+                    in_time(self.client_of(node), async |mut client| {
+                        client.search(asked).await
+                    })
+                    .await
+                }
+            }
+        });
+        join_all(asking).await
+    }
+
+    /// Lines of a node's trail as they are, or of another trail that the node keeps.
     ///
     /// # Errors
     /// Why they cannot be had, in words.
-    pub(crate) async fn read(&self, node: u64, from: u64) -> Result<ReadAuditTrailResponse, String> {
-        if node == self.node.node_id() {
-            return tokio::task::block_in_place(|| self.read_here(from)).map_err(|error| error.to_string());
+    pub(crate) async fn read(
+        &self,
+        node: u64,
+        trail: Option<u64>,
+        from: u64,
+    ) -> Result<ReadAuditTrailResponse, String> {
+        match node == self.node.node_id() {
+            true => {
+                tokio::task::block_in_place(|| self.read_here(trail, from)).map_err(|error| error.to_string())
+            }
+            false => read_from(self.client_of(node), trail, from).await,
         }
-        let other = self.others().into_iter().find(|(other, _)| *other == node);
-        let (_, client) = other.ok_or_else(|| format!("the region has no node {node}"))?;
-        in_time(client, async |mut client| {
-            client.read(pb::ReadRequest { from }).await
-        })
-        .await
     }
 
-    fn read_here(&self, from: u64) -> io::Result<ReadAuditTrailResponse> {
+    /// Returns the ids of the archived trails. The copy of a member's trail is incomplete, and stays hidden.
+    pub(super) fn former_trails(&self) -> Vec<u64> {
+        let mut trails = self.archive.trails();
+        trails.retain(|trail| !self.is_member(node_of(*trail)));
+        trails
+    }
+
+    fn read_here(&self, trail: Option<u64>, from: u64) -> io::Result<ReadAuditTrailResponse> {
+        let node = self.node.node_id();
+        let mut other_trails = self.former_trails();
+        other_trails.extend(self.trail.changes().map(|_| changes_of(node)));
+        let id = trail.unwrap_or(node);
+        if id != node && !other_trails.contains(&id) {
+            return Err(io::Error::other(format!("node {node} keeps no trail {id}")));
+        }
+        let own = match id == node {
+            true => Some(&self.trail),
+            false => self.trail.changes().filter(|_| id == changes_of(node)),
+        };
         let mut answer = ReadAuditTrailResponse {
             lines: Vec::new(),
             next: from,
-            last: self.trail.last(),
+            last: own.map_or_else(|| self.archive.last(id), |own| own.last()),
+            other_trails,
         };
         while answer.lines.len() < READ_BYTES {
-            let Some((lines, next)) = self.trail.read(answer.next)? else {
+            let read = own.map_or_else(|| self.archive.read(id, answer.next), |own| own.read(answer.next));
+            let Some((lines, next)) = read? else {
                 break;
             };
             answer.lines.extend(lines);
@@ -134,9 +167,39 @@ impl Audit {
     }
 }
 
+pub(super) async fn read_from(
+    client: Result<Client, String>,
+    trail: Option<u64>,
+    from: u64,
+) -> Result<ReadAuditTrailResponse, String> {
+    in_time(client, async |mut client| {
+        client.read(pb::ReadRequest { from, trail }).await
+    })
+    .await
+}
+
+/// Has `holder` copy the trails of `node`, and reports the progress.
+///
+/// # Errors
+/// Why the holder did not respond.
+pub(crate) async fn copy_trail(
+    running: &Arc<Running>,
+    node: u64,
+    holder: u64,
+) -> Result<CopyAuditTrailResponse, String> {
+    if holder == running.config.node_id {
+        return Ok(copy_here(running, node).await);
+    }
+    let client = running.audit.client_of(holder);
+    in_time(client, async |mut client| {
+        client.start_copy(pb::StartCopyRequest { node }).await
+    })
+    .await
+}
+
 async fn in_time<T>(
-    client: Result<TrailInternalClient<Channel>, String>,
-    ask: impl AsyncFnOnce(TrailInternalClient<Channel>) -> Result<Response<T>, Status>,
+    client: Result<Client, String>,
+    ask: impl AsyncFnOnce(Client) -> Result<Response<T>, Status>,
 ) -> Result<T, String> {
     match tokio::time::timeout(PATIENCE, ask(client?)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
@@ -147,21 +210,18 @@ async fn in_time<T>(
 
 /// Answers the region's other nodes.
 pub(crate) struct TrailService {
-    audit: Arc<Audit>,
+    running: Arc<Running>,
 }
 
 impl TrailService {
-    pub(crate) fn server(audit: Arc<Audit>) -> TrailInternalServer<Self> {
-        TrailInternalServer::new(Self { audit })
+    pub(crate) fn server(running: Arc<Running>) -> TrailInternalServer<Self> {
+        TrailInternalServer::new(Self { running })
     }
 
     /// A removed node keeps its certificate for a while.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = request.extensions().get::<CallingNode>();
-        let is_member = caller.is_some_and(|caller| {
-            let members = self.audit.node.status().members;
-            members.iter().any(|member| member.node_id == caller.node_id)
-        });
+        let is_member = caller.is_some_and(|caller| self.running.audit.is_member(caller.node_id));
         match is_member {
             true => Ok(()),
             false => Err(Status::permission_denied("this is for members of the region")),
@@ -177,7 +237,7 @@ fn unreadable(error: io::Error) -> Status {
 impl TrailInternal for TrailService {
     async fn head(&self, request: Request<pb::HeadRequest>) -> Result<Response<pb::HeadResponse>, Status> {
         self.admit(&request)?;
-        let head = self.audit.signed_head();
+        let head = self.running.audit.signed_head();
         Ok(Response::new(pb::HeadResponse { head }))
     }
 
@@ -186,9 +246,17 @@ impl TrailInternal for TrailService {
         request: Request<pb::SearchRequest>,
     ) -> Result<Response<pb::SearchResponse>, Status> {
         self.admit(&request)?;
-        let found = tokio::task::block_in_place(|| self.audit.search(request.get_ref()));
-        let lines = found.map_err(unreadable)?;
-        Ok(Response::new(pb::SearchResponse { lines }))
+        let found = tokio::task::block_in_place(|| self.running.audit.search(request.get_ref()));
+        found.map(Response::new).map_err(unreadable)
+    }
+
+    async fn start_copy(
+        &self,
+        request: Request<pb::StartCopyRequest>,
+    ) -> Result<Response<CopyAuditTrailResponse>, Status> {
+        self.admit(&request)?;
+        let node = request.into_inner().node;
+        Ok(Response::new(copy_here(&self.running, node).await))
     }
 
     async fn read(
@@ -196,7 +264,8 @@ impl TrailInternal for TrailService {
         request: Request<pb::ReadRequest>,
     ) -> Result<Response<ReadAuditTrailResponse>, Status> {
         self.admit(&request)?;
-        let read = tokio::task::block_in_place(|| self.audit.read_here(request.get_ref().from));
+        let pb::ReadRequest { from, trail } = request.into_inner();
+        let read = tokio::task::block_in_place(|| self.running.audit.read_here(trail, from));
         read.map(Response::new).map_err(unreadable)
     }
 }

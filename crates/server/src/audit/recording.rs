@@ -1,7 +1,8 @@
 //! One call on its way into the trail: its intent before a change is made, and its outcome before the caller hears of it.
 
 use super::identity::identity_of;
-use super::told::Tell;
+use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
+use super::told::{Tell, with_defaults};
 use super::{Audit, words};
 use crate::errors::OperationError;
 use crate::service::call::{Call, RequestId};
@@ -9,24 +10,33 @@ use crate::{admin, http, iam};
 use kms_authz::{Action, Caller, Resource};
 use kms_domain::State;
 use kms_domain::key::KeyName;
-use kms_trail::{Additional, CALL, Entry, Event, INTENT, Record, Unwritten};
+use kms_domain::vocabulary::KeyArn;
+use kms_trail::{
+    ADMIN_SOURCE, Additional, CALL, Entry, Event, INTENT, INTERRUPTED, Record, STS_SOURCE, Unwritten,
+};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use uuid::{Builder, Uuid};
+
+/// The `eventSource` of calls to KMS.
+pub(super) const KMS_SOURCE: &str = "kms.amazonaws.com";
 
 /// How operators see how the node stands, also when nothing can be written. It shows nothing of keys, and tools ask for it every few
 /// seconds.
 const UNRECORDED: Action = Action::Operate("RegionStatus");
 
 /// A call that goes on record. Whatever ends it, a change whose intent is on the disk gets an outcome there.
-pub(crate) struct Recording<'a> {
+pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     audit: &'a Audit,
+    call: &'a Call<A>,
     action: Action,
     event_id: String,
     parameters: Option<Box<RawValue>>,
-    /// The intent of a change that has no outcome yet.
-    under_way: Option<Event<'static>>,
+    /// The key that the alias in a change's parameters pointed to before the change.
+    aliased: Option<KeyName>,
+    /// Whether it is a change that has an intent and no outcome yet.
+    is_under_way: bool,
 }
 
 impl Audit {
@@ -34,35 +44,37 @@ impl Audit {
     ///
     /// # Errors
     /// When it is not.
-    pub(crate) async fn begin<A: Copy + Into<Action>>(
-        &self,
-        call: &Call<A>,
+    pub(crate) async fn begin<'a, A: Copy + Into<Action>>(
+        &'a self,
+        call: &'a Call<A>,
         request: Option<&(dyn Tell + Sync)>,
-    ) -> Result<Option<Recording<'_>>, OperationError> {
+    ) -> Result<Option<Recording<'a, A>>, OperationError> {
+        let action: Action = call.action.into();
         let id = call.request_id.as_ref().map(RequestId::as_str);
-        if call.action.into() == UNRECORDED || id.is_some_and(|id| Some(id) == self.unrecorded.as_deref()) {
+        if action == UNRECORDED || id.is_some_and(|id| Some(id) == self.unrecorded.as_deref()) {
             return Ok(None);
         }
         let mut recording = Recording {
             audit: self,
-            action: call.action.into(),
+            call,
+            action,
             event_id: event_id(call.context.time.0),
-            parameters: request.and_then(|request| self.told(request)),
-            under_way: None,
+            parameters: request.and_then(|request| with_defaults(action.name(), request.tell())),
+            aliased: None,
+            is_under_way: false,
         };
-        if is_change(recording.action) {
+        if is_change(action) {
             let view = self.node.view();
+            recording.aliased = recording.key_named(&["aliasName"], &view.state);
             let event = Event {
                 event_type: INTENT.into(),
-                ..recording.event(call, &view.state)
+                ..recording.event(&view.state, None)
             };
             let entry = Entry::new(&event, Record::Intent(recording.event_id.clone()));
-            // What is borrowed from the call may not outlive it.
-            let owned = serde_json::to_vec(&event).and_then(|json| serde_json::from_slice(&json));
             // Before it is waited for: a caller who leaves meanwhile does not take the intent back.
-            recording.under_way = owned.ok();
+            recording.is_under_way = true;
             if let Err(error) = self.trail.write(entry).await {
-                recording.under_way = None;
+                recording.is_under_way = false;
                 return Err(OperationError::Unavailable(error.to_string()));
             }
         }
@@ -70,34 +82,33 @@ impl Audit {
     }
 }
 
-impl<'a> Recording<'a> {
+impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     /// Puts on record what became of the call. Its caller is told of an error instead of an answer: when the record is not on the disk.
-    pub(crate) fn end<A: Copy + Into<Action>>(
+    pub(crate) fn end(
         mut self,
-        call: &Call<A>,
         outcome: Result<&dyn Tell, &OperationError>,
     ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
-        let is_change = self.under_way.take().is_some();
+        let is_change = std::mem::take(&mut self.is_under_way);
         let is_made = is_change && outcome.is_ok();
         let entry = {
-            let view = self.audit.node.view();
-            let mut event = self.event(call, &view.state);
-            event.event_type = CALL.into();
-            match outcome {
-                Ok(answer) if is_change || matches!(self.action, Action::Sts(_)) => {
-                    event.response_elements = self.audit.told(answer);
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    event.error_code = Some(code_of(error));
-                    event.error_message = Some(error.to_string().into());
-                }
+            let error = outcome
+                .err()
+                .map(|error| (code_of(self.action, error), error.to_string()));
+            let mut event = self.event(&self.audit.node.view().state, error);
+            let shows_response = is_change || matches!(self.action, Action::Sts(_));
+            let response = outcome
+                .ok()
+                .filter(|_| shows_response)
+                .and_then(|answer| answer.tell());
+            if is_made {
+                self.add_changed_keys(&mut event, response.as_deref());
             }
+            event.response_elements = self.audit.shortened(response.as_deref(), AUTHORIZED_BYTES_MAX);
             let record = match is_change {
                 true => Record::Outcome(self.event_id.clone()),
                 false => Record::Look,
             };
-            Entry::new(&event, record)
+            outcome_entry(event, record)
         };
         let trail = &self.audit.trail;
         async move {
@@ -112,20 +123,41 @@ impl<'a> Recording<'a> {
         }
     }
 
-    /// The key of a change on which nothing is ruled: an intent comes before that, and operators are let in for the whole region.
-    fn key_named(&self, caller: &Caller, state: &State) -> Option<KeyName> {
+    /// Returns the key that the first of these parameters names.
+    fn key_named(&self, members: &[&str], state: &State) -> Option<KeyName> {
         let parameters: Value = serde_json::from_str(self.parameters.as_ref()?.get()).ok()?;
-        let members = ["keyId", "targetKeyId", "keyArn", "key"];
-        let named = members.iter().find_map(|member| parameters[member].as_str())?;
-        let account = caller.principal().account();
+        let named = members.iter().find_map(|member| parameters[*member].as_str())?;
+        let account = self.call.account();
         let resolved = || Some(state.resolve(account, &named.parse().ok()?).ok()?.name());
         let key: KeyName = named.parse().ok().or_else(resolved)?;
         // A stranger reads its own records, and learns from them nothing of what is there.
-        (key.account == account || matches!(caller, Caller::Operator(_))).then_some(key)
+        (key.account == account || matches!(self.call.context.caller, Caller::Operator(_))).then_some(key)
     }
 
-    /// What is known of the call now.
-    fn event<'e, A: Copy + Into<Action>>(&'e self, call: &'e Call<A>, state: &State) -> Event<'e> {
+    /// Adds the keys that a change affected although no decision named them: a new key, a new replica, and
+    /// the key that lost an alias.
+    fn add_changed_keys(&self, event: &mut Event<'_>, response: Option<&RawValue>) {
+        let response = response.and_then(|json| serde_json::from_str::<Value>(json.get()).ok());
+        let created = ["/keyMetadata/arn", "/replicaKeyMetadata/arn"]
+            .into_iter()
+            .filter_map(|place| {
+                let arn: KeyArn = response.as_ref()?.pointer(place)?.as_str()?.parse().ok()?;
+                let key = KeyName {
+                    account: arn.account,
+                    key_id: arn.key_id,
+                };
+                Some(key_resource(key, arn.region.as_str()))
+            });
+        for key in created.chain(self.aliased.map(|key| key_resource(key, &self.audit.region))) {
+            if !event.resources.contains(&key) {
+                event.resources.push(key);
+            }
+        }
+    }
+
+    /// Builds the call's record, with its error code and message if it has failed.
+    fn event(&self, state: &State, error: Option<(String, String)>) -> Event<'a> {
+        let call = self.call;
         let context = &call.context;
         let decided = call.decided();
         let reasons = decided
@@ -138,45 +170,61 @@ impl<'a> Recording<'a> {
             .filter_map(|resource| resource_of(resource, region))
             .collect();
         resources.dedup();
+        // An intent comes before any decision, and operators are let in for the whole region.
         if resources.is_empty() && is_change(self.action) {
-            let named = self.key_named(&context.caller, state);
-            resources.extend(named.and_then(|key| resource_of(&Resource::AbsentKey(key), region)));
+            let named = self.key_named(&["keyId", "targetKeyId", "keyArn", "key"], state);
+            resources.extend(named.map(|key| key_resource(key, region.as_str())));
         }
-        Event {
+        let (code, message) = error.unzip();
+        let mut event = Event {
             user_identity: Some(identity_of(&context.caller, state)),
             event_source: source_of(self.action).into(),
             event_name: self.action.name().into(),
             aws_region: region.as_str().into(),
             source_ip_address: Some(context.source.to_canonical().to_string().into()),
-            user_agent: context.user_agent.as_deref().map(Cow::Borrowed),
-            request_parameters: self.parameters.clone(),
+            user_agent: context.user_agent.as_deref().map(|agent| clip(agent).into()),
+            error_code: code.map(Cow::Owned),
+            error_message: message.map(|message| clip(&message).to_owned().into()),
             additional_event_data: (!decided_by.is_empty()).then_some(Additional { decided_by }),
             request_id: call
                 .answer_id
                 .as_deref()
                 .or(call.request_id.as_ref().map(RequestId::as_str))
                 .map(Cow::Borrowed),
-            event_id: self.event_id.as_str().into(),
+            event_id: self.event_id.clone().into(),
             read_only: !is_change(self.action),
             resources,
+            event_type: CALL.into(),
             recipient_account_id: call.account().to_string().into(),
             ..Event::new()
+        };
+        let bytes_max = match event.was_allowed() && (event.error_code.is_none() || !event.read_only) {
+            true => AUTHORIZED_BYTES_MAX,
+            false => UNAUTHORIZED_BYTES_MAX,
+        };
+        event.request_parameters = self.audit.shortened(self.parameters.as_deref(), bytes_max);
+        event
+    }
+}
+
+impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
+    /// The caller has gone away, or the call has failed in a way that nobody has foreseen: the change may have been made.
+    fn drop(&mut self) {
+        if self.is_under_way {
+            let message = "The caller left before the call had an outcome.";
+            let error = Some((INTERRUPTED.to_owned(), message.to_owned()));
+            let event = self.event(&self.audit.node.view().state, error);
+            let entry = outcome_entry(event, Record::Outcome(self.event_id.clone()));
+            self.audit.trail.write_unheard(entry);
         }
     }
 }
 
-impl Drop for Recording<'_> {
-    /// The caller has gone away, or the call has failed in a way that nobody has foreseen: the change may have been made.
-    fn drop(&mut self) {
-        if let Some(mut event) = self.under_way.take() {
-            event.event_type = CALL.into();
-            event.error_code = Some("OutcomeUnknown".into());
-            event.error_message = Some("The caller left before the call had an outcome.".into());
-            self.audit
-                .trail
-                .write_unheard(Entry::new(&event, Record::Outcome(self.event_id.clone())));
-        }
+fn outcome_entry(mut event: Event<'_>, record: Record) -> Entry {
+    if event.is_cross_account() {
+        event.shared_event_id = Some(Uuid::new_v4().to_string().into());
     }
+    Entry::new(&event, record)
 }
 
 /// Whether a call can change something.
@@ -195,19 +243,35 @@ fn is_change(action: Action) -> bool {
 
 const fn source_of(action: Action) -> &'static str {
     match action {
-        Action::Kms(_) | Action::ReEncryptFrom | Action::ReEncryptTo => "kms.amazonaws.com",
+        Action::Kms(_) | Action::ReEncryptFrom | Action::ReEncryptTo => KMS_SOURCE,
         Action::Iam(_) => "iam.amazonaws.com",
-        Action::Sts(_) | Action::GetCallerIdentity => "sts.amazonaws.com",
+        Action::Sts(_) | Action::GetCallerIdentity => STS_SOURCE,
         Action::LookupEvents => "cloudtrail.amazonaws.com",
-        Action::Operate(_) => "admin.concord-kms",
+        Action::Operate(_) => ADMIN_SOURCE,
     }
 }
 
-/// CloudTrail has a word of its own for what every tool looks for.
-fn code_of(error: &OperationError) -> Cow<'static, str> {
-    match error.exception() {
-        "AccessDeniedException" => "AccessDenied".into(),
-        exception => exception.into(),
+/// Returns the error code that CloudTrail records. For IAM and STS that is the name of their own exception.
+fn code_of(action: Action, error: &OperationError) -> String {
+    let code = match action {
+        Action::Iam(_) | Action::Sts(_) | Action::GetCallerIdentity => {
+            http::Refusal::from(error.clone()).in_xml().code
+        }
+        _ => error.exception(),
+    };
+    match code {
+        "AccessDenied" | "AccessDeniedException" => "AccessDenied".to_owned(),
+        "ValidationError" => "ValidationException".to_owned(),
+        "InvalidClientTokenId" | "InternalFailure" => code.to_owned(),
+        _ => format!("{}Exception", code.trim_end_matches("Exception")),
+    }
+}
+
+pub(super) fn key_resource(key: KeyName, region: &str) -> kms_trail::Resource<'static> {
+    kms_trail::Resource {
+        account_id: key.account.to_string().into(),
+        kind: "AWS::KMS::Key".into(),
+        arn: format!("arn:aws:kms:{region}:{}:key/{}", key.account, key.key_id).into(),
     }
 }
 
@@ -237,7 +301,7 @@ fn resource_of(
             .unwrap_or_default()
             .into(),
         kind: kind.into(),
-        arn: arn.into(),
+        arn: clip(&arn).to_owned().into(),
     })
 }
 

@@ -19,6 +19,16 @@ const SECRET: [&str; 4] = [
     "SessionToken",
 ];
 
+/// The parameters of IAM and STS that are numbers or booleans. A form has them as text.
+const NOT_TEXT: [&str; 6] = [
+    "DurationSeconds",
+    "MaxItems",
+    "MaxSessionDuration",
+    "OnlyAttached",
+    "SetAsDefault",
+    "WithKey",
+];
+
 /// Something that a record tells of.
 pub(crate) trait Tell {
     /// Its JSON, without secrets; nothing if nothing is left.
@@ -53,7 +63,13 @@ impl Tell for Form {
         for (name, value) in self.known_parameters() {
             if !SECRET.iter().any(|secret| name.starts_with(secret)) {
                 let parts: Vec<&str> = name.splitn(PARTS_MAX, '.').collect();
-                told_form.put(&parts, value);
+                let typed = NOT_TEXT
+                    .contains(&name)
+                    .then(|| serde_json::from_str::<Value>(value).ok());
+                let typed = typed
+                    .flatten()
+                    .filter(|typed| typed.is_number() || typed.is_boolean());
+                told_form.put(&parts, typed.unwrap_or_else(|| value.into()));
             }
         }
         told(&told_form)
@@ -62,7 +78,7 @@ impl Tell for Form {
 
 impl Tell for Answer {
     fn tell(&self) -> Option<Box<RawValue>> {
-        told(&renamed(self.to_json()))
+        told(&renamed(self))
     }
 }
 
@@ -71,19 +87,46 @@ fn told(value: &impl Serialize) -> Option<Box<RawValue>> {
     (!matches!(told.get(), "{}" | "null")).then_some(told)
 }
 
-/// The same with CloudTrail's names, and without secrets.
-fn renamed(value: Value) -> Value {
-    match value {
-        Value::Object(members) => {
-            let shown = members
-                .into_iter()
-                .filter(|(name, _)| !SECRET.contains(&name.as_str()));
+/// Adds the parameters that CloudTrail shows with their default values when a request leaves them out.
+pub(super) fn with_defaults(operation: &str, parameters: Option<Box<RawValue>>) -> Option<Box<RawValue>> {
+    const SYMMETRIC: &str = "SYMMETRIC_DEFAULT";
+    let defaults: &[(&str, &str)] = match operation {
+        "Encrypt" | "Decrypt" => &[("encryptionAlgorithm", SYMMETRIC)],
+        "ReEncrypt" => &[
+            ("sourceEncryptionAlgorithm", SYMMETRIC),
+            ("destinationEncryptionAlgorithm", SYMMETRIC),
+        ],
+        "CreateKey" => &[
+            ("keySpec", SYMMETRIC),
+            ("keyUsage", "ENCRYPT_DECRYPT"),
+            ("origin", "AWS_KMS"),
+        ],
+        _ => return parameters,
+    };
+    let json = parameters.as_ref().map_or("{}", |json| json.get());
+    let mut members: BTreeMap<&str, Box<RawValue>> = serde_json::from_str(json).ok()?;
+    // The older name of keySpec.
+    if let Some(spec) = members.get("customerMasterKeySpec").cloned() {
+        members.entry("keySpec").or_insert(spec);
+    }
+    for (name, value) in defaults {
+        members.entry(name).or_insert(to_raw_value(value).ok()?);
+    }
+    told(&members)
+}
+
+/// Returns an answer with CloudTrail's names and without secrets. Policy documents are percent-encoded.
+fn renamed(answer: &Answer) -> Value {
+    match answer {
+        Answer::Members(members) => {
+            let shown = members.iter().filter(|(name, _)| !SECRET.contains(name));
             shown
-                .map(|(name, value)| (lower_first(&name), renamed(value)))
+                .map(|(name, value)| (lower_first(name), renamed(value)))
                 .collect()
         }
-        Value::Array(values) => values.into_iter().map(renamed).collect(),
-        plain => plain,
+        Answer::List(values) => values.iter().map(renamed).collect(),
+        Answer::Document(text) => crate::http::percent_encoded(text).into(),
+        plain => plain.to_json(),
     }
 }
 
@@ -94,22 +137,24 @@ fn lower_first(name: &str) -> String {
 }
 
 /// The parameters of a form as what they mean: members, and lists in the order of their numbers.
-enum Told<'a> {
-    Text(&'a str),
-    Members(BTreeMap<String, Told<'a>>),
-    List(BTreeMap<u32, Told<'a>>),
+enum Told {
+    Plain(Value),
+    Members(BTreeMap<String, Told>),
+    List(BTreeMap<u32, Told>),
 }
 
-impl<'a> Told<'a> {
-    fn put(&mut self, path: &[&str], value: &'a str) {
+impl Told {
+    fn put(&mut self, path: &[&str], value: Value) {
         match path {
-            [] => *self = Self::Text(value),
+            [] => *self = Self::Plain(value),
             ["member", place, rest @ ..] => {
                 if !matches!(self, Self::List(_)) {
                     *self = Self::List(BTreeMap::new());
                 }
                 if let (Self::List(list), Ok(place)) = (self, place.parse()) {
-                    list.entry(place).or_insert(Self::Text("")).put(rest, value);
+                    list.entry(place)
+                        .or_insert(Self::Plain(Value::Null))
+                        .put(rest, value);
                 }
             }
             [name, rest @ ..] => {
@@ -119,7 +164,7 @@ impl<'a> Told<'a> {
                 if let Self::Members(members) = self {
                     members
                         .entry(lower_first(name))
-                        .or_insert(Self::Text(""))
+                        .or_insert(Self::Plain(Value::Null))
                         .put(rest, value);
                 }
             }
@@ -127,10 +172,10 @@ impl<'a> Told<'a> {
     }
 }
 
-impl Serialize for Told<'_> {
+impl Serialize for Told {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Text(text) => serializer.serialize_str(text),
+            Self::Plain(value) => value.serialize(serializer),
             Self::Members(members) => serializer.collect_map(members),
             Self::List(list) => serializer.collect_seq(list.values()),
         }

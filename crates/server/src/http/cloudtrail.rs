@@ -214,6 +214,15 @@ fn shown(line: &TrailLine, account: AccountId) -> Shown {
         let mut record: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
         record.retain(|member, _| !matches!(member.as_str(), "additionalEventData" | "chain"));
         record.insert("userIdentity".to_owned(), serde_json::json!(event.user_identity));
+        record.insert("recipientAccountId".to_owned(), account.to_string().into());
+        // Records of earlier releases have one id for both accounts.
+        record
+            .entry("sharedEventID")
+            .or_insert_with(|| event.event_id.as_ref().into());
+        if let Some(id) = event.owners_event_id() {
+            record.insert("eventID".to_owned(), id.as_str().into());
+            event.event_id = id.into();
+        }
         text = serde_json::Value::Object(record).to_string();
     }
     let identity = event.user_identity.unwrap_or_default();

@@ -37,4 +37,6 @@ pub(crate) use body::BodyLimits;
 pub(crate) use hand_on::OtherRegions;
 pub(crate) use kms::is_change;
 pub(crate) use listener::Listening;
+pub(crate) use query::percent_encoded;
+pub(crate) use refusal::Refusal;
 pub(crate) use sigv4::Forwarded;

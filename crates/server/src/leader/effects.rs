@@ -12,6 +12,7 @@ pub(super) async fn carry_out(running: Arc<Running>, mut effects: mpsc::Receiver
         match emitted.effect {
             Effect::Evict { key, material } => running.cache.evict(&key, material.as_ref()),
             Effect::Ship { peer } => running.replication.wake(&peer),
+            Effect::Record(event) => running.audit.record_key_event(emitted.log_index, event),
             // Found at the next look, which is at most a second away.
             Effect::MakeRotationMaterial { .. } => {}
         }

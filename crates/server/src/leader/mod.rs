@@ -1,6 +1,7 @@
 //! What a leader does beside answering: it moves log time, rotates keys that are due, renews the region's HPKE key, and
 //! raises the feature level. Everything here is found by looking at the state once a second, so nothing is lost when the
-//! lead moves or an effect is dropped. Evictions, which every node carries out, are here too.
+//! lead moves or an effect is dropped. Evictions and audit records of automatic events, which every node
+//! carries out, are here too.
 
 mod effects;
 mod feature_level;
@@ -36,11 +37,11 @@ impl Duties {
     }
 }
 
-/// Starts the duties; on a follower they only evict.
+/// Starts the duties; a follower only carries out effects.
 pub(crate) fn start(running: &Arc<Running>, effects: mpsc::Receiver<EmittedEffect>) -> Duties {
     let stop = CancellationToken::new();
-    let evicting = effects::carry_out(Arc::clone(running), effects);
-    tokio::spawn(stop.clone().run_until_cancelled_owned(evicting));
+    // It outlasts the other duties, because entries are applied until the node has shut down.
+    tokio::spawn(effects::carry_out(Arc::clone(running), effects));
     let looking = look_for_ever(Arc::clone(running));
     tokio::spawn(stop.clone().run_until_cancelled_owned(looking));
     Duties { stop }

@@ -203,7 +203,7 @@ async fn admin(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHa
 }
 
 async fn raft(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
-    let trails = TrailService::server(Arc::clone(&running.audit));
+    let trails = TrailService::server(Arc::clone(running));
     let mut routes = Routes::new(running.raft.service())
         .add_service(trails)
         .add_service(UsageService::server(running));

@@ -30,6 +30,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// What `/metrics` says of each metric: its name, then a sentence.
 const HELP: &str = "\
 kms_audit_bytes What the node's audit trail takes on the disk.
+kms_audit_files_damaged_total Files of the audit trail that were found deleted, replaced or truncated.
 kms_audit_free_bytes What is free on the disk of the node's audit trail.
 kms_audit_kept_aside_bytes What is kept aside for the audit trail on its disk.
 kms_audit_oldest_timestamp_seconds When the oldest line of the node's audit trail was written, since the Unix epoch.
@@ -182,6 +183,7 @@ fn read_gauges(running: &Running) {
     let trail = running.audit.standing();
     gauge!("kms_audit_refuses_calls").set(flag(trail.problem.is_some()));
     counter!("kms_audit_removed_early_total").absolute(trail.removed_early);
+    counter!("kms_audit_files_damaged_total").absolute(trail.files_damaged);
     gauge!("kms_audit_bytes").set(number(trail.bytes));
     let disk = running.audit.space();
     gauge!("kms_audit_kept_aside_bytes").set(number(disk.kept_aside_bytes));

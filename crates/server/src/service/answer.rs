@@ -42,7 +42,7 @@ where
         }
     };
     if let Some(recording) = recording {
-        let written = recording.end(&call, result.as_ref().map(|response| response as _));
+        let written = recording.end(result.as_ref().map(|response| response as _));
         written.await?;
     }
     result

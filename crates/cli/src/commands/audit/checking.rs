@@ -1,5 +1,6 @@
 //! `kmsctl audit verify` and `export`: reading whole trails, and saying whether something is missing.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, Write};
@@ -8,9 +9,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
-    GetRegionIdentityRequest, ReadAuditTrailRequest, ReadAuditTrailResponse, RegionStatusRequest,
+    AcknowledgeAuditTrailLossRequest, GetRegionIdentityRequest, ReadAuditTrailRequest,
+    ReadAuditTrailResponse, RegionStatusRequest,
 };
-use kms_trail::{Report, Verifier, link_of};
+use kms_trail::{Finding, Report, Verifier, link_of, node_of, trail_name};
 use serde_json::{Value, json};
 
 use super::{ANSWER_BYTES_MAX, TIMEOUT};
@@ -49,9 +51,68 @@ fn node_of_region(text: &str) -> Result<(String, u64), &'static str> {
 }
 
 impl Sources {
-    fn has(&self, region: &str, node: u64) -> bool {
-        !self.without.contains(&(region.to_owned(), node))
+    fn has(&self, region: &str, trail: u64) -> bool {
+        !self.without.contains(&(region.to_owned(), node_of(trail)))
     }
+
+    /// Drops what was found about the nodes that are left out.
+    fn filter(&self, mut report: Report) -> Report {
+        for findings in [
+            &mut report.findings,
+            &mut report.losses,
+            &mut report.acknowledged_losses,
+        ] {
+            findings.retain(|finding| self.has(&finding.trail.0, finding.trail.1));
+        }
+        report
+    }
+}
+
+/// The part of a trail that is still to be read.
+struct Unread {
+    holder: u64,
+    from: u64,
+    last: u64,
+}
+
+/// Records that these former nodes' trails are lost. Fails unless `verify` reports each of them as lost.
+pub(super) async fn acknowledge_loss(
+    session: &Session,
+    sources: &Sources,
+    nodes: &[u64],
+    reason: &str,
+) -> Result<(), Failure> {
+    let report = checked(session, sources, &mut |_| Ok(())).await?;
+    for node in nodes {
+        let is_lost = |loss: &Finding| {
+            let (region, trail) = &loss.trail;
+            node_of(*trail) == *node && report.trails.keys().any(|(own, _)| own == region)
+        };
+        if !report
+            .losses
+            .iter()
+            .chain(&report.acknowledged_losses)
+            .any(is_lost)
+        {
+            return Err(Failure::Usage(format!(
+                "`kmsctl audit verify` does not report the trail of node {node} as lost; nothing was acknowledged"
+            )));
+        }
+    }
+    let connection = session.admin(TIMEOUT)?;
+    for node in nodes {
+        let request = AcknowledgeAuditTrailLossRequest {
+            node_id: *node,
+            reason: reason.to_owned(),
+        };
+        let send = async |channel, request| {
+            AdminClient::new(channel)
+                .acknowledge_audit_trail_loss(request)
+                .await
+        };
+        connection.call(Repeat::Safe, request, send).await?;
+    }
+    output::done(session.format(), "the loss is acknowledged")
 }
 
 /// Checks the trails of all nodes.
@@ -63,13 +124,18 @@ pub(super) async fn verify_region(session: &Session, sources: &Sources) -> Resul
 }
 
 /// Checks files; needs neither a region nor a configuration.
-pub(crate) fn verify_files(format: Format, files: &[PathBuf], key: Option<&str>) -> Result<(), Failure> {
+pub(crate) fn verify_files(
+    format: Format,
+    files: &[PathBuf],
+    key: Option<&str>,
+    sources: &Sources,
+) -> Result<(), Failure> {
     let mut verifier = key.map_or_else(Verifier::new, Verifier::trusting);
     for file in files {
         verify_file(file, &mut verifier)?;
         verifier.end_file();
     }
-    let report = verifier.finish();
+    let report = sources.filter(verifier.finish());
     tell(format, &report)?;
     match report
         .trails
@@ -98,10 +164,11 @@ async fn checked(
     let mut report = read_all(&session.admin(TIMEOUT)?, sources, witness.as_ref(), take)
         .await?
         .finish();
-    let findings = &mut report.findings;
-    findings.extend(witness.into_iter().flat_map(|witness| witness.finish().findings));
-    findings.retain(|finding| sources.has(&finding.trail.0, finding.trail.1));
-    Ok(report)
+    if let Some(witness) = witness.map(Verifier::finish) {
+        report.findings.extend(witness.findings);
+        report.losses.extend(witness.losses);
+    }
+    Ok(sources.filter(report))
 }
 
 /// Reads the trails of a region's nodes, line by line, up to where they went when it began.
@@ -128,14 +195,45 @@ async fn read_all(
             "the witness has seen nothing of {region}: name another region that is paired with it"
         )));
     }
-    // Of each node the next line, and the last that is wanted.
-    let mut left = BTreeMap::new();
-    let nodes = status.members.iter().map(|member| member.node_id);
-    for node in nodes.filter(|node| sources.has(region, *node)) {
-        left.insert(node, (1, read(connection, node, 1).await?.last));
+    let members = || status.members.iter().map(|member| member.node_id);
+    verifier.set_members(region, members().collect());
+    // Members first, then former nodes from the newest on: a trail may name the key that signed older ones.
+    let order = |trail: u64, holder: u64| {
+        let former = (node_of(trail) != holder).then_some(Reverse(node_of(trail)));
+        (former, trail)
+    };
+    let mut left: BTreeMap<_, Unread> = BTreeMap::new();
+    for holder in members().filter(|node| sources.has(region, *node)) {
+        let own = read(connection, holder, holder, u64::MAX).await?;
+        let mut trails = vec![(holder, own.last)];
+        for trail in own
+            .other_trails
+            .into_iter()
+            .filter(|trail| sources.has(region, *trail))
+        {
+            trails.push((trail, read(connection, holder, trail, u64::MAX).await?.last));
+        }
+        for (trail, last) in trails {
+            // An interrupted removal may have left a shorter copy on another member.
+            if left
+                .get(&order(trail, holder))
+                .is_none_or(|other| other.last < last)
+            {
+                left.insert(
+                    order(trail, holder),
+                    Unread {
+                        holder,
+                        from: 1,
+                        last,
+                    },
+                );
+            }
+        }
     }
-    while let Some((node, (from, last))) = left.iter_mut().find(|(_, (from, last))| from <= last) {
-        let answer = read(connection, *node, *from).await?;
+    while let Some((place, Unread { holder, from, last })) =
+        left.iter_mut().find(|(_, unread)| unread.from <= unread.last)
+    {
+        let answer = read(connection, *holder, place.1, *from).await?;
         for line in answer.lines.split(|byte| *byte == b'\n') {
             // What is written meanwhile is none of it, this command's own traces among it.
             if !line.is_empty() && link_of(line).is_none_or(|link| link.sequence <= *last) {
@@ -145,24 +243,34 @@ async fn read_all(
         }
         *from = answer.next.min(last.saturating_add(1));
         if answer.lines.is_empty() {
-            let ended = *node;
+            let ended = *place;
             left.remove(&ended);
         }
         // A node that was asked later may have seen more of another: without those lines that would look cut off.
-        for (node, (_, last)) in &mut left {
-            *last = verifier.seen_up_to(region, *node).max(*last);
+        for ((_, trail), unread) in &mut left {
+            unread.last = verifier.seen_up_to(region, *trail).max(unread.last);
         }
     }
     Ok(verifier)
 }
 
-async fn read(connection: &Connection, node_id: u64, from: u64) -> Result<ReadAuditTrailResponse, Failure> {
+async fn read(
+    connection: &Connection,
+    node_id: u64,
+    trail: u64,
+    from: u64,
+) -> Result<ReadAuditTrailResponse, Failure> {
+    let trail = (trail != node_id).then_some(trail);
     let send = async |channel, request| {
         let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         { client }.read_audit_trail(request).await
     };
     connection
-        .call(Repeat::Reads, ReadAuditTrailRequest { node_id, from }, send)
+        .call(
+            Repeat::Reads,
+            ReadAuditTrailRequest { node_id, from, trail },
+            send,
+        )
         .await
 }
 
@@ -194,9 +302,9 @@ fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
 
 /// Shows what was found.
 fn tell(format: Format, report: &Report) -> Result<(), Failure> {
-    let trails = report.trails.iter().map(|((region, node), trail)| {
+    let trails = report.trails.iter().map(|(place, trail)| {
         json!({
-            "Trail": format!("{region}/{node}"),
+            "Trail": trail_name(place),
             "Lines": format!("{} to {}", trail.first, trail.last),
             "From": time(trail.first_ms),
             "To": time(trail.last_ms),
@@ -206,12 +314,28 @@ fn tell(format: Format, report: &Report) -> Result<(), Failure> {
         })
     });
     let trails: Vec<Value> = trails.collect();
-    let findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
-    let answer = json!({ "Trails": trails, "Findings": findings });
-    output::print(format, &answer, || output::list(&trails, TRAILS))?;
-    match findings.as_slice() {
-        [] => Ok(()),
-        findings => Err(Failure::Damaged(findings.join("\n"))),
+    let texts = |findings: &[Finding]| findings.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let (findings, losses) = (texts(&report.findings), texts(&report.losses));
+    let acknowledged = texts(&report.acknowledged_losses);
+    let answer = json!({ "Trails": trails, "Findings": findings, "Losses": losses, "AcknowledgedLosses": acknowledged });
+    output::print(format, &answer, || {
+        let notes = acknowledged
+            .iter()
+            .map(|loss| format!("acknowledged as lost: {loss}"));
+        let table = output::list(&trails, TRAILS);
+        std::iter::once(table).chain(notes).collect::<Vec<_>>().join("\n")
+    })?;
+    let lost = losses.iter().map(|loss| format!("lost with its disk: {loss}"));
+    let problems = findings
+        .iter()
+        .cloned()
+        .chain(lost)
+        .collect::<Vec<_>>()
+        .join("\n");
+    match (findings.is_empty(), losses.is_empty()) {
+        (true, true) => Ok(()),
+        (true, false) => Err(Failure::TrailLost(problems)),
+        (false, _) => Err(Failure::Damaged(problems)),
     }
 }
 

@@ -13,6 +13,7 @@ use tonic::Code;
 
 use super::LONG_TIMEOUT;
 use super::{narrow, status};
+use crate::commands::audit::copying::TrailCopy;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -119,6 +120,7 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
         yes,
     )?;
     must_be_led(session).await?;
+    let copy = TrailCopy::start(session, node_id).await?;
     let request = RemoveNodeRequest { node_id };
     let send = async |channel, request| AdminClient::new(channel).remove_node(request).await;
     let value = message::of(
@@ -127,6 +129,9 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
             .call(Repeat::Unsafe, request, send)
             .await?,
     );
+    if let Some(copy) = copy {
+        copy.finish().await;
+    }
     print_members(session, &value)
 }
 

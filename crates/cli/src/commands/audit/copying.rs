@@ -1,0 +1,142 @@
+//! Has a remaining member copy the audit trail of a node that is being removed.
+
+use std::io;
+use std::time::Duration;
+
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{CopyAuditTrailRequest, CopyAuditTrailResponse, RegionStatusRequest};
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use super::TIMEOUT;
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::output;
+use crate::session::Session;
+
+/// The wait between two polls. The server also waits, up to a second.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Polls in a row that a holder may miss before the next member is tried.
+const HOLDER_ATTEMPTS: usize = 2;
+
+/// A copy that lacks only the lines that the node writes until it is removed.
+pub(crate) struct TrailCopy {
+    connection: Connection,
+    request: CopyAuditTrailRequest,
+}
+
+impl TrailCopy {
+    /// Copies the node's existing lines. Returns `None`, with a warning, if they cannot be read or no member
+    /// supports copying: that must not prevent the replacement of a dead node.
+    ///
+    /// # Errors
+    /// When the trail is readable, but no member can store it.
+    pub(crate) async fn start(session: &Session, node_id: u64) -> Result<Option<Self>, Failure> {
+        let connection = session.admin(TIMEOUT)?;
+        let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
+        let status = connection
+            .call(Repeat::Reads, RegionStatusRequest {}, send)
+            .await?;
+        let members: Vec<u64> = status.members.iter().map(|member| member.node_id).collect();
+        // RemoveNode explains why these cannot be removed.
+        if !members.contains(&node_id) || members.len() == 1 {
+            return Ok(None);
+        }
+        let (mut problems, mut is_unwritable) = (Vec::new(), false);
+        for holder_id in members.into_iter().filter(|member| *member != node_id) {
+            let request = CopyAuditTrailRequest { node_id, holder_id };
+            let progress = match catch_up(&connection, request).await {
+                Err(Failure::Service {
+                    code: Code::Unimplemented,
+                    ..
+                }) => {
+                    problems.push("the node that answered runs an older version".to_owned());
+                    break;
+                }
+                progress => progress?,
+            };
+            if progress.caught_up {
+                return Ok(Some(Self { connection, request }));
+            }
+            is_unwritable |= progress.unwritable.is_some();
+            problems.extend(problem_of(progress).map(|problem| format!("to node {holder_id}: {problem}")));
+        }
+        let problems = problems.join("; ");
+        if is_unwritable {
+            return Err(Failure::Local {
+                doing: format!(
+                    "node {node_id} was not removed, because its audit trail cannot be copied. Free some space, or \
+                     run `kmsctl audit export` and stop the node first"
+                ),
+                source: io::Error::other(problems),
+            });
+        }
+        output::tell(&format!(
+            "warning: the audit trail of node {node_id} was not copied ({problems}). `kmsctl audit verify` will \
+             report it as lost"
+        ));
+        Ok(None)
+    }
+
+    /// Waits for the last lines, after the node was removed.
+    pub(crate) async fn finish(self) {
+        let CopyAuditTrailRequest { node_id, holder_id } = self.request;
+        let deadline = Instant::now() + TIMEOUT;
+        let mut problem = None;
+        // The removed node can no longer reach the holder, so each endpoint is tried.
+        for (_, connection) in self.connection.split() {
+            while Instant::now() < deadline {
+                match poll(&connection, self.request).await {
+                    Ok(progress) if progress.finished => {
+                        return output::tell(&format!(
+                            "node {holder_id} keeps the audit trail of node {node_id}"
+                        ));
+                    }
+                    Ok(progress) => problem = problem_of(progress),
+                    Err(failure) => problem = Some(failure.to_string()),
+                }
+                if problem.is_some() {
+                    break;
+                }
+                sleep(PAUSE).await;
+            }
+        }
+        output::tell(&format!(
+            "warning: node {holder_id} has not confirmed the last lines of node {node_id}'s audit trail ({}). Run \
+             `kmsctl audit verify` before you stop node {node_id}",
+            problem.as_deref().unwrap_or("it is still copying")
+        ));
+    }
+}
+
+/// Polls until the holder has caught up or there is a problem.
+async fn catch_up(
+    connection: &Connection,
+    request: CopyAuditTrailRequest,
+) -> Result<CopyAuditTrailResponse, Failure> {
+    let mut missed = 0;
+    loop {
+        let progress = poll(connection, request).await?;
+        missed = progress.holder_unavailable.as_ref().map_or(0, |_| missed + 1);
+        let has_failed = progress.unreadable.is_some() || progress.unwritable.is_some();
+        if progress.caught_up || has_failed || missed >= HOLDER_ATTEMPTS {
+            return Ok(progress);
+        }
+    }
+}
+
+async fn poll(
+    connection: &Connection,
+    request: CopyAuditTrailRequest,
+) -> Result<CopyAuditTrailResponse, Failure> {
+    let send = async |channel, request| AdminClient::new(channel).copy_audit_trail(request).await;
+    connection.call(Repeat::Safe, request, send).await
+}
+
+fn problem_of(progress: CopyAuditTrailResponse) -> Option<String> {
+    progress
+        .unreadable
+        .or(progress.unwritable)
+        .or(progress.holder_unavailable)
+}

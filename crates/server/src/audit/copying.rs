@@ -1,0 +1,252 @@
+//! Keeps the trails of nodes that leave the region: copies them before removal, deletes the copies at the end
+//! of their retention, and records that an operator has acknowledged a loss.
+
+use super::peers::{Client, read_from};
+use super::{Audit, sign};
+use crate::errors::OperationError;
+use crate::node::Running;
+use kms_domain::KmsError;
+use kms_proto::admin::v1::{CopyAuditTrailResponse, ReadAuditTrailResponse};
+use kms_trail::{Head, Note, changes_of, link_of, node_of};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::block_in_place;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long a request waits for a copy to make progress.
+const POLL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long a complete copy waits for the node's removal, after which it fetches the last lines.
+const REMOVAL_PATIENCE: Duration = Duration::from_secs(120);
+
+/// How long a removed node gets to record the calls that were under way.
+const LAST_CALLS_PATIENCE: Duration = Duration::from_millis(500);
+
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Failed reads in a row after which a trail counts as unreadable.
+const READ_ATTEMPTS: usize = 3;
+
+/// Lines that go into one file of a copy, in bytes.
+const SEGMENT_BYTES: usize = 8 << 20;
+
+/// The copies that are running on this node, by the node that they read.
+pub(super) type Copies = BTreeMap<u64, watch::Receiver<Progress>>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Progress {
+    Copying,
+    AwaitingRemoval,
+    Finished,
+    /// The source cannot be read.
+    Unreadable(String),
+    /// This node cannot write the copy.
+    Unwritable(String),
+}
+
+impl From<io::Error> for Progress {
+    fn from(error: io::Error) -> Self {
+        Self::Unwritable(error.to_string())
+    }
+}
+
+/// Starts copying a node's trails to this node unless that is under way, and reports the progress.
+pub(super) async fn copy_here(running: &Arc<Running>, node: u64) -> CopyAuditTrailResponse {
+    let audit = &running.audit;
+    let mut progress = {
+        let mut copies = audit.copies();
+        match copies.get(&node) {
+            Some(progress) => progress.clone(),
+            None => match audit.client_of(node) {
+                Ok(client) => {
+                    let (sender, progress) = watch::channel(Progress::Copying);
+                    copies.insert(node, progress.clone());
+                    tokio::spawn(run(Arc::clone(running), node, client, sender));
+                    progress
+                }
+                Err(_) if !audit.is_member(node) && audit.archive.last(node) > 0 => {
+                    watch::channel(Progress::Finished).1
+                }
+                Err(problem) => watch::channel(Progress::Unreadable(problem)).1,
+            },
+        }
+    };
+    drop(timeout(POLL_PATIENCE, progress.wait_for(|now| *now != Progress::Copying)).await);
+    let mut response = CopyAuditTrailResponse::default();
+    match progress.borrow().clone() {
+        Progress::Copying => {}
+        Progress::AwaitingRemoval => response.caught_up = true,
+        Progress::Finished => (response.caught_up, response.finished) = (true, true),
+        Progress::Unreadable(problem) => response.unreadable = Some(problem),
+        Progress::Unwritable(problem) => response.unwritable = Some(problem),
+    }
+    response
+}
+
+async fn run(running: Arc<Running>, node: u64, client: Client, progress: watch::Sender<Progress>) {
+    let copying = follow_until_removed(&running, node, &client, &progress);
+    let end = copying.await.err().unwrap_or(Progress::Finished);
+    tracing::info!(node, outcome = ?end, "the copying of an audit trail has ended");
+    running.audit.copies().remove(&node);
+    progress.send_replace(end);
+}
+
+async fn follow_until_removed(
+    running: &Running,
+    node: u64,
+    client: &Client,
+    progress: &watch::Sender<Progress>,
+) -> Result<(), Progress> {
+    let audit = &running.audit;
+    let mut trails = fetch(client, None, u64::MAX).await?.other_trails;
+    trails.push(node);
+    let catch_up = || audit.catch_up_all(client, node, &trails);
+    catch_up().await?;
+    progress.send_replace(Progress::AwaitingRemoval);
+    let deadline = Instant::now() + REMOVAL_PATIENCE;
+    while audit.is_member(node) {
+        if Instant::now() >= deadline {
+            // The next attempt continues the copy.
+            return Err(Progress::AwaitingRemoval);
+        }
+        sleep(PAUSE).await;
+    }
+    progress.send_replace(Progress::Copying);
+    // First without a pause, because an operator may stop the node at any moment now.
+    let mut last_lines = catch_up().await;
+    if last_lines.is_ok() {
+        sleep(LAST_CALLS_PATIENCE).await;
+        last_lines = catch_up().await;
+    }
+    for trail in &trails {
+        if let Some((sequence, digest)) = block_in_place(|| audit.archive.head(*trail))? {
+            let note = Note::TrailCopied(Head {
+                region: audit.region.clone(),
+                node: *trail,
+                sequence,
+                digest,
+            });
+            audit.trail.note_to_sign(&note).await.map_err(io::Error::other)?;
+        }
+    }
+    sign(running).await;
+    last_lines
+}
+
+async fn fetch(client: &Client, trail: Option<u64>, from: u64) -> Result<ReadAuditTrailResponse, Progress> {
+    for _ in 1..READ_ATTEMPTS {
+        match read_from(Ok(client.clone()), trail, from).await {
+            Ok(response) => return Ok(response),
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+    read_from(Ok(client.clone()), trail, from)
+        .await
+        .map_err(Progress::Unreadable)
+}
+
+/// Deletes the copies whose newest line is older than the retention period.
+pub(super) async fn expire_copies(running: &Running) {
+    let audit = &running.audit;
+    let Some(now) = running.clock.region() else {
+        return;
+    };
+    let is_old = |ms: u64| now.0.saturating_sub(ms) > audit.keep_ms;
+    for trail in audit.archive.trails() {
+        let node = node_of(trail);
+        if !audit.archive.latest_ms(node).is_some_and(is_old) || audit.copies().contains_key(&node) {
+            continue;
+        }
+        if !audit.is_member(node) {
+            if audit
+                .trail
+                .note_to_sign(&Note::CopyExpired { node })
+                .await
+                .is_err()
+            {
+                return;
+            }
+            sign(running).await;
+        }
+        let remove = || {
+            audit
+                .archive
+                .remove(changes_of(node))
+                .and_then(|()| audit.archive.remove(node))
+        };
+        if let Err(error) = block_in_place(remove) {
+            tracing::warn!(node, %error, "cannot delete the expired copy of an audit trail");
+        }
+    }
+}
+
+/// Records and signs that an operator accepts the loss of a former node's trail.
+///
+/// # Errors
+/// When the node is still a member, or the note cannot be written.
+pub(crate) async fn acknowledge_loss(
+    running: &Running,
+    node: u64,
+    operator: &str,
+    reason: String,
+) -> Result<(), OperationError> {
+    if running.audit.is_member(node) {
+        let problem =
+            format!("node {node} is a member of the region; only a former node's trail can be lost");
+        return Err(KmsError::Validation(problem).into());
+    }
+    let note = Note::LossAcknowledged {
+        node,
+        operator: operator.to_owned(),
+        reason,
+    };
+    let written = running.audit.trail.note_to_sign(&note).await;
+    written.map_err(|error| OperationError::Unavailable(error.to_string()))?;
+    sign(running).await;
+    Ok(())
+}
+
+impl Audit {
+    fn copies(&self) -> MutexGuard<'_, Copies> {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn catch_up_all(&self, client: &Client, node: u64, trails: &[u64]) -> Result<(), Progress> {
+        for trail in trails {
+            self.catch_up(client, (*trail != node).then_some(*trail), *trail)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Copies the lines that the source has now and the archive lacks.
+    async fn catch_up(&self, client: &Client, selected: Option<u64>, trail: u64) -> Result<(), Progress> {
+        let from = self.archive.last(trail) + 1;
+        let mut response = fetch(client, selected, from).await?;
+        let first = response
+            .lines
+            .split(|byte| *byte == b'\n')
+            .next()
+            .and_then(link_of);
+        if first.is_some_and(|first| first.sequence > from) {
+            // The source has expired lines since an earlier attempt. The gap would look like tampering.
+            block_in_place(|| self.archive.remove(trail))?;
+        }
+        let (last, mut lines) = (response.last, Vec::new());
+        loop {
+            let is_done = response.lines.is_empty() || response.next > last;
+            lines.append(&mut response.lines);
+            if !lines.is_empty() && (is_done || lines.len() >= SEGMENT_BYTES) {
+                block_in_place(|| self.archive.append(trail, &lines))?;
+                lines.clear();
+            }
+            if is_done {
+                return Ok(());
+            }
+            response = fetch(client, selected, response.next).await?;
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Begins the trail of a restored node. It names the former members, so that `verify` reports their trails as
+//! lost, and takes over the trails that a surviving disk has.
+
+use super::folder_of;
+use crate::config::Config;
+use kms_trail::{Archive, Head, Hex, Note, Options, PlainDisk, Trail, node_of};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Prepares the trail, and returns a description of the outcome for the operator. A trail that cannot be
+/// copied does not stop the restore.
+///
+/// # Errors
+/// When the new trail cannot be written.
+pub(crate) async fn begin_after_restore(
+    config: &Config,
+    survivor: Option<&Path>,
+    (former_nodes, former_key): (Vec<u64>, [u8; 32]),
+    now_ms: u64,
+) -> io::Result<String> {
+    let folder = folder_of(config);
+    let archive = Archive::open(&folder)?;
+    // A configured folder on another disk may still hold the trail of this machine's former node.
+    archive.import(&folder, config.node_id)?;
+    let mut outcome = Vec::new();
+    if let Some(source) = survivor.map(|survivor| survivor.join("audit"))
+        && let Err(error) = archive.import(&source, config.node_id)
+    {
+        outcome.push(format!(
+            "Warning: cannot copy the audit trail in {}: {error}.",
+            source.display()
+        ));
+    }
+    let mut notes = vec![Note::RegionRestored {
+        former_nodes: former_nodes.clone(),
+        former_key: Hex(former_key),
+    }];
+    for trail in archive.trails() {
+        notes.extend(archive.head(trail)?.map(|(sequence, digest)| {
+            Note::TrailCopied(Head {
+                region: config.region.to_string(),
+                node: trail,
+                sequence,
+                digest,
+            })
+        }));
+        if node_of(trail) == trail {
+            outcome.push(format!("The audit trail of node {trail} is kept on this node."));
+        }
+    }
+    for node in former_nodes.iter().filter(|node| archive.last(**node) == 0) {
+        outcome.push(format!(
+            "The audit trail of node {node} is not here: `kmsctl audit verify` reports it as lost."
+        ));
+    }
+    let trail = Trail::open(Options {
+        folder,
+        region: config.region.to_string(),
+        node: config.node_id,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        segment_bytes: u32::MAX,
+        keep_ms: u64::MAX,
+        bytes_max: u64::MAX,
+        known: None,
+        clock: Arc::new(move || now_ms),
+        agreed_time: Arc::new(|| None),
+        disk: Arc::new(PlainDisk),
+        give_way: || (),
+        runtime: tokio::runtime::Handle::current(),
+    });
+    let trail = trail.map_err(io::Error::other)?;
+    for note in &notes {
+        trail.note(note).await.map_err(io::Error::other)?;
+    }
+    Ok(outcome.join("\n"))
+}
