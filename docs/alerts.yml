@@ -180,6 +180,13 @@ groups:
         annotations:
           summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} is at its size, and loses lines before `keep_days` are over."
           runbook: "`kmsctl audit export` now, then raise `size_max_mib` or export more often: AUDIT.md."
+      - alert: KmsAuditFilesDamaged
+        expr: increase(kms_audit_files_damaged_total[1d]) > 0
+        for: 0s
+        labels: { severity: critical }
+        annotations:
+          summary: "Files of the audit trail of {{ $labels.instance }} of {{ $labels.region }} were deleted, replaced or truncated."
+          runbook: "`kmsctl audit verify` names the missing lines. Find out what changed the files, such as a log rotation job: AUDIT.md."
       - alert: KmsAuditRefusesCalls
         expr: kms_audit_refuses_calls == 1
         for: 0s
