@@ -1,5 +1,9 @@
 //! The audit trail: nothing is answered without a record, and nothing can be taken out of the records unseen.
 
+mod former_nodes;
+mod key_history;
+mod lost_records;
+
 use crate::clocks::move_clock;
 use crate::hostile_http;
 use crate::logging::gauge;
@@ -221,6 +225,15 @@ async fn every_answered_call_has_one_record_and_every_change_its_intent_whatever
     Ok(())
 }
 
+/// Returns the records that `kmsctl audit search` finds, newest first.
+fn search(cluster: &Cluster, region: &str, options: &[&str]) -> anyhow::Result<Vec<serde_json::Value>> {
+    let lines = cluster.kmsctl(&[&["--context", region, "audit", "search", "--lines"], options].concat())?;
+    lines
+        .lines()
+        .map(|line| Ok(serde_json::from_str(line)?))
+        .collect()
+}
+
 /// What `kmsctl audit verify` finds wrong.
 fn findings(cluster: &Cluster) -> anyhow::Result<String> {
     match cluster.kmsctl(&["--context", REGION, "audit", "verify"]) {
@@ -318,7 +331,7 @@ async fn what_is_done_to_a_trail_while_its_node_is_down_is_found_and_named() -> 
     until("the missing trail to be named", SOON, || async {
         let gone = findings(&cluster)?;
         anyhow::ensure!(
-            gone.contains("the whole trail is missing, and us-east-1/"),
+            gone.contains("exit status: 3") && gone.contains("lost with its disk: us-east-1/2"),
             "{gone}"
         );
         Ok(())

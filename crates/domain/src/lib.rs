@@ -23,6 +23,7 @@ pub mod iam;
 pub mod identity;
 mod import;
 pub mod key;
+pub mod key_event;
 pub mod key_states;
 pub mod last_use;
 pub mod limits;

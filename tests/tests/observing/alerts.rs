@@ -45,6 +45,7 @@ const MADE_UP: &[(&str, &str)] = &[
     ("KmsLogLinesLost", "kms_log_lines_lost_total COUNT\n"),
     ("KmsAuditDiskFills", "kms_audit_free_bytes 1000000\n"),
     ("KmsAuditRemovesEarly", "kms_audit_removed_early_total COUNT\n"),
+    ("KmsAuditFilesDamaged", "kms_audit_files_damaged_total COUNT\n"),
     ("KmsAuditRefusesCalls", "kms_audit_refuses_calls 1\n"),
 ];
 

@@ -2,13 +2,14 @@
 
 use super::contents::{Contents, ContentsError, read};
 use super::surviving::survived;
+use crate::audit;
 use crate::config::Config;
 use crate::keyring::Keyring;
 use crate::node::open_disk_to_restore;
 use crate::seal;
 use kms_domain::State;
 use kms_domain::vocabulary::Timestamp;
-use kms_raft::{NodeId, first_free_node_id, lay_down};
+use kms_raft::{NodeId, first_free_node_id, lay_down, member_ids};
 use std::path::PathBuf;
 
 /// Where the state is.
@@ -33,6 +34,8 @@ pub struct Restored {
     pub has_peers: bool,
     /// What the state contains that may have been revoked since, as text for the operator.
     pub access_warning: String,
+    /// A description of which former nodes' audit trails were kept.
+    pub audit_trails: String,
 }
 
 /// Lays the region's state into the data folder that `config` names, which must be empty. Other nodes find this one at `address`. The
@@ -64,12 +67,22 @@ pub async fn restore(
             config.node_id
         )));
     }
+    let former_key = keyring.signing_key(&state);
+    let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
+    let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
     let life = keyring.new_life(&state, now)?;
     let state = state.in_new_life(&life).ok_or_else(|| {
         ContentsError::Contradicts("it is of a region that was never bootstrapped".to_owned())
     })?;
     let disk = open_disk_to_restore(config, &keyring).await?;
+    let survivor = match from {
+        Source::Survivor(folder) => Some(folder.as_path()),
+        Source::Backup(_) => None,
+    };
+    let audit_trails = audit::begin_after_restore(config, survivor, former, now.0).await;
     let restored = Restored {
+        audit_trails: audit_trails
+            .map_err(|error| ContentsError::Refused(format!("cannot begin the audit trail: {error}")))?,
         as_of: state.region().and_then(|region| region.as_of).unwrap_or_default(),
         keys: state.key_count(),
         node_id: config.node_id,

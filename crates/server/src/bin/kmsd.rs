@@ -247,7 +247,9 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
         node_id,
         has_peers,
         access_warning,
+        audit_trails,
     } = restored;
+    writeln!(out, "{audit_trails}")?;
     let as_of = jiff::Timestamp::from_millisecond(i64::try_from(as_of.0)?)?;
     writeln!(
         out,

@@ -1,5 +1,6 @@
 //! One request to its answer: which protocol, who calls, what is asked, and how it is told.
 
+mod deactivated_keys;
 mod unsigned;
 
 use super::authenticate::{Authenticated, Authenticator, ClaimedKey};
@@ -170,9 +171,17 @@ impl AwsApi {
             .await_catch_up(Instant::now() + CALL_DURATION_MAX)
             .await?;
         // Before the body, so that whoever has no access key can make nobody keep one.
-        let mut key = authenticator
+        let mut key = match authenticator
             .key_of(&claim, Instant::now() + CALL_DURATION_MAX)
-            .await?;
+            .await
+        {
+            Err(Refusal::UnknownClient) => {
+                let arrival = (request_id, from, is_secure);
+                Box::pin(self.record_deactivated_key(arrival, (authenticator, &claim), parts, body)).await;
+                return Err(Refusal::UnknownClient);
+            }
+            key => key?,
+        };
         let body = self.read_body(&parts.headers, body, &mut key).await?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         let authenticated = authenticator

@@ -112,6 +112,23 @@ impl Authenticator {
         })
     }
 
+    /// Returns a key that [`Self::key_of`] has refused, if it still has a secret. It serves only to find out
+    /// whether the refusal belongs in the audit trail.
+    pub(super) fn deactivated_key_of(&self, claim: &Claim) -> Option<ClaimedKey> {
+        let state = &self.node.view().state;
+        let access_key = state.access_key(&claim.access_key)?;
+        let open = || self.keyring.open_access_key_secret(state, access_key);
+        Some(ClaimedKey {
+            signing_key: self.signing_key(claim, access_key.revision, open).ok()?,
+            caller: Caller::AccessKey {
+                principal: state.principal_of(access_key),
+                id: access_key.id,
+                revision: access_key.revision,
+            },
+            seen: None,
+        })
+    }
+
     /// Who signed this request.
     ///
     /// # Errors

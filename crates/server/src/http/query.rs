@@ -104,7 +104,7 @@ fn element(xml: &mut String, name: &str, value: &Answer) {
 }
 
 /// RFC 3986: every byte but letters, digits and `-._~`. Clients read documents so.
-fn percent_encoded(text: &str) -> String {
+pub(crate) fn percent_encoded(text: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')
         .remove(b'.')
