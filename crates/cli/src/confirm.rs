@@ -28,8 +28,8 @@ pub(crate) fn confirm(question: &str, assumed: bool) -> Result<(), Failure> {
     }
 }
 
-/// Whether to ask, for a command that was released without a question: scripts have no terminal and no
-/// `--yes`.
+/// Whether to ask, for a command that was released without a question: scripts have no `--yes`. A script
+/// that is started from a terminal inherits it, but usually captures the output.
 pub(crate) fn is_interactive(yes: bool) -> bool {
-    !yes && io::stdin().is_terminal()
+    !yes && io::stdin().is_terminal() && io::stdout().is_terminal()
 }
