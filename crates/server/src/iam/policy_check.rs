@@ -1,14 +1,16 @@
 //! CheckCustomPolicy and CheckAccountPolicies, which AWS does not have. They list the statements that cannot
 //! have their intended effect here, for `kmsctl policy check`.
 
+use super::documents::check_length;
 use super::pages::place;
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
 use kms_authz::{PolicyChecker, Resource};
 use kms_domain::iam::IamResource;
+use kms_domain::limits::POLICY_BYTES_MAX;
 use kms_domain::vocabulary::{IamKind, KeyId, KeyReference};
-use kms_policy::{Finding, Kind};
+use kms_policy::{Finding, Kind, counted_length};
 use std::sync::Arc;
 
 const HOLDER_KINDS: [IamKind; 4] = [IamKind::User, IamKind::Group, IamKind::Role, IamKind::Policy];
@@ -22,6 +24,8 @@ enum Holder<'s> {
 /// Checks the document in the request.
 pub(super) async fn of_document(iam: &Iam) -> Result<Answer, OperationError> {
     let text = iam.form.required("PolicyDocument")?;
+    // No larger policy can be stored, and the cost of some checks grows with the square of the size.
+    check_length(counted_length(text), POLICY_BYTES_MAX)?;
     let kind = match iam.form.one_of("PolicyType", &["identity", "key", "trust"])? {
         Some("key") => Kind::Key,
         Some("trust") => Kind::Trust,

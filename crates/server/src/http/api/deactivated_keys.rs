@@ -5,7 +5,7 @@ use super::{Arrived, AwsApi, user_agent};
 use crate::errors::OperationError;
 use crate::http::authenticate::Authenticator;
 use crate::http::sigv4::{Claim, Scoped};
-use crate::http::{query, request, sts};
+use crate::http::{request, sts};
 use crate::iam::{Form, IamOperation, sts_operation};
 use crate::service::answer::answer;
 use crate::service::call::CALL_DURATION_MAX;
@@ -43,7 +43,8 @@ impl AwsApi {
                 (Action::LookupEvents, Form::default())
             }
             Scoped::Iam | Scoped::Sts => {
-                let asked = query::read(claim.service, &known.signed.body).ok()?;
+                let signed = &known.signed;
+                let asked = request::parameters(claim.service, &signed.parts, &signed.body).ok()?;
                 let action = match claim.service {
                     Scoped::Iam => IamOperation::named(&asked.action)?.into(),
                     _ if asked.action == sts::GET_CALLER_IDENTITY => Action::GetCallerIdentity,

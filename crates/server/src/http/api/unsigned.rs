@@ -52,6 +52,8 @@ impl AwsApi {
             UnverifiedToken::parse(form.required("WebIdentityToken")?).map_err(OperationError::from)?;
         let assume = async {
             let deadline = Instant::now() + CALL_DURATION_MAX;
+            // The provider's client ids and keys may have changed while this region was away.
+            self.service.await_catch_up(deadline).await?;
             let identity = self
                 .service
                 .web_identities
