@@ -89,6 +89,14 @@ pub(super) async fn copy_here(running: &Arc<Running>, node: u64) -> CopyAuditTra
 async fn run(running: Arc<Running>, node: u64, client: Client, progress: watch::Sender<Progress>) {
     let copying = follow_until_removed(&running, node, &client, &progress);
     let end = copying.await.err().unwrap_or(Progress::Finished);
+    if matches!(end, Progress::Unwritable(_)) && running.audit.is_member(node) {
+        // The node keeps its trail, and a partial copy would only occupy the space that is lacking.
+        for trail in [changes_of(node), node] {
+            if let Err(error) = block_in_place(|| running.audit.archive.remove(trail)) {
+                tracing::warn!(node, %error, "cannot delete the partial copy of an audit trail");
+            }
+        }
+    }
     tracing::info!(node, outcome = ?end, "the copying of an audit trail has ended");
     running.audit.copies().remove(&node);
     progress.send_replace(end);
@@ -214,6 +222,19 @@ impl Audit {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Stops a copy before it fills the disk, which usually holds the Raft log too. Lines are stored twice
+    /// while they are compressed.
+    fn check_free_space(&self, bytes: u64) -> Result<(), Progress> {
+        let space = self.room.space();
+        let needed = 2 * bytes + space.kept_aside_bytes_max;
+        match space.free_bytes {
+            Some(free) if free < needed => Err(Progress::Unwritable(format!(
+                "the disk has {free} bytes free, and the copy needs {needed} to continue"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     async fn catch_up_all(&self, client: &Client, node: u64, trails: &[u64]) -> Result<(), Progress> {
         for trail in trails {
             self.catch_up(client, (*trail != node).then_some(*trail), *trail)
@@ -240,6 +261,7 @@ impl Audit {
             let is_done = response.lines.is_empty() || response.next > last;
             lines.append(&mut response.lines);
             if !lines.is_empty() && (is_done || lines.len() >= SEGMENT_BYTES) {
+                self.check_free_space(lines.len() as u64)?;
                 block_in_place(|| self.archive.append(trail, &lines))?;
                 lines.clear();
             }
