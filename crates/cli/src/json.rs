@@ -209,6 +209,7 @@ mod tests {
         "Outcome",
         "Peer",
         "PrimaryAfterMs",
+        "Remedy",
         "ReplicaRegions",
         "Resources",
         "ReturnedAfterMs",

@@ -275,7 +275,11 @@ fn a_constraint_wants_its_pairs_exactly_or_at_least() {
     };
     let (exact, at_least) = (constraint(false, &["a"]), constraint(true, &["a"]));
     assert!(fits(&exact, &["a"]) && !fits(&exact, &["a", "b"]) && !fits(&exact, &[]));
-    assert!(fits(&at_least, &["a"]) && fits(&at_least, &["a", "b"]) && !fits(&at_least, &["A"]));
+    assert!(fits(&at_least, &["a"]) && fits(&at_least, &["a", "b"]) && !fits(&at_least, &["b"]));
+    assert!(
+        fits(&exact, &["A"]) && fits(&at_least, &["A", "b"]),
+        "keys ignore case"
+    );
     assert!(exact.is_within(&at_least) && !at_least.is_within(&exact));
     assert!(constraint(true, &["a", "b"]).is_within(&at_least));
     assert!(!constraint(false, &["a", "b"]).is_within(&exact));

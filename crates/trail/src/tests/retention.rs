@@ -64,7 +64,12 @@ async fn evicted_changes_are_found_unchanged_page_by_page() {
     assert_eq!(problems(&verified(&both_chains(&trail))), Vec::<String>::new());
     drop(trail);
 
-    let trail = small(folder.path());
+    let trail = Trail::open(Options {
+        bytes_max: 160_000,
+        clock: clock(1_766_000_000_000 + DAY_MS).1,
+        ..options(folder.path())
+    })
+    .unwrap();
     change(&trail, 21, None).await;
     let mut pages: Vec<Line> = Vec::new();
     for _ in 0..8 {
