@@ -149,6 +149,14 @@ def malformed_arns_are_rejected():
 
 
 @case
+def byte_order_mark_is_named_as_the_cause():
+    document = "\ufeff" + policy(allow("kms:*", Principal={"AWS": ROOT}))
+    assert "byte-order mark" in refused("ValidationException", kms.create_key, Policy=document)
+    message = refused("MalformedPolicyDocument", iam.create_policy, PolicyName="marked", PolicyDocument=document)
+    assert "byte-order mark" in message
+
+
+@case
 def empty_list_of_services_is_accepted():
     role = iam.create_role(RoleName="terraform", AssumeRolePolicyDocument=trust({"AWS": ROOT, "Service": []}))["Role"]
     sts.assume_role(RoleArn=role["Arn"], RoleSessionName="plan")

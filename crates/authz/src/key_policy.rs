@@ -80,9 +80,16 @@ pub fn default_policy(account: AccountId) -> String {
 /// # Errors
 /// [`KmsError::MalformedPolicyDocument`], with the place.
 pub fn read_policy(text: &str, kind: Kind) -> Result<Document, KmsError> {
+    if text.starts_with('\u{feff}') {
+        return Err(KmsError::MalformedPolicyDocument(BYTE_ORDER_MARK_ADVICE.into()));
+    }
     Document::parse_submitted(text, kind)
         .map_err(|malformed| KmsError::MalformedPolicyDocument(malformed.to_string()))
 }
+
+/// The invisible cause of an error when a client sends a policy file as a Windows editor saved it.
+pub const BYTE_ORDER_MARK_ADVICE: &str =
+    "The policy starts with a byte-order mark. Save the file as UTF-8 without one.";
 
 /// A document as it is kept: users and roles by their unique ids, and with `sessions_by_id` the roles of sessions, too: every region that may get it
 /// has [`kms_domain::feature_level::SESSIONS_BY_ID_LEVEL`].

@@ -5,7 +5,7 @@ use super::authorization::Asked;
 use super::validation::constraint;
 use crate::errors::OperationError;
 use kms_authz::Resource;
-use kms_authz::key_policy::{policy_kept, read_policy};
+use kms_authz::key_policy::{BYTE_ORDER_MARK_ADVICE, policy_kept, read_policy};
 use kms_domain::commands::rules::check_policy;
 use kms_domain::feature_level::{IAM_LEVEL, SESSIONS_BY_ID_LEVEL};
 use kms_domain::vocabulary::AccountId;
@@ -42,6 +42,9 @@ impl GivenPolicy {
         if text.is_empty() {
             let limit = "Member must have length greater than or equal to 1";
             return Err(constraint("policy", "", limit));
+        }
+        if text.starts_with('\u{feff}') {
+            return Err(constraint("policy", "", BYTE_ORDER_MARK_ADVICE));
         }
         let allowed = |c: char| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{ff}');
         if !text.chars().all(allowed) {
