@@ -171,9 +171,8 @@ pub(super) async fn of_principal(iam: &Iam) -> Result<Answer, OperationError> {
             Some(policy) => Some(policy.document),
             None => state.iam_resource(&id)?.document().map(|text| &**text),
         });
-        let boundary = boundary
-            .map(|text| read_policy(text, Kind::Identity))
-            .transpose()?;
+        // A stored document may contain what `read_policy` rejects.
+        let boundary = boundary.and_then(|text| Document::parse(text, Kind::Identity).ok());
         answered(iam, &questions, &Rights::of(state, principal), boundary.as_ref())
     })
     .await
