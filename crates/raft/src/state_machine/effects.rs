@@ -1,11 +1,12 @@
 //! The way from apply to the work that follows a commit. Effects are hints: whatever they ask for is
-//! also visible in the state, so that one lost to a full queue is found again by looking.
+//! also visible in the state, so that one lost to a full queue is found again by looking. The exception is
+//! [`Effect::Record`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kms_domain::Effect;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TrySendError};
 
 /// Effects that may wait for whoever carries them out; later ones are dropped.
 pub(crate) const EFFECTS_WAITING_MAX: usize = 16_384;
@@ -37,13 +38,17 @@ impl EffectSender {
                 continue;
             }
             // The other effects leave half of the queue to those that cannot be found again.
-            if !matches!(effect, Effect::Record(_))
-                && self.sender.capacity() <= self.sender.max_capacity() / 2
-            {
+            let is_record = matches!(effect, Effect::Record(_));
+            if !is_record && self.sender.capacity() <= self.sender.max_capacity() / 2 {
                 continue;
             }
-            if self.sender.try_send(EmittedEffect { log_index, effect }).is_err() {
-                tracing::debug!(log_index, "an effect was dropped; it will be found by looking");
+            if let Err(TrySendError::Full(_)) = self.sender.try_send(EmittedEffect { log_index, effect })
+                && is_record
+            {
+                tracing::error!(
+                    log_index,
+                    "this node cannot audit an automatic event: its queue is full"
+                );
             }
         }
     }

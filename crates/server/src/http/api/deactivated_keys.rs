@@ -35,6 +35,10 @@ impl AwsApi {
             .caller_of(parts, body.bytes.clone(), claim, key)
             .await
             .ok()?;
+        // A revoked secret must not be enough to flood the trail.
+        if !self.failed_tokens.allows_another(from.ip(), Instant::now()) {
+            return None;
+        }
         let headers = &known.signed.parts.headers;
         let (action, form) = match claim.service {
             Scoped::Kms => (Action::Kms(request::operation(headers).ok()?), Form::default()),
