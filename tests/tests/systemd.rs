@@ -1,4 +1,4 @@
-//! What a service manager and an operator's signals do to a node, and the unit that the packages install.
+//! The systemd unit, readiness notifications, and the effect of signals on a node.
 
 use crate::support::SETTLED;
 use kms_tests::scratch::Scratch;

@@ -14,7 +14,7 @@ pub struct BuiltInPolicy {
     pub name: &'static str,
     /// The feature level from which it can be attached.
     pub level: u32,
-    /// What it is for.
+    /// The description that GetPolicy returns.
     pub description: &'static str,
     /// The policy document.
     pub document: &'static str,

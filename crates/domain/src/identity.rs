@@ -95,6 +95,20 @@ macro_rules! identity_id {
             $($(#[$doc])* $kind($id),)+
         }
 
+        impl IdentityId {
+            /// The id without the name of its kind. Ids of different kinds never look alike.
+            pub fn bare_id(&self) -> String {
+                match self {
+                    $(Self::$kind(id) => id.to_string(),)+
+                }
+            }
+
+            /// Parses the result of [`Self::bare_id`].
+            pub fn from_bare_id(text: &str) -> Option<Self> {
+                None$(.or_else(|| text.parse().map(Self::$kind).ok()))+
+            }
+        }
+
         impl std::fmt::Display for IdentityId {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 match self {

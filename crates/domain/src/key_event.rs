@@ -1,5 +1,5 @@
-//! What the service does to keys without a call in this region. Events follow from the rows that a log entry
-//! changed, so all nodes derive the same ones. They are no part of the state.
+//! Automatic changes of keys, which no call in this region requested. Events follow from the rows that a
+//! log entry changed, so all nodes derive the same ones. They are not part of the state.
 
 use crate::key::{Key, KeyName, Material, RotationKind};
 use crate::rows::{Row, RowChange};
@@ -13,7 +13,7 @@ pub struct KeyEvent {
     pub key: KeyName,
     /// The time of the log entry.
     pub time: Timestamp,
-    /// What happened.
+    /// The kind of change.
     pub kind: KeyEventKind,
 }
 

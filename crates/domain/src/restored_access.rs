@@ -1,4 +1,4 @@
-//! What a restored region got from its backup that gives access, and so may have been revoked since.
+//! Permissions and keys that a restored region has from its backup, and that may have been revoked since.
 //!
 //! The region cannot know what was revoked. It lists the candidates, for an operator to compare with the
 //! audit trail.
@@ -10,12 +10,12 @@ use crate::vocabulary::{IamKind, Timestamp};
 /// Ids that are listed of each kind.
 const IDS_MAX: usize = 100;
 
-/// What is left of one kind.
+/// The restored items of one kind that the region still has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoredAccess {
     /// The kind, in the plural.
     pub kind: &'static str,
-    /// What may have happened to one of them since the backup.
+    /// How such an item may have been revoked since the backup.
     pub risk: &'static str,
     /// How many there are.
     pub count: usize,

@@ -56,11 +56,7 @@ impl Handle {
 
 fn to_message(used: &LastUse) -> pb::ReportedUse {
     pb::ReportedUse {
-        id: match used.of {
-            IdentityId::AccessKey(id) => id.to_string(),
-            IdentityId::IamResource(id) => id.to_string(),
-            IdentityId::Account(id) => id.to_string(),
-        },
+        id: used.of.bare_id(),
         at_ms: used.at.0,
         service: used.service.clone(),
     }
@@ -74,9 +70,8 @@ pub(crate) fn proposal(
     now: Timestamp,
 ) -> Result<Proposal, Status> {
     let uses = reported.into_iter().map(|used| {
-        let access_key = used.id.parse().map(IdentityId::AccessKey).ok();
         Some(LastUse {
-            of: access_key.or_else(|| used.id.parse().map(IdentityId::IamResource).ok())?,
+            of: IdentityId::from_bare_id(&used.id)?,
             at: Timestamp(used.at_ms).min(now),
             region: peer.clone(),
             service: used.service,

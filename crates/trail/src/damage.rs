@@ -15,7 +15,7 @@ pub(crate) struct FileId {
     pub(crate) bytes: u64,
 }
 
-/// What another process did to a file.
+/// The way in which another process has damaged a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Damage {
     Deleted,

@@ -1,4 +1,4 @@
-//! What the verifier learns about nodes that have left a region. It separates a trail that was lost with its
+//! The verifier's facts about nodes that have left a region. They separate a trail that was lost with its
 //! disk from one that was tampered with.
 
 use crate::changes::node_of;

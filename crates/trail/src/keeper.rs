@@ -217,7 +217,7 @@ pub(crate) fn pack(folder: &Path, first: u64) -> io::Result<Closed> {
             continue;
         };
         found.packed_start = u32::try_from(packed.len()).map_err(io::Error::other)?;
-        // What is cut off is for `verify` to name.
+        // `verify` reports the lines of a truncated file.
         let text = read_at(&raw, found.start, end.min(length))?;
         let mut encoder = lz4_flex::frame::FrameEncoder::new(&mut packed);
         encoder.write_all(&text)?;

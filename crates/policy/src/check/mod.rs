@@ -23,7 +23,7 @@ const ON_BEHALF_KEYS: [&str; 6] = [
     "kms:viaservice",
 ];
 
-/// What exists where a policy is evaluated.
+/// The actions, condition keys, principals and regions that a policy can refer to.
 pub trait Environment {
     /// Every action that a policy of this kind can apply to, in lower case.
     fn actions(&self, kind: Kind) -> &[String];
@@ -49,7 +49,7 @@ pub enum KeyValues {
     Absent(&'static str),
 }
 
-/// What a finding is about.
+/// The category of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Problem {
     /// The document would be rejected if it were submitted now.
@@ -71,7 +71,7 @@ pub struct Finding {
     pub statement: Option<usize>,
     /// The statement's Sid.
     pub sid: Option<String>,
-    /// What it is about.
+    /// Its category.
     pub problem: Problem,
     /// The cause and its consequence.
     pub message: String,

@@ -57,7 +57,7 @@ impl Operating {
     ) -> Result<Option<String>, OperationError> {
         let awaits = state.awaits();
         let Some(reason) = waits_for.filter(|_| awaits != Some(Awaits::Nobody)) else {
-            // Who asks for an approval does not expect the fence to fall.
+            // An operator who requests an approval does not expect this call to lift the fence.
             if break_glass == Some("") {
                 let text = "the region waits for no other one, so that one operator is enough: leave --break-glass out";
                 return Err(KmsError::Validation(text.into()).into());
@@ -110,7 +110,7 @@ fn told(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
     }
 }
 
-/// What came from the backup and may have been revoked since.
+/// Lists the restored items that may have been revoked since the backup.
 pub(super) fn restored_access(state: &State) -> Vec<v1::RestoredAccess> {
     let kinds = state
         .restored_access()

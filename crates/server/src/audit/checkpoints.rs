@@ -136,7 +136,7 @@ impl Audit {
 
     /// Signs a trail up to `head`. Returns `None` if the checkpoint was not written.
     async fn write_checkpoint(&self, trail: &Trail, head: &Head, seen: Vec<Head>) -> Option<()> {
-        // Before bootstrap nobody can sign, and nobody calls.
+        // There is no signing key before bootstrap, and there are no calls to sign either.
         let key = self.keyring.signing_key(&self.node.view().state).ok()?;
         let signature = key.sign(&signed_fields(&self.cluster, head)).ok()?;
         let checkpoint = Checkpoint {

@@ -32,7 +32,7 @@ pub struct Restored {
     pub node_id: NodeId,
     /// Whether the region has others that can tell it what it has missed.
     pub has_peers: bool,
-    /// What the state contains that may have been revoked since, as text for the operator.
+    /// A warning for the operator about restored access that may have been revoked since.
     pub access_warning: String,
     /// A description of which former nodes' audit trails were kept.
     pub audit_trails: String,

@@ -103,13 +103,15 @@ fn element(xml: &mut String, name: &str, value: &Answer) {
     let _ = write!(xml, "</{name}>");
 }
 
-/// RFC 3986: every byte but letters, digits and `-._~`. Clients read documents so.
+/// Every byte except the unreserved characters of RFC 3986.
+pub(super) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// Encodes a policy document as clients expect it.
 pub(crate) fn percent_encoded(text: &str) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'.')
-        .remove(b'_')
-        .remove(b'~');
     utf8_percent_encode(text, ESCAPED).collect()
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn of_account(iam: &Iam) -> Result<Answer, OperationError> {
             rows.map(move |row| (format!("{number} {}", place(&row)), Holder::Iam(row)))
         });
         let keys = state.keys_of(account, None);
-        // Nobody can change the policy of a service's key.
+        // The policy of a service's key cannot be changed.
         let keys = keys.filter(|key| !key.policy.is_empty() && !state.is_of_service(&key.name));
         let keys = keys.map(|key| (format!("key {}", key.name.key_id), Holder::Key(key.name.key_id)));
         let mut holders: Vec<_> = rows.chain(keys).collect();

@@ -115,7 +115,7 @@ pub(crate) fn credentials(
             .federated
             .clone()
             .map(|known| (known.provider, known.subject, known.audience, known.methods)),
-        origins: session.lasting.origins.iter().map(origin_id).collect(),
+        origins: session.lasting.origins.iter().map(IdentityId::bare_id).collect(),
         begun: session.begun.0,
         ends: session.ends.0,
         rest: None,
@@ -168,7 +168,11 @@ pub(crate) fn open(
     let mut sealed: Sealed = serde_json::from_slice(opened.session.expose()).map_err(|_| ended())?;
     let own = sealed.policies.len().saturating_sub(sealed.managed.len());
     let managed: Result<_, _> = sealed.managed.iter().map(|id| id.parse()).collect();
-    let origins: Option<_> = sealed.origins.iter().map(|id| parse_origin(id)).collect();
+    let origins: Option<_> = sealed
+        .origins
+        .iter()
+        .map(|id| IdentityId::from_bare_id(id))
+        .collect();
     let session = Session {
         id,
         principal: sealed.principal.parse().map_err(|_| ended())?,
@@ -212,21 +216,6 @@ pub(crate) fn open(
         true => Ok((session, SecretBytes::copy_of(sealed.secret.as_bytes()))),
         false => Err(ended()),
     }
-}
-
-fn origin_id(origin: &IdentityId) -> String {
-    match origin {
-        IdentityId::Account(id) => id.to_string(),
-        IdentityId::AccessKey(id) => id.to_string(),
-        IdentityId::IamResource(id) => id.to_string(),
-    }
-}
-
-fn parse_origin(id: &str) -> Option<IdentityId> {
-    let account = id.parse().map(IdentityId::Account).ok();
-    account
-        .or_else(|| id.parse().map(IdentityId::AccessKey).ok())
-        .or_else(|| id.parse().map(IdentityId::IamResource).ok())
 }
 
 /// Whether another region is the home of a session's role or user, or was when the session began and has been named lost since. Whatever it

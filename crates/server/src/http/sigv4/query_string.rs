@@ -1,13 +1,7 @@
 //! The canonical query string of Signature Version 4.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
-
-/// Every byte except the unreserved characters of RFC 3986.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+use crate::http::query::ESCAPED;
+use percent_encoding::{percent_decode_str, percent_encode};
 
 /// Re-encodes every name and value, and sorts the parameters by name and then by value.
 pub(super) fn canonical(query: &str) -> String {
