@@ -59,17 +59,19 @@ pub(super) fn fitting(setup: &Setup, action: &str) -> Option<Grantee> {
 }
 
 fn holds(constraints: &Value, context: &Value) -> bool {
-    let empty = Map::new();
-    let context = context.as_object().unwrap_or(&empty);
-    if let Some(equals) = constraints["EncryptionContextEquals"].as_object() {
-        return context == equals;
+    let pairs = |object: &Value| -> Map<String, Value> {
+        let members = object.as_object().into_iter().flatten();
+        members
+            .map(|(name, value)| (name.to_lowercase(), value.clone()))
+            .collect()
+    };
+    let context = pairs(context);
+    match &constraints["EncryptionContextEquals"] {
+        Value::Null => pairs(&constraints["EncryptionContextSubset"])
+            .iter()
+            .all(|(name, value)| context.get(name) == Some(value)),
+        equals => context == pairs(equals),
     }
-    let subset = constraints["EncryptionContextSubset"]
-        .as_object()
-        .unwrap_or(&empty);
-    subset
-        .iter()
-        .all(|(name, value)| context.get(name) == Some(value))
 }
 
 /// Whether a grant that is handed on is limited at least as much as the one that allows it.
