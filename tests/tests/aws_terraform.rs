@@ -2,6 +2,7 @@
 //! say who may use keys, are made,
 //! found as it was made, changed, imported and destroyed.
 
+use crate::support::iam;
 use anyhow::Context;
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::summary::{figure, skipped};
@@ -97,13 +98,18 @@ async fn every_kms_resource_is_made_found_changed_imported_and_destroyed() -> an
     anyhow::ensure!(terraform.succeed(&["output", "-json", "opened"])?.trim() == "true");
     let changed = terraform.succeed(&["apply", "-auto-approve", "-var", "description=other data"])?;
     anyhow::ensure!(changed.contains("0 added, 1 changed, 0 destroyed"), "{changed}");
-    // A managed policy keeps five versions: for the sixth change the provider deletes the oldest.
-    for number in 1..=6 {
-        let actions =
-            format!("actions=[\"kms:Encrypt\",\"kms:Decrypt\",\"kms:DescribeKey\",\"kms:Get{number}\"]");
-        let only = "-target=aws_iam_policy.crypto";
-        terraform.succeed(&["apply", "-auto-approve", "-refresh=false", only, "-var", &actions])?;
+    // A managed policy keeps five versions, so the provider has to delete one before it adds the sixth.
+    let policy = format!("PolicyArn=arn:aws:iam::{ACCOUNT}:policy/tf-crypto");
+    let document = r#"PolicyDocument={"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
+    for _ in 2..=5 {
+        iam(&cluster, HERE, &["CreatePolicyVersion", &policy, document])?;
     }
+    let (only, actions) = ("-target=aws_iam_policy.crypto", r#"actions=["kms:Encrypt"]"#);
+    terraform.succeed(&["apply", "-auto-approve", "-refresh=false", only, "-var", actions])?;
+    assert_eq!(
+        iam(&cluster, HERE, &["GetPolicy", &policy])?["Policy"]["DefaultVersionId"],
+        "v6"
+    );
     let shown = terraform.succeed(&["state", "show", "aws_kms_key.app"])?;
     let id = shown.lines().find_map(|line| line.trim().strip_prefix("key_id"));
     let id = id
