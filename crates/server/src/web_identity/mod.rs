@@ -1,7 +1,7 @@
 //! Web identities: who shows a token of a provider that an account of this region knows.
 //!
 //! A provider's keys are fetched by whichever node needs them first, and kept in the region's log, so that every node knows them and goes on
-//! while the provider does not answer. A token that a stored key verifies waits at most [`REFRESH_PATIENCE`].
+//! while the provider does not answer. A token that a stored key verifies waits at most half a second.
 
 mod claims;
 mod fetch;
