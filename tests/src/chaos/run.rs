@@ -3,7 +3,7 @@
 use crate::chaos::faults::Conductor;
 use crate::chaos::history::{Finding, History};
 use crate::chaos::plan::{FaultKind, Plan};
-use crate::chaos::report::{Checks, FAIL_OVER_MAX, Report};
+use crate::chaos::report::{Checks, Report};
 use crate::chaos::roster::{Roster, roster};
 use crate::chaos::settle::{decrypt_all, enable_all, heal, observe};
 use crate::chaos::traffic::callers::Load;
@@ -14,6 +14,10 @@ use crate::cluster::Cluster;
 use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+/// Twice the promised time, because nine nodes and their callers share one machine. The report counts the
+/// failovers that exceed the promise, and the `failover` cluster test enforces it with three nodes.
+const FAILOVER_WITHIN: Duration = Duration::from_secs(4);
 
 const CONVERGED_WITHIN: Duration = Duration::from_secs(90);
 
@@ -66,9 +70,9 @@ pub async fn run(
                         format!("{}: {trouble}", result.fault),
                     ));
                 }
-                if let Some(took) = result.fail_over.filter(|took| *took > FAIL_OVER_MAX) {
+                if let Some(took) = result.fail_over.filter(|took| *took > FAILOVER_WITHIN) {
                     history.finding(Finding::new(
-                        "survivors of a killed leader work again within 2 s",
+                        "survivors of a killed leader work again within 4 s",
                         format!(
                             "{}: {} after {} ms",
                             result.fault,
