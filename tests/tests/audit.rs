@@ -4,10 +4,10 @@ mod former_nodes;
 mod key_history;
 mod lost_records;
 
-use crate::clocks::move_clock;
-use crate::hostile_http;
-use crate::logging::gauge;
-use crate::replacement::copy_folder;
+use crate::operating::logging::gauge;
+use crate::region::clocks::move_clock;
+use crate::region::replacement::copy_folder;
+use crate::security::hostile_http;
 use crate::support::{CALL, any_kms, create_key, encrypt, status};
 use anyhow::Context;
 use kms_proto::kms::v1::{DescribeKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest};

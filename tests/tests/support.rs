@@ -1,5 +1,13 @@
 //! Steps that several promises share.
 
+pub(crate) mod calls;
+pub(crate) mod canaries;
+pub(crate) mod documented_commands;
+pub(crate) mod every_operation;
+pub(crate) mod imports;
+pub(crate) mod raft_client;
+pub(crate) mod service_model;
+
 use anyhow::Context;
 use kms_proto::admin::v1::RegionStatusResponse;
 use kms_proto::kms::v1::{

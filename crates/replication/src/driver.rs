@@ -9,13 +9,11 @@ mod block_copies;
 mod board;
 mod catch_up;
 mod connection;
-mod council;
-mod greeting;
-mod losses;
+pub(crate) mod council;
+pub(crate) mod greeting;
 mod peer_task;
 mod schedule;
 mod sealing_key;
-mod seen;
 mod sending;
 mod unknown_material;
 
@@ -30,13 +28,13 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::recovery::claims::Outlook;
+pub(crate) use crate::recovery::claims::{key_of, name_of};
+pub(crate) use crate::recovery::peer_log_positions::Seen;
 pub use board::{Failure, PeerStatus};
 pub(crate) use connection::{answer_within, client};
 pub use council::CouncilError;
 pub use greeting::{Greeting, GreetingAnswer};
-pub use losses::Outlook;
-pub(crate) use losses::{key_of, name_of};
-pub(crate) use seen::Seen;
 pub(crate) use sending::outcome_name;
 #[cfg(test)]
 pub(crate) use {
@@ -137,7 +135,7 @@ pub fn start(options: Options) -> Handle {
     let shipping = supervise(Arc::clone(&shared), cancel.clone());
     let greeting = greeting::greet_all(Arc::clone(&shared), cancel.clone());
     let council = council::follow(Arc::clone(&shared), cancel.clone());
-    let losses = losses::look_after(Arc::clone(&shared), cancel.clone());
+    let losses = crate::recovery::claims::look_after(Arc::clone(&shared), cancel.clone());
     let blocks = block_copies::maintain(Arc::clone(&shared), cancel.clone());
     let supervisor = tokio::spawn(async {
         tokio::join!(shipping, greeting, council, losses, blocks);

@@ -13,7 +13,6 @@
 mod block_copy;
 mod calling_region;
 mod dial;
-mod doubt;
 mod driver;
 mod error;
 mod frame;
@@ -24,6 +23,7 @@ mod limits;
 mod local_region;
 mod measures;
 mod receiver;
+mod recovery;
 mod reseal;
 mod witness;
 

@@ -1,22 +1,16 @@
 //! The operators' service: forming a region, its members, its trust in other regions, and how all of it is doing.
 //! One file a call or a pair of calls; what a node cannot know is left out of the answer, never guessed.
 
-mod abandon_replicas;
 mod access_keys;
 mod accounts;
 mod audit_trail;
 mod blocks;
 mod bootstrap;
-mod break_glass;
 mod council;
 mod create_backup;
 mod describe_replication;
-mod disaster;
-mod exclude_replicas;
 mod fold;
-mod give_back;
 mod identities;
-mod lift_fence;
 mod link_key;
 mod list_wrapping_keys;
 mod many_keys;
@@ -24,14 +18,12 @@ mod membership;
 mod operating;
 mod overruling;
 mod raise_feature_level;
-mod refound_council;
+pub(crate) mod recovery;
 mod refusal;
 mod region_identity;
 mod region_pairs;
 mod region_status;
-mod remake_replicas;
 mod trigger_snapshot;
-mod undone_changes;
 
 use crate::audit::{Tell, Untold};
 use crate::errors::{OperationError, status};

@@ -1,7 +1,7 @@
 //! The trail of a node that has left the region is kept if it can be read, and reported as lost otherwise.
 
 use super::{REGION, SOON, findings, search};
-use crate::backups::{plan_first, restore_on};
+use crate::recovery::backups::{plan_first, restore_on};
 use crate::support::{SETTLED, create_key, kmsctl_json};
 use kms_tests::cluster::Cluster;
 use kms_tests::replacement::remove_node;

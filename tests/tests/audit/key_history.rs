@@ -1,8 +1,8 @@
 //! A key's whole life is found by its ARN, in records that have CloudTrail's form.
 
 use super::{PROMISE, REGION, findings, search};
-use crate::clocks::move_clock;
-use crate::hostile_http;
+use crate::region::clocks::move_clock;
+use crate::security::hostile_http;
 use crate::support::{SETTLED, any_kms, create_key, replicate};
 use kms_proto::admin::v1::{AuditFilter, SearchAuditTrailRequest};
 use kms_tests::cluster::{ACCOUNT, Cluster};

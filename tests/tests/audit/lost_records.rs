@@ -1,7 +1,7 @@
 //! Neither damage to the files of a running node nor a flood of calls loses records unnoticed.
 
 use super::{REGION, SOON, export, findings, only_segment, search};
-use crate::logging::gauge;
+use crate::operating::logging::gauge;
 use crate::support::{CALL, SETTLED, create_key};
 use kms_proto::kms::v1::EncryptRequest;
 use kms_tests::client::Kms;

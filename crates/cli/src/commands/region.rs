@@ -1,6 +1,5 @@
 //! `kmsctl region`: operators' commands on a region, its nodes and its pairs.
 
-mod fence;
 mod narrow;
 mod nodes;
 mod pair;
@@ -89,7 +88,7 @@ pub(crate) enum RegionCommand {
         feature_level: Option<u32>,
     },
     /// Let a region that was restored use its keys again, or show what it waits for
-    Unfence(fence::Unfence),
+    Unfence(super::recovery::unfence::Unfence),
     /// Make a snapshot and purge the log behind it, on each node that runs (or on the one of --endpoint)
     Snapshot,
     /// List the keys that wrap key material at rest

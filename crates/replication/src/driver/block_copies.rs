@@ -26,8 +26,8 @@ use super::council::propose;
 use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::block_copy::{decode_copy, encode_block};
-use crate::doubt::Reach;
 use crate::frame::Route;
+use crate::recovery::rollback_detection::Reach;
 use crate::reseal::{life_of_peer, life_of_region};
 
 /// How often a copy is compared although nothing has changed here.

@@ -18,11 +18,11 @@ use tonic::{Code, Response};
 
 use super::Shared;
 use super::connection::{Connections, answer_within};
-use super::seen::Seen;
 use crate::ReplicationError;
-use crate::doubt::{note_doubt, witnesses};
 use crate::limits::GREETING_RESPONSE_BYTES_MAX;
 use crate::measures::Measures;
+use crate::recovery::peer_log_positions::Seen;
+use crate::recovery::rollback_detection::{note_doubt, witnesses};
 
 /// After this long without an answer a region is called silent in the log.
 const SILENT_AFTER: Duration = Duration::from_secs(10);

@@ -12,8 +12,8 @@ use tonic::Status;
 
 use super::{Admitted, Receiver};
 use crate::block_copy::{decode_copy, encode_copy};
-use crate::doubt::Reach;
 use crate::driver::Seen;
+use crate::recovery::rollback_detection::Reach;
 
 impl Receiver {
     pub(super) async fn update_block_copies(

@@ -11,8 +11,8 @@ use tonic::{Request, Status};
 
 use super::Receiver;
 use crate::calling_region::pinned_region;
-use crate::doubt::{Reach, note_doubt, witness_of};
 use crate::driver::key_of;
+use crate::recovery::rollback_detection::{Reach, note_doubt, witness_of};
 
 impl Receiver {
     /// Answers when a majority has confirmed the state that the answer rests on. Unlike other calls it is answered to a

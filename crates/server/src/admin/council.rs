@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::break_glass::Glass;
 use super::fold::time;
 use super::operating::Operating;
+use super::recovery::break_glass::Glass;
 use crate::errors::OperationError;
 use kms_domain::council::{CouncilMember, Motion, ended};
 use kms_domain::feature_level::COUNCIL_LEVEL;

@@ -1,0 +1,8 @@
+//! Commands for failover, failback, drills and restored regions.
+
+pub(crate) mod drill;
+pub(crate) mod failback;
+pub(crate) mod failover;
+pub(crate) mod refound;
+pub(crate) mod restored_access;
+pub(crate) mod unfence;

@@ -1,0 +1,302 @@
+//! `kmsctl disaster drill`: a region that lives is named lost by real votes, others take its keys, and it gets them back. Keys of
+//! the drill's own show how long that takes, and that nothing is lost.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{ListAccountsRequest, PromoteAfterLossRequest};
+use kms_proto::kms::v1::kms_client::KmsClient;
+use kms_proto::kms::v1::{
+    CreateKeyRequest, DecryptRequest, EnableKeyRotationRequest, EncryptRequest, GetKeyRotationStatusRequest,
+    ReplicateKeyRequest, ScheduleKeyDeletionRequest,
+};
+use serde_json::{Value, json};
+
+use super::failback::give_back;
+use super::failover::PROMOTION_TIMEOUT;
+use crate::commands::replication::with_refusals;
+use crate::commands::wait::{describe, until};
+use crate::confirm::confirm;
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::output::{self, Column};
+use crate::session::Session;
+
+/// Keys that a drill makes.
+const PROBES: usize = 20;
+
+/// Their description, and the reason of the resolution.
+const DRILL: &str = "disaster drill";
+
+/// The change that each gets last before the loss.
+const PERIOD_DAYS: i32 = 123;
+
+/// The shortest waiting period.
+const DELETED_AFTER_DAYS: i32 = 7;
+
+/// How long one step may take.
+const STEP_WITHIN: Duration = Duration::from_secs(60);
+
+const REPORT: &[Column] = &[
+    ("resolution", "/Resolution"),
+    ("keys that got another primary", "/Keys"),
+    ("time to a primary (ms)", "/PrimaryAfterMs"),
+    ("changes lost", "/ChangesLost"),
+    ("time to return (ms)", "/ReturnedAfterMs"),
+    ("keys given back", "/GivenBack"),
+];
+
+/// One call of the key service.
+macro_rules! kms {
+    ($region:expr, $method:ident, $request:expr) => {
+        $region.call(Repeat::Safe, $request, async |channel, request| {
+            KmsClient::new(channel).$method(request).await
+        })
+    };
+}
+
+/// Whose loss is tried.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Drill {
+    /// The region that plays the lost one. It, and each that takes keys, needs a context of its name
+    #[arg(long, value_name = "REGION")]
+    lost: String,
+    /// The region that is asked first to take the keys, and gets the accounts
+    #[arg(long, value_name = "REGION")]
+    to: String,
+    /// Go on although accounts have their home in that region: they move, and do not come back
+    #[arg(long)]
+    move_accounts: bool,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+/// A drill under way.
+struct Drilling<'a> {
+    drill: &'a Drill,
+    session: &'a Session,
+    /// For callers of the two regions, and for operators of the second.
+    lost: Connection,
+    heir: Connection,
+    admin: Connection,
+    /// The drill's keys, each with its own id as a ciphertext.
+    probes: BTreeMap<String, Vec<u8>>,
+}
+
+impl Drill {
+    /// Runs the command.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let mut drilling = Drilling {
+            drill: self,
+            session,
+            lost: session.kms_of(&self.lost)?,
+            heir: session.kms_of(&self.to)?,
+            admin: session.admin_of(&self.to, PROMOTION_TIMEOUT)?,
+            probes: BTreeMap::new(),
+        };
+        drilling.check_accounts().await?;
+        let (_, foretold) = drilling.promote(true).await?;
+        for region in foretold.keys() {
+            session.admin_of(region, PROMOTION_TIMEOUT)?;
+        }
+        let question = format!(
+            "This is a real promotion: {} keys of {} get another primary, and are given back. Encrypt and Decrypt go on; rotations \
+             and moves of these keys are refused meanwhile.",
+            foretold.values().sum::<u64>(),
+            self.lost
+        );
+        confirm(&question, self.yes)?;
+        let report = drilling.carry_out().await;
+        drilling.clean_up().await;
+        let report = report?;
+        output::print(session.format(), &report, || {
+            with_refusals(output::record(&report, REPORT), &report)
+        })?;
+        match report["ChangesLost"] == 0 {
+            true => Ok(()),
+            false => Err(Failure::Damaged("changes that were answered are lost".to_owned())),
+        }
+    }
+}
+
+impl Drilling<'_> {
+    async fn check_accounts(&self) -> Result<(), Failure> {
+        let Drill { lost, to, .. } = self.drill;
+        let mut request = Some(ListAccountsRequest::default()).filter(|_| !self.drill.move_accounts);
+        while let Some(asked) = request {
+            let send = async |channel, request| AdminClient::new(channel).list_accounts(request).await;
+            let page = self.admin.call(Repeat::Reads, asked, send).await?;
+            if let Some(account) = page.accounts.iter().find(|account| account.home_region == *lost) {
+                return Err(Failure::Usage(format!(
+                    "account {} has its home in {lost}, and would have it in {to} for good: give --move-accounts, or try another region",
+                    account.account_id
+                )));
+            }
+            request = page.next_marker.map(|marker| ListAccountsRequest {
+                marker: Some(marker),
+                limit: None,
+            });
+        }
+        Ok(())
+    }
+
+    /// Gives the resolution, and who takes how many keys.
+    async fn promote(&self, dry_run: bool) -> Result<(u64, BTreeMap<String, u64>), Failure> {
+        let request = PromoteAfterLossRequest {
+            lost: vec![self.drill.lost.clone()],
+            successor: Some(self.drill.to.clone()),
+            reason: DRILL.to_owned(),
+            although_it_answers: true,
+            dry_run,
+            ..Default::default()
+        };
+        let send = async |channel, request| AdminClient::new(channel).promote_after_loss(request).await;
+        let answer = self.admin.call(Repeat::Unsafe, request, send).await?;
+        let takers = answer.successors.into_iter().filter(|taker| taker.keys > 0);
+        Ok((
+            answer.resolution,
+            takers.map(|taker| (taker.region, taker.keys)).collect(),
+        ))
+    }
+
+    async fn carry_out(&mut self) -> Result<Value, Failure> {
+        let Drill { lost, to, .. } = self.drill;
+        for _ in 0..PROBES {
+            self.make_probe().await?;
+        }
+        self.primaries_are(&self.heir, lost).await?;
+        for key_id in self.probes.keys().cloned() {
+            let rotation_period_in_days = Some(PERIOD_DAYS);
+            let request = EnableKeyRotationRequest {
+                key_id,
+                rotation_period_in_days,
+            };
+            kms!(self.lost, enable_key_rotation, request).await?;
+        }
+        let began = Instant::now();
+        let (resolution, takers) = self.promote(false).await?;
+        self.primaries_are(&self.heir, to).await?;
+        let primary_after = began.elapsed();
+        self.primaries_are(&self.lost, to).await?;
+        let returned_after = began.elapsed();
+        let changes_lost = self.changes_lost().await?;
+        let (mut given_back, mut refused) = (0, Vec::new());
+        for region in takers.keys() {
+            let admin = self.session.admin_of(region, PROMOTION_TIMEOUT)?;
+            // A key goes back once the region has acknowledged all of it; one that is disabled never does.
+            let mut left = None;
+            let all_go = async || {
+                let outcome = give_back(&admin, lost).await?;
+                given_back += outcome.moving;
+                left = Some(outcome.refused.iter().map(crate::json::of).collect::<Vec<_>>());
+                // Offering a declined key again would not change the region's answer.
+                match outcome.refused.len() as u64 == outcome.declined {
+                    true => Ok(()),
+                    false => Err(Failure::NotYet(String::new())),
+                }
+            };
+            let went = until(
+                &format!("`disaster give-back {lost}` in {region}"),
+                STEP_WITHIN,
+                all_go,
+            )
+            .await;
+            refused.extend(left.map_or(went.map(|()| Vec::new()), Ok)?);
+        }
+        self.primaries_are(&self.lost, lost).await?;
+        self.primaries_are(&self.heir, lost).await?;
+        Ok(json!({
+            "Resolution": resolution,
+            "Keys": takers.values().sum::<u64>(),
+            "PrimaryAfterMs": primary_after.as_millis(),
+            "ChangesLost": changes_lost,
+            "ReturnedAfterMs": returned_after.as_millis(),
+            "GivenBack": given_back,
+            "Refused": refused,
+        }))
+    }
+
+    async fn make_probe(&mut self) -> Result<(), Failure> {
+        let request = CreateKeyRequest {
+            multi_region: Some(true),
+            description: Some(DRILL.to_owned()),
+            ..Default::default()
+        };
+        let made = kms!(self.lost, create_key, request).await?.key_metadata;
+        let key_id = made.ok_or(Failure::Incomplete("KeyMetadata"))?.key_id;
+        let ciphertext = self.probes.entry(key_id.clone()).or_default();
+        let request = EncryptRequest {
+            key_id: key_id.clone(),
+            plaintext: key_id.clone().into_bytes(),
+            ..Default::default()
+        };
+        *ciphertext = kms!(self.lost, encrypt, request).await?.ciphertext_blob;
+        let request = ReplicateKeyRequest {
+            key_id,
+            replica_region: self.drill.to.clone(),
+            description: Some(DRILL.to_owned()),
+            ..Default::default()
+        };
+        kms!(self.lost, replicate_key, request).await.map(drop)
+    }
+
+    /// Waits until a region shows all of the drill's keys enabled, with their primaries in `primary`.
+    async fn primaries_are(&self, region: &Connection, primary: &str) -> Result<(), Failure> {
+        for key_id in self.probes.keys() {
+            let is_there = async || {
+                let key = describe(region, key_id).await?;
+                let shown = key.multi_region_configuration.and_then(|set| set.primary_key);
+                match (shown.unwrap_or_default().region, key.key_state) {
+                    (shown, state) if shown == primary && state == "Enabled" => Ok(()),
+                    (shown, state) => Err(Failure::NotYet(format!(
+                        "it is {state}, with its primary in {shown}"
+                    ))),
+                }
+            };
+            until(
+                &format!("{key_id} with its primary in {primary}"),
+                STEP_WITHIN,
+                is_there,
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Of how many keys the heir lacks the last change, or does not open the ciphertext.
+    async fn changes_lost(&self) -> Result<usize, Failure> {
+        let mut lost = 0;
+        for (key_id, ciphertext) in &self.probes {
+            let request = GetKeyRotationStatusRequest {
+                key_id: key_id.clone(),
+            };
+            let rotation = kms!(self.heir, get_key_rotation_status, request).await?;
+            let request = DecryptRequest {
+                ciphertext_blob: Some(ciphertext.clone()),
+                ..Default::default()
+            };
+            let opens = kms!(self.heir, decrypt, request).await?.plaintext == key_id.as_bytes();
+            lost += usize::from(!opens || rotation.rotation_period_in_days != Some(PERIOD_DAYS));
+        }
+        Ok(lost)
+    }
+
+    /// Has the drill's keys deleted, however it went; names those that are left.
+    async fn clean_up(&self) {
+        for (name, region) in [(&self.drill.to, &self.heir), (&self.drill.lost, &self.lost)] {
+            for key_id in self.probes.keys() {
+                let request = ScheduleKeyDeletionRequest {
+                    key_id: key_id.clone(),
+                    pending_window_in_days: Some(DELETED_AFTER_DAYS),
+                };
+                if let Err(failure) = kms!(region, schedule_key_deletion, request).await {
+                    output::tell(&format!(
+                        "note: the drill's key {key_id} is not deleted in {name}: {failure}"
+                    ));
+                }
+            }
+        }
+    }
+}

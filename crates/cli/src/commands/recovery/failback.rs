@@ -1,0 +1,262 @@
+//! `kmsctl disaster settle`, `review`, `adopt`, `discard` and `give-back`: what comes after a lost region has returned.
+
+use std::time::Duration;
+
+use clap::Args;
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{
+    GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest, SettleLossRequest,
+    SettleUndoneChangesRequest, UndoneChanges,
+};
+use serde_json::{Value, json};
+
+use super::restored_access;
+use crate::commands::replication::REFUSED;
+use crate::confirm::{confirm, is_interactive};
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::output::Column;
+use crate::pages::{self, Page};
+use crate::session::{Session, TIMEOUT};
+use crate::{json as message, output};
+
+/// All resolutions are fetched and verified.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Some hundreds of moves begin in one call.
+const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Which keys are settled.
+#[derive(Args, Debug)]
+pub(crate) struct Which {
+    /// ACCOUNT/KEY-ID, as `kmsctl disaster review` shows it
+    #[arg(required_unless_present = "all")]
+    keys: Vec<String>,
+    /// All that `kmsctl disaster review` shows
+    #[arg(long, conflicts_with = "keys")]
+    all: bool,
+}
+
+/// Arguments of `kmsctl disaster discard`.
+#[derive(Args, Debug)]
+pub(crate) struct Discard {
+    #[command(flatten)]
+    which: Which,
+    /// Do not ask. Without a terminal it never asks
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Arguments of `kmsctl disaster give-back`.
+#[derive(Args, Debug)]
+pub(crate) struct GiveBack {
+    /// The region that was lost, and has returned
+    region: String,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Arguments of `kmsctl disaster settle`.
+#[derive(Args, Debug)]
+pub(crate) struct Settle {
+    /// The region whose decisions stay
+    #[arg(long, value_name = "REGION")]
+    keep: String,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+const UNDONE: &[Column] = &[
+    ("KEY", "/Key"),
+    ("PRIMARY", "/PrimaryRegion"),
+    ("SINCE", "/Since"),
+    ("UNDONE", "/Undone"),
+];
+
+/// Lists what the loss of the region has undone.
+pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure> {
+    let answer = fetch(session, page).await?;
+    output::print(session.format(), &answer, || {
+        let rows: Vec<Value> = pages::rows(&answer, "Keys").iter().map(in_words).collect();
+        match (rows.is_empty(), restored_access::report(&answer)) {
+            (true, None) => "nothing was undone, or all of it is settled".to_owned(),
+            (true, Some(report)) => report,
+            (false, None) => output::list(&rows, UNDONE),
+            (false, Some(report)) => format!("{}\n\n{report}", output::list(&rows, UNDONE)),
+        }
+    })
+}
+
+async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
+    let connection = session.admin(TIMEOUT)?;
+    let fetched = page.fetch("Keys", async |limit, marker| {
+        let request = ListUndoneChangesRequest { limit, marker };
+        let send = async |channel, request| AdminClient::new(channel).list_undone_changes(request).await;
+        Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
+    });
+    fetched.await
+}
+
+/// A row with one sentence for each change.
+fn in_words(row: &Value) -> Value {
+    let mut undone = Vec::new();
+    match row["RotationPeriodDays"].as_u64() {
+        Some(0) => undone.push("automatic rotation turned off".to_owned()),
+        Some(days) => undone.push(format!("automatic rotation every {days} days")),
+        None => {}
+    }
+    match row["OnDemandRotations"].as_u64() {
+        None | Some(0) => {}
+        Some(1) => undone.push("a rotation on demand".to_owned()),
+        Some(count) => undone.push(format!("{count} rotations on demand")),
+    }
+    for region in pages::rows(row, "ReplicaRegions")
+        .iter()
+        .filter_map(Value::as_str)
+    {
+        undone.push(format!("a replica in {region}"));
+    }
+    if let Some(region) = row["MovedTo"].as_str() {
+        undone.push(format!("the move to {region}"));
+    }
+    if let Some(id) = row["ImportedMaterialId"].as_str() {
+        undone.push(format!("the import of material {id}"));
+    }
+    let mut row = row.clone();
+    row["Undone"] = json!(undone.join(", "));
+    row
+}
+
+/// Asks for changes again, or forgets them.
+pub(crate) async fn settle(session: &Session, which: &Which, adopt: bool) -> Result<(), Failure> {
+    let all = match which.all {
+        true => fetch(session, &Page::ALL).await?,
+        false => Value::Null,
+    };
+    let all = pages::rows(&all, "Keys").iter();
+    let all = all.filter_map(|row| row["Key"].as_str().map(str::to_owned));
+    let connection = session.admin(TIMEOUT)?;
+    let mut left: Vec<UndoneChanges> = Vec::new();
+    let mut refused = None;
+    for key in all.chain(which.keys.iter().cloned()) {
+        let request = SettleUndoneChangesRequest { key, adopt };
+        let send = async |channel, request| AdminClient::new(channel).settle_undone_changes(request).await;
+        match connection.call(Repeat::Safe, request, send).await {
+            Ok(answer) => left.extend(answer.left),
+            // One key that is refused holds up no other.
+            Err(failure @ Failure::Service { .. }) => {
+                if let Some(earlier) = refused.replace(failure) {
+                    output::tell(&earlier.to_string());
+                }
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    refused.map_or(Ok(()), Err)?;
+    let left: Vec<Value> = left.iter().map(message::of).collect();
+    output::print(session.format(), &json!({ "Left": left }), || {
+        let rows: Vec<Value> = left.iter().map(in_words).collect();
+        match rows.is_empty() {
+            true => "done".to_owned(),
+            false => format!(
+                "done, but for what the owners of these keys have to ask for themselves:\n\n{}",
+                output::list(&rows, UNDONE)
+            ),
+        }
+    })
+}
+
+impl Discard {
+    /// Forgets rolled-back changes.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if is_interactive(self.yes) {
+            confirm(
+                "The rolled-back changes are forgotten, and cannot be adopted afterwards.",
+                false,
+            )?;
+        }
+        settle(session, &self.which, false).await
+    }
+}
+
+impl Settle {
+    /// Has this region take over what the other one has decided.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let keep = &self.keep;
+        let question = format!(
+            "This region follows {keep} from now on: keys, accounts and access keys are as they are there. Settings of keys that were \
+             changed here alone are kept aside (`disaster review`); access keys that were made here alone become inactive. What was \
+             encrypted here decrypts, unless its key is imported: then its owner may have to import the material again."
+        );
+        confirm(&question, self.yes)?;
+        let request = SettleLossRequest { keep: keep.clone() };
+        let send = async |channel, request| AdminClient::new(channel).settle_loss(request).await;
+        let connection = session.admin(SETTLE_TIMEOUT)?;
+        let answer = connection.call(Repeat::Safe, request, send).await?;
+        output::print(session.format(), &message::of(&answer), || {
+            format!("both hold resolution {} now", answer.resolution)
+        })
+    }
+}
+
+impl GiveBack {
+    /// Moves all keys that came from the region, and fails unless all have arrived.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let region = &self.region;
+        let question =
+            format!("The primary roles that came here when {region} was lost will move back to it.");
+        confirm(&question, self.yes)?;
+        let connection = session.admin(GIVE_BACK_TIMEOUT)?;
+        let outcome = give_back(&connection, region).await?;
+        let value = message::of(&outcome);
+        output::print(session.format(), &value, || {
+            let done = match outcome.moved {
+                Some(moved) => format!("{moved} keys moved to {region}"),
+                None => format!("{} keys move to {region}", outcome.moving),
+            };
+            match pages::rows(&value, "Refused") {
+                [] => done,
+                refused => format!(
+                    "{done}; these stay for now:\n\n{}",
+                    output::list(refused, REFUSED)
+                ),
+            }
+        })?;
+        match (outcome.unfinished, outcome.refused.len()) {
+            (0, 0) => Ok(()),
+            (0, staying) => Err(Failure::PartlyDone(format!(
+                "{staying} keys did not move to {region}: fix the reasons shown, and repeat the command"
+            ))),
+            (unfinished, _) => Err(Failure::NotYet(format!(
+                "{region} has neither accepted nor declined {unfinished} keys yet: repeat the command"
+            ))),
+        }
+    }
+}
+
+/// Moves all keys, and returns the sum of the responses.
+pub(crate) async fn give_back(
+    connection: &Connection,
+    region: &str,
+) -> Result<GiveBackKeysResponse, Failure> {
+    let mut sum = GiveBackKeysResponse::default();
+    loop {
+        let request = GiveBackKeysRequest {
+            region: region.to_owned(),
+            marker: sum.next_marker.take(),
+        };
+        let send = async |channel, request| AdminClient::new(channel).give_back_keys(request).await;
+        let page = connection.call(Repeat::Safe, request, send).await?;
+        sum.moving += page.moving;
+        sum.moved = page.moved.map(|moved| moved + sum.moved.unwrap_or(0));
+        sum.unfinished += page.unfinished;
+        sum.declined += page.declined;
+        sum.refused.extend(page.refused);
+        sum.next_marker = page.next_marker;
+        if sum.next_marker.is_none() {
+            return Ok(sum);
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Shows what a restored region got from its backup that may have been revoked since.
+
+use serde_json::Value;
+
+use crate::output::{self, Column};
+use crate::pages;
+
+const COLUMNS: &[Column] = &[
+    ("KIND", "/Kind"),
+    ("COUNT", "/Count"),
+    ("MAY HAVE BEEN", "/Risk"),
+    ("REMEDY", "/Remedy"),
+];
+
+/// The report for a response with `AsOf` and `RestoredAccess`; `None` if it lists nothing.
+pub(crate) fn report(response: &Value) -> Option<String> {
+    let mut kinds = pages::rows(response, "RestoredAccess").to_vec();
+    if kinds.is_empty() {
+        return None;
+    }
+    for kind in &mut kinds {
+        kind["Remedy"] = match kind["CorrectedByPeers"] == true {
+            true => "peer regions correct it at readmission".into(),
+            false => "check by hand".into(),
+        };
+    }
+    Some(format!(
+        "This region was restored to its state of {}, which undid later revocations. It still has these from that \
+         state (`--output json` lists them):\n\n{}\n\nBlocks that were added since return only from a peer region: \
+         check `kmsctl blocks list`.",
+        response["AsOf"].as_str().unwrap_or("its backup"),
+        output::list(&kinds, COLUMNS)
+    ))
+}

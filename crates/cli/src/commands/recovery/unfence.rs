@@ -1,0 +1,90 @@
+//! `kmsctl region unfence`: a restored region serves again.
+
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
+use serde_json::Value;
+
+use crate::commands::council::to_be_repeated;
+use crate::commands::recovery::restored_access::report;
+use crate::confirm::confirm;
+use crate::connection::Repeat;
+use crate::failure::Failure;
+use crate::output::Column;
+use crate::session::{Session, TIMEOUT};
+use crate::{json as message, output};
+
+/// How the fence is to end.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Unfence {
+    /// Change nothing, and show what the region waits for and how old its state is
+    #[arg(long)]
+    dry_run: bool,
+    /// Go on without what other regions know. Without a value it gives an approval, with which another operator repeats the command
+    /// within 15 minutes
+    #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
+    break_glass: Option<String>,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+const FENCE: &[Column] = &[
+    ("fenced", "/Fenced"),
+    ("waits for", "/WaitsFor"),
+    ("would be refused", "/Refusal"),
+    ("state of", "/AsOf"),
+    ("enabled keys", "/EnabledKeys"),
+    ("active access keys", "/ActiveAccessKeys"),
+    ("destroyed since", "/DestroyedKeys"),
+];
+
+impl Unfence {
+    /// Runs the command.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let before = self.send(session, true).await?;
+        if !self.dry_run && before.fenced && self.break_glass.as_deref() != Some("") {
+            confirm(&warning(&before), self.yes)?;
+        }
+        let answer = match self.dry_run {
+            true => before,
+            false => self.send(session, false).await?,
+        };
+        let value = message::of(&answer);
+        output::print(session.format(), &value, || match &answer.approval {
+            Some(approval) => format!("{}\n{}", warning(&answer), to_be_repeated(approval)),
+            None if self.dry_run && answer.fenced => {
+                format!("{}\n\n{}", warning(&answer), output::record(&value, FENCE))
+            }
+            None => with_report(output::record(&value, FENCE), &value),
+        })
+    }
+
+    async fn send(&self, session: &Session, dry_run: bool) -> Result<LiftFenceResponse, Failure> {
+        let request = LiftFenceRequest {
+            dry_run,
+            break_glass: self.break_glass.clone(),
+        };
+        let send = async |channel, request| AdminClient::new(channel).lift_fence(request).await;
+        session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await
+    }
+}
+
+/// What nobody can know here.
+fn warning(answer: &LiftFenceResponse) -> String {
+    let value = message::of(answer);
+    let text = format!(
+        "The region goes on as of {}. What was disabled since then, where only this region knew, is enabled again: any of {} keys \
+         and {} access keys. What was made since then is gone.",
+        value["AsOf"].as_str().unwrap_or("its backup"),
+        answer.enabled_keys,
+        answer.active_access_keys
+    );
+    with_report(text, &value)
+}
+
+fn with_report(text: String, response: &Value) -> String {
+    match report(response) {
+        Some(report) => format!("{text}\n\n{report}"),
+        None => text,
+    }
+}

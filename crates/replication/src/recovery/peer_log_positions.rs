@@ -1,0 +1,83 @@
+//! How far this node has seen another region's log. It is kept on the node's disk: when a region comes back on old copies, its peers have
+//! often been down, too.
+
+use kms_domain::rows::PeerRegion;
+use kms_domain::vocabulary::RegionName;
+use kms_proto::internal::replication::v1 as pb;
+use prost::Message;
+
+use crate::local_region::LocalRegion;
+use crate::recovery::rollback_detection::Reach;
+
+/// The last that a region has shown and was believed.
+pub(crate) struct Seen(pb::SeenLog);
+
+impl Seen {
+    /// What this node had seen when it last ran. One that cannot tell learns it anew: other nodes remember, too.
+    pub(crate) fn recall(here: &dyn LocalRegion, region: &RegionName) -> Self {
+        let noted = here.seen_of(region).map_err(|error| error.to_string());
+        let seen = noted.and_then(|noted| {
+            pb::SeenLog::decode(noted.unwrap_or_default().as_slice()).map_err(|error| error.to_string())
+        });
+        Self(seen.unwrap_or_else(|error| {
+            tracing::warn!(peer = %region, error, "the node has forgotten how far that region's log goes");
+            pb::SeenLog::default()
+        }))
+    }
+
+    /// As the region has told it, if that was in the life in which it is pinned now.
+    pub(crate) fn of(&self, peer: &PeerRegion) -> Option<&pb::LogReach> {
+        self.0
+            .reach
+            .as_ref()
+            .filter(|_| self.0.life == peer.incarnation.0)
+    }
+
+    /// Takes over how far the log goes by an answer of the pinned life, unless the region runs on old copies of its disks: then it says
+    /// why. What has fallen would look right the next time.
+    pub(crate) async fn believe(
+        &mut self,
+        here: &dyn LocalRegion,
+        peer: &PeerRegion,
+        answer: &pb::GreetResponse,
+    ) -> Result<(), String> {
+        let shown = pb::LogReach {
+            log_index: answer.log_index,
+            ..answer.reach.clone().unwrap_or_default()
+        };
+        let before = self.of(peer).map(Reach::from);
+        let doubt = match before.filter(|before| Reach::from(&shown).is_of_an_old_copy(before)) {
+            Some(before) if shown.log_index < before.log_index => {
+                format!(
+                    "shows a log of {} entries, and had {}",
+                    shown.log_index, before.log_index
+                )
+            }
+            Some(_) => "shows another log than it had".to_owned(),
+            None if answer.is_old_copy => {
+                // What this node has seen may be of the copy, too: the newest disks would look old beside that.
+                self.note(here, peer, None).await;
+                "has fenced itself".to_owned()
+            }
+            None => {
+                self.note(here, peer, Some(shown)).await;
+                return Ok(());
+            }
+        };
+        Err(format!(
+            "{} {doubt}: it runs on old copies of its disks",
+            peer.name
+        ))
+    }
+
+    async fn note(&mut self, here: &dyn LocalRegion, peer: &PeerRegion, reach: Option<pb::LogReach>) {
+        if self.of(peer) == reach.as_ref() {
+            return;
+        }
+        let life = peer.incarnation.0.to_vec();
+        self.0 = pb::SeenLog { life, reach };
+        if let Err(error) = here.note_seen(&peer.name, self.0.encode_to_vec()).await {
+            tracing::warn!(peer = %peer.name, %error, "the node will not remember how far that region's log goes");
+        }
+    }
+}

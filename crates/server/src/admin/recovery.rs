@@ -1,0 +1,11 @@
+//! Operator calls for failover, failback, abandonment and restore.
+
+pub(crate) mod abandon_replicas;
+pub(crate) mod break_glass;
+pub(crate) mod exclude_replicas;
+pub(crate) mod failback;
+pub(crate) mod failover;
+pub(crate) mod lift_fence;
+pub(crate) mod refound_council;
+pub(crate) mod remake_replicas;
+pub(crate) mod rolled_back_changes;

@@ -1,0 +1,125 @@
+//! Where no majority is left, two operators decide: the first one gets an approval, and the second one repeats the call with it.
+
+use crate::admin::council::refuse;
+use crate::admin::operating::Operating;
+use crate::service::marker::Markers;
+use kms_domain::State;
+use kms_domain::council::Motion;
+use kms_domain::feature_level::GLASS_LEVEL;
+use kms_domain::vocabulary::{AccountId, Timestamp};
+use kms_replication::CouncilError;
+
+/// What approvals are sealed as.
+const APPROVAL: &str = "a decision without a majority";
+
+/// How long an approval holds.
+const APPROVAL_MS: u64 = 15 * 60 * 1_000;
+
+/// How far two operators are.
+pub(crate) enum Glass {
+    /// A majority is to decide.
+    Whole,
+    /// The first one has asked, and gets this.
+    Approval(String),
+    /// The second one has repeated it; the first one's name.
+    Broken(String),
+}
+
+impl Glass {
+    /// The motion, in the names of both operators if there are two.
+    pub(crate) fn sign(&self, motion: Motion) -> Motion {
+        match self {
+            Self::Broken(first) => Motion {
+                second_operator: Some(motion.operator),
+                operator: first.clone(),
+                ..motion
+            },
+            _ => motion,
+        }
+    }
+
+    /// The motion as it will be proposed, with a placeholder for an operator who has yet to approve it.
+    pub(crate) fn preview(&self, motion: Motion) -> Motion {
+        match self {
+            Self::Approval(_) => Motion {
+                second_operator: Some("(second operator)".to_owned()),
+                ..motion
+            },
+            _ => self.sign(motion),
+        }
+    }
+}
+
+impl Operating {
+    /// What `given` means for this subject, which names all that is decided.
+    pub(crate) fn glass(
+        &self,
+        state: &State,
+        subject: &str,
+        given: Option<&str>,
+    ) -> Result<Glass, CouncilError> {
+        let Some(given) = given else {
+            return Ok(Glass::Whole);
+        };
+        let level = state.region().map_or(0, |region| region.feature_level);
+        if level < GLASS_LEVEL {
+            return refuse(format!(
+                "deciding without a majority needs feature level {GLASS_LEVEL}, and the region has {level}: `kmsctl region \
+                 raise-feature-level`"
+            ));
+        }
+        let newest = state.newest_resolution().map_or(0, |newest| newest.number);
+        let subject = format!("{newest}/{subject}");
+        let markers = Markers::new(self.keyring.marker_key());
+        if given.is_empty() {
+            let approval = Approval {
+                at: self.clock.now(),
+                operator: self.operator().to_owned(),
+                subject,
+            };
+            return Ok(Glass::Approval(approval.seal(&markers)));
+        }
+        let approval = Approval::open(&markers, given).filter(|approval| approval.subject == subject);
+        let Some(approval) = approval else {
+            return refuse(
+                "the approval is for something else, or a resolution has passed since: ask for a new one"
+                    .into(),
+            );
+        };
+        if approval.operator == self.operator() {
+            return refuse(format!(
+                "the second operator must be another one than {}",
+                approval.operator
+            ));
+        }
+        match self.clock.now().since_ms(approval.at) <= APPROVAL_MS {
+            true => Ok(Glass::Broken(approval.operator)),
+            false => refuse("the approval is older than 15 minutes: ask for a new one".into()),
+        }
+    }
+}
+
+/// One operator's wish, for another to repeat.
+struct Approval {
+    at: Timestamp,
+    operator: String,
+    /// Without spaces.
+    subject: String,
+}
+
+impl Approval {
+    fn seal(&self, markers: &Markers) -> String {
+        let text = format!("{} {} {}", self.at.0, self.subject, self.operator);
+        markers.seal(APPROVAL, AccountId::FIRST, &text)
+    }
+
+    fn open(markers: &Markers, text: &str) -> Option<Self> {
+        let text = markers.open(APPROVAL, AccountId::FIRST, text).ok()?;
+        let mut parts = text.splitn(3, ' ');
+        Some(Self {
+            at: Timestamp(parts.next()?.parse().ok()?),
+            subject: parts.next()?.to_owned(),
+            operator: parts.next()?.to_owned(),
+        })
+    }
+}

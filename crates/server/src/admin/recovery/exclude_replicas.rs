@@ -1,0 +1,34 @@
+//! Rotations that wait for a region which does not answer go on without it.
+
+use crate::admin::council::region_name;
+use crate::admin::many_keys::ManyKeys;
+use crate::admin::operating::Operating;
+use crate::errors::OperationError;
+use kms_domain::Command;
+use kms_domain::command::ExcludeReplicas;
+use kms_domain::key::Key;
+use kms_domain::multi_region::rotation_blocked_by;
+use kms_proto::admin::v1;
+use std::sync::Arc;
+
+impl Operating {
+    /// Excludes the replicas where another copy takes part in the rotation, and says of which keys it did not.
+    pub(crate) async fn exclude_replicas(
+        &self,
+        request: v1::ExcludeReplicasRequest,
+    ) -> Result<v1::ExcludeReplicasResponse, OperationError> {
+        let region = region_name(&request.region)?;
+        let view = self.view().await?;
+        let state = &view.state;
+        let waits = |key: &&Arc<Key>| rotation_blocked_by(state, &key.name).contains(&region);
+        let others = || state.keys().filter(waits).collect();
+        let keys = ManyKeys::of(state, request.key.as_deref(), others)?;
+        let check = |key: &Key| state.check_exclusion(key, &region);
+        let command = |keys| {
+            let region = region.clone();
+            Command::ExcludeReplicas(ExcludeReplicas { region, keys })
+        };
+        let (excluded, refused) = self.change_many(keys, check, command).await?;
+        Ok(v1::ExcludeReplicasResponse { excluded, refused })
+    }
+}

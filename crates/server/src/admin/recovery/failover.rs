@@ -1,0 +1,507 @@
+//! Promotion after a disaster: other regions take the primary roles of those that are lost.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::break_glass::Glass;
+use crate::admin::council::{
+    VOTES_PATIENCE, member, no_resolution, of_this_region, own_name, refuse, region_name,
+};
+use crate::admin::fold::time;
+use crate::admin::operating::Operating;
+use crate::errors::OperationError;
+use kms_domain::council::{CouncilMember, Motion, validate_motion};
+use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL};
+use kms_domain::key::KeyName;
+use kms_domain::new_life::Awaits;
+use kms_domain::rows::{Account, AccountStatus};
+use kms_domain::vocabulary::RegionName;
+use kms_domain::{KmsError, State};
+use kms_proto::admin::v1;
+use kms_replication::{CouncilError, Outlook};
+use tokio::time::Instant;
+
+/// A region that was heard less than this ago, and has not failed to answer since, answers. Nodes that do not lead ask every five
+/// seconds only.
+pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
+
+/// Longest wait until all keys that can have a primary again. They get it later, too.
+const SUCCESSION_PATIENCE: Duration = Duration::from_secs(60);
+
+/// How often it is asked for meanwhile.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Keys that are told one by one.
+const LISTED_KEYS_MAX: usize = 10_000;
+
+impl Operating {
+    /// Names regions lost, and waits until others have taken their primary roles.
+    pub(crate) async fn promote_after_loss(
+        &self,
+        request: v1::PromoteAfterLossRequest,
+    ) -> Result<v1::PromoteAfterLossResponse, OperationError> {
+        let named = request.lost.iter().map(|region| region_name(region));
+        let named: BTreeSet<RegionName> = named.collect::<Result<_, _>>()?;
+        let first = request.successor.as_deref().map(region_name).transpose()?;
+        let view = self.view().await?;
+        let state = &view.state;
+        let planned = self.plan(state, &request, &named, first.as_ref());
+        let Succession { lost, order } = planned.map_err(no_resolution)?;
+        let mut resolution = state.newest_resolution().map_or(0, |newest| newest.number);
+        let glass = self.glass(state, &lost_regions(&lost), request.break_glass.as_deref());
+        let glass = glass.map_err(no_resolution)?;
+        if let Some(motion) = self
+            .motion(state, &request, &lost, &order, resolution)
+            .map_err(no_resolution)?
+        {
+            validate_motion(state, &glass.preview(motion))?;
+        }
+        if let Glass::Approval(approval) = &glass
+            && !request.dry_run
+        {
+            return Ok(v1::PromoteAfterLossResponse {
+                resolution,
+                approval: Some(approval.clone()),
+                ..Default::default()
+            });
+        }
+        let deadline = Instant::now() + VOTES_PATIENCE;
+        let outlook = self.replication.outlook(&lost, deadline).await;
+        let outlook = outlook.map_err(no_resolution)?;
+        if let Some(silent) = outlook.silent.first() {
+            return Err(no_resolution(CouncilError::Refused(format!(
+                "{silent} does not answer: wait for it, or name it lost, too"
+            ))));
+        }
+        let is_done = named.iter().all(|region| state.is_away(region)) && outlook.copies.is_empty();
+        if is_done && !request.readmits && matches!(glass, Glass::Whole) {
+            return Err(no_resolution(CouncilError::Refused(format!(
+                "resolution {} has named {} already, and no key waits for a primary: nothing is left to do",
+                state.generation(),
+                names(&named)
+            ))));
+        }
+        if !request.dry_run {
+            let decided = self.replication.resolve(
+                |state| {
+                    let motion = self.motion(state, &request, &lost, &order, resolution)?;
+                    Ok(motion.map(|motion| glass.sign(motion)))
+                },
+                Instant::now() + VOTES_PATIENCE,
+            );
+            decided.await.map_err(no_resolution)?;
+            self.replication.spread_newest_resolution().await;
+            resolution = self.await_succession().await?;
+        }
+        let up = order.len() - lost.len();
+        Ok(told(&outlook, &order[..up], resolution, request.list_keys))
+    }
+
+    pub(crate) fn answers(&self, region: &RegionName) -> bool {
+        let greeting = self.replication.greeting(region);
+        greeting.is_some_and(|greeting| {
+            let is_heard = greeting.heard_at.is_some() && greeting.problem.is_none();
+            is_heard && greeting.silent_for < ANSWERS_WITHIN
+        })
+    }
+
+    /// Refuses what is meant for a region that is gone, if this one answers, or if this node has not greeted it in vain for long enough: one that
+    /// has just started has heard nobody yet.
+    pub(crate) fn check_is_silent(&self, region: &RegionName) -> Result<(), OperationError> {
+        let greeting = self.replication.greeting(region);
+        let is_known = greeting
+            .is_some_and(|greeting| greeting.heard_at.is_some() || greeting.silent_for >= ANSWERS_WITHIN);
+        let text = match self.answers(region) {
+            true => "answers: delete the replicas there, or give --although-it-answers",
+            false if is_known => return Ok(()),
+            false => {
+                "may answer, this node has just begun to ask: try again in 15 s, or give --although-it-answers"
+            }
+        };
+        Err(KmsError::Validation(format!("{region} {text}")).into())
+    }
+
+    /// Refuses to dismiss a region that is gone and was not named lost: nobody could take its primary roles afterwards.
+    pub(crate) async fn check_leaves_no_orphans(&self, region: &RegionName) -> Result<(), OperationError> {
+        let view = self.view().await?;
+        let state = &view.state;
+        let is_settled = state.is_away(region) || self.answers(region);
+        if state.is_to_take_homes(region) {
+            return Err(no_resolution(CouncilError::Refused(format!(
+                "{region} has yet to take over accounts and access keys of lost regions: wait until it has"
+            ))));
+        }
+        if !state.is_member(region) || is_settled || own_name(state).is_ok_and(|own| own == region) {
+            return Ok(());
+        }
+        let deadline = Instant::now() + VOTES_PATIENCE;
+        let lost = std::slice::from_ref(region);
+        let outlook = self.replication.outlook(lost, deadline).await;
+        let outlook = outlook.map_err(no_resolution)?;
+        let keys = outlook.copies.len();
+        let is_home =
+            |account: &&Arc<Account>| account.home == *region && account.status != AccountStatus::Deleted;
+        let accounts = state.accounts().filter(is_home).count();
+        if keys + accounts + outlook.silent.len() == 0 {
+            return Ok(());
+        }
+        Err(no_resolution(CouncilError::Refused(format!(
+            "{region} does not answer, and {keys} keys and {accounts} accounts that are known would be left to nobody ({} other \
+             regions are silent): name it lost first (`kmsctl disaster promote --lost {region}`)",
+            outlook.silent.len()
+        ))))
+    }
+
+    /// What is to be decided, unless something speaks against it.
+    fn plan(
+        &self,
+        state: &State,
+        request: &v1::PromoteAfterLossRequest,
+        named: &BTreeSet<RegionName>,
+        first: Option<&RegionName>,
+    ) -> Result<Succession, CouncilError> {
+        let level = state.region().map_or(0, |region| region.feature_level);
+        if level < LOSS_LEVEL {
+            return refuse(format!(
+                "naming regions lost needs feature level {LOSS_LEVEL}, and the region has {level}: `kmsctl region \
+                 raise-feature-level`"
+            ));
+        }
+        let members = members_after(state, request)?;
+        let own = own_name(state)?;
+        if state.awaits() == Some(Awaits::NewLife) {
+            return refuse(format!("{own} is fenced, and does not vote: {}", Awaits::NewLife));
+        }
+        if request.readmits && named.len() != 1 {
+            return refuse("one region is readmitted at a time".into());
+        }
+        if request.readmits && level < NEW_LIFE_LEVEL {
+            return refuse(format!(
+                "readmitting a region needs feature level {NEW_LIFE_LEVEL}, and the region has {level}: `kmsctl region \
+                 raise-feature-level`"
+            ));
+        }
+        if named.is_empty() {
+            return refuse("name the regions that are lost".into());
+        }
+        if let Some(stranger) = named
+            .iter()
+            .find(|region| members.iter().all(|m| m.region != **region))
+        {
+            return refuse(format!("{stranger} is no member of the council"));
+        }
+        if request.readmits && members == state.council() && !request.although_it_answers {
+            return refuse(format!(
+                "{} has its place in the life in which it is paired here, and would lose its keys' roles and its accounts: if it was \
+                 restored, pair it again first; if it is fenced all the same, give --again",
+                names(named)
+            ));
+        }
+        if named.contains(own) {
+            return refuse(format!("{own} is the region that was asked: ask another one"));
+        }
+        let newest = state.newest_resolution().map_or(0, |newest| newest.number);
+        if request.expected_resolution.is_some_and(|seen| seen != newest) {
+            return refuse(format!(
+                "resolution {newest} has passed since you looked: look again"
+            ));
+        }
+        if let Some(region) = named.iter().find(|region| self.answers(region))
+            && !request.although_it_answers
+            && !request.readmits
+        {
+            return refuse(format!(
+                "{region} answers: move its keys with `kmsctl promote`, or give --although-it-answers"
+            ));
+        }
+        // A resolution names everybody who is down.
+        let away = members.iter().map(|member| &member.region);
+        let away = away.filter(|region| state.is_away(region));
+        let mut lost: BTreeSet<&RegionName> = away.chain(named).collect();
+        let up = members.len() - lost.len();
+        let is_majority = up * 2 > members.len();
+        if !is_majority && request.break_glass.is_none() {
+            return refuse(format!(
+                "{up} of {} regions would be left, which is no majority: wait until another one answers, or see --break-glass",
+                members.len()
+            ));
+        }
+        if request.break_glass.is_some() {
+            let others = members.iter().map(|member| &member.region);
+            let others = others.filter(|region| *region != own);
+            let answering = others
+                .clone()
+                .filter(|region| !lost.contains(region) && self.answers(region));
+            // Where others have decided otherwise, only what is decided alone stands above it.
+            let unsettled = self.unsettled(state);
+            let is_settled = !named.iter().any(|region| unsettled.contains(&region.to_string()));
+            if (answering.count() + 1) * 2 > members.len() && is_settled {
+                return refuse("a majority answers: leave --break-glass out".into());
+            }
+            lost.extend(others);
+        }
+        let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
+        order.sort_by_key(|region| (lost.contains(region), Some(region) != first, region.clone()));
+        if let Some(first) = first.filter(|first| order.first() != Some(first)) {
+            return refuse(format!(
+                "{first} cannot be the successor: it is lost, or no member of the council"
+            ));
+        }
+        let level_of = |region: &RegionName| match region == own {
+            true => Some(level),
+            false => self.replication.feature_level(region),
+        };
+        let up = order.iter().filter(|region| !lost.contains(region));
+        check_heir(up.map(|region| (region, level_of(region))))?;
+        Ok(Succession {
+            lost: lost.into_iter().cloned().collect(),
+            order,
+        })
+    }
+
+    /// The motion, as long as nothing has passed since the caller looked.
+    fn motion(
+        &self,
+        state: &State,
+        request: &v1::PromoteAfterLossRequest,
+        lost: &[RegionName],
+        order: &[RegionName],
+        seen: u64,
+    ) -> Result<Option<Motion>, CouncilError> {
+        let newest = state.newest_resolution();
+        if let Some(newest) = newest.filter(|newest| newest.number > seen) {
+            // One that names the region lost and leaves its former life in the council readmits nobody.
+            return match newest.motion.lost == lost && newest.motion.members == members_after(state, request)?
+            {
+                true => Ok(None),
+                false => refuse(format!(
+                    "resolution {} has passed meanwhile: look again",
+                    newest.number
+                )),
+            };
+        }
+        Ok(Some(Motion {
+            previous: newest.map_or([0; 32], |newest| newest.digest),
+            members: members_after(state, request)?,
+            reason: request.reason.clone(),
+            operator: self.operator().to_owned(),
+            time: self.clock.now(),
+            lost: lost.to_vec(),
+            order: order.to_vec(),
+            consents: Vec::new(),
+            second_operator: None,
+            founders: Vec::new(),
+        }))
+    }
+
+    /// Takes over what another region has decided.
+    pub(crate) async fn settle_loss(
+        &self,
+        request: v1::SettleLossRequest,
+    ) -> Result<v1::SettleLossResponse, OperationError> {
+        let keep = region_name(&request.keep)?;
+        let settled = self
+            .replication
+            .give_way_to(&keep, Instant::now() + VOTES_PATIENCE);
+        settled.await.map_err(no_resolution)?;
+        let view = self.view().await?;
+        Ok(v1::SettleLossResponse {
+            resolution: view.state.newest_resolution().map_or(0, |newest| newest.number),
+        })
+    }
+
+    /// Waits until no copy is left that would take a primary role and has not. Answers the newest resolution.
+    pub(crate) async fn await_succession(&self) -> Result<u64, OperationError> {
+        let deadline = Instant::now() + SUCCESSION_PATIENCE;
+        loop {
+            let outlook = self
+                .replication
+                .outlook(&[], deadline)
+                .await
+                .map_err(no_resolution)?;
+            let waits = outlook
+                .copies
+                .values()
+                .any(|copies| copies.values().any(|takes| *takes));
+            if waits && Instant::now() + LOOK_INTERVAL >= deadline {
+                return Err(OperationError::Timeout(format!(
+                    "the resolution has passed, and {} keys have no primary yet: `kmsctl disaster status` shows how it goes on, and who is silent",
+                    outlook.copies.len()
+                )));
+            }
+            if !waits {
+                let view = self.view().await?;
+                return Ok(view.state.newest_resolution().map_or(0, |newest| newest.number));
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Answers which regions were lost, and what has become of their keys.
+    pub(crate) async fn get_losses(
+        &self,
+        _: v1::GetLossesRequest,
+    ) -> Result<v1::GetLossesResponse, OperationError> {
+        let view = self.view().await?;
+        let unsettled = self.unsettled(&view.state);
+        let Some(newest) = view.state.newest_loss() else {
+            return Ok(v1::GetLossesResponse {
+                unsettled,
+                ..Default::default()
+            });
+        };
+        let deadline = Instant::now() + VOTES_PATIENCE;
+        let outlook = self
+            .replication
+            .outlook(&[], deadline)
+            .await
+            .map_err(no_resolution)?;
+        let regions = view.state.losses().map(|loss| v1::LostRegion {
+            region: loss.region.to_string(),
+            resolution: loss.resolutions.last().copied().unwrap_or_default(),
+            returned: !loss.away,
+        });
+        Ok(v1::GetLossesResponse {
+            resolution: newest.number,
+            reason: newest.motion.reason.clone(),
+            operator: newest.motion.operator.clone(),
+            time: Some(time(newest.motion.time)),
+            regions: regions.collect(),
+            waiting: outlook.copies.len() as u64,
+            silent: outlook.silent.iter().map(ToString::to_string).collect(),
+            unsettled,
+        })
+    }
+
+    /// Regions that hold other resolutions than this one. One that is only behind is so for a moment.
+    fn unsettled(&self, state: &State) -> Vec<String> {
+        let held = state.newest_resolution().map_or(0, |newest| newest.number);
+        let disagrees = |region: &&RegionName| {
+            let told = self
+                .replication
+                .greeting(region)
+                .and_then(|greeting| greeting.answer);
+            // One that was named lost alone does not know it until it gives way.
+            let alone = state
+                .newest_loss()
+                .is_some_and(|newest| newest.motion.is_unfenced());
+            let ignores = |told: u64| {
+                alone && state.is_away(region) && told < state.generation() && self.answers(region)
+            };
+            told.is_some_and(|told| {
+                let number = told.newest_resolution;
+                told.disagrees(state) || number > held || ignores(number)
+            })
+        };
+        let members = state.council().iter().map(|member| &member.region);
+        members.filter(disagrees).map(ToString::to_string).collect()
+    }
+}
+
+/// The council afterwards: a region that is readmitted has the life in which it is paired now.
+fn members_after(
+    state: &State,
+    request: &v1::PromoteAfterLossRequest,
+) -> Result<Vec<CouncilMember>, CouncilError> {
+    let mut members = of_this_region(state)?.to_vec();
+    for place in members.iter_mut().filter(|_| request.readmits) {
+        if request.lost.iter().any(|region| *region == place.region.as_str()) {
+            *place = member(state, &place.region)?;
+        }
+    }
+    Ok(members)
+}
+
+fn lost_regions(lost: &[RegionName]) -> String {
+    let names: Vec<&str> = lost.iter().map(RegionName::as_str).collect();
+    names.join(",")
+}
+
+/// Who is lost, and in which order the others take their roles.
+struct Succession {
+    lost: Vec<RegionName>,
+    order: Vec<RegionName>,
+}
+
+/// What becomes of the keys when these regions take their roles, in this order.
+fn told(
+    outlook: &Outlook,
+    order: &[RegionName],
+    resolution: u64,
+    lists_keys: bool,
+) -> v1::PromoteAfterLossResponse {
+    let successor = |key: &KeyName| outlook.successor(key, order);
+    let taken_by = |region: &RegionName| {
+        let taken = outlook.copies.keys().filter(|key| successor(key) == Some(region));
+        taken.count() as u64
+    };
+    let successors = order.iter().map(|region| v1::Successor {
+        region: region.to_string(),
+        keys: taken_by(region),
+    });
+    let listed = outlook
+        .copies
+        .keys()
+        .take(if lists_keys { LISTED_KEYS_MAX } else { 0 });
+    v1::PromoteAfterLossResponse {
+        resolution,
+        successors: successors.filter(|successor| successor.keys > 0).collect(),
+        waiting: outlook
+            .copies
+            .keys()
+            .filter(|key| successor(key).is_none())
+            .count() as u64,
+        approval: None,
+        keys: listed
+            .map(|key| v1::KeySuccession {
+                key: key.to_string(),
+                region: successor(key).map(ToString::to_string),
+            })
+            .collect(),
+    }
+}
+
+fn names(regions: &BTreeSet<RegionName>) -> String {
+    let names: Vec<&str> = regions.iter().map(RegionName::as_str).collect();
+    names.join(", ")
+}
+
+/// An heir that knows no users would make administrators of all whose access keys it has. `up` is in the order of succession, with feature levels.
+fn check_heir<'a>(mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>) -> Result<(), CouncilError> {
+    let Some((heir, level)) = up.next().filter(|(_, level)| *level < Some(IAM_LEVEL)) else {
+        return Ok(());
+    };
+    match (level, up.find(|(_, level)| *level >= Some(IAM_LEVEL))) {
+        (_, None) => Ok(()),
+        (None, Some((newer, _))) => refuse(format!(
+            "{heir} has not answered this node yet: try again in 10 s, name it lost, too, or give --to {newer}"
+        )),
+        (Some(_), Some((newer, _))) => refuse(format!(
+            "{heir} is below feature level {IAM_LEVEL}, and knows no users or policies of the accounts that it would get: give --to {newer}"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_region_that_may_be_without_users_inherits_before_one_that_has_them() {
+        let regions: [RegionName; 2] = ["eu-west-1", "us-east-1"].map(|name| name.parse().unwrap());
+        let (old, new) = (Some(IAM_LEVEL - 1), Some(IAM_LEVEL));
+        for (levels, inherits) in [
+            ([new, old], true),
+            ([old, old], true),
+            ([old, new], false),
+            ([None, new], false),
+        ] {
+            assert_eq!(
+                check_heir(regions.iter().zip(levels)).is_ok(),
+                inherits,
+                "{levels:?}"
+            );
+        }
+    }
+}

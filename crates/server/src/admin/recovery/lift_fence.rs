@@ -1,0 +1,126 @@
+//! LiftFence: a restored region serves again.
+
+use super::break_glass::Glass;
+use crate::admin::council::no_resolution;
+use crate::admin::fold::time;
+use crate::admin::operating::Operating;
+use crate::errors::OperationError;
+use crate::service::change::Decided;
+use kms_domain::command::LiftFence;
+use kms_domain::identity::AccessKeyStatus;
+use kms_domain::new_life::Awaits;
+use kms_domain::{Command, KmsError, State};
+use kms_proto::admin::v1;
+
+/// Keys that are named as destroyed.
+const DESTROYED_KEYS_MAX: usize = 100;
+
+impl Operating {
+    /// Ends the fence, if nothing is left to wait for or operators do not want to wait.
+    pub(crate) async fn lift_fence(
+        &self,
+        request: v1::LiftFenceRequest,
+    ) -> Result<v1::LiftFenceResponse, OperationError> {
+        let view = self.view().await?;
+        let state = &view.state;
+        let waits_for = self.waits_for(state);
+        let mut told = told(state, waits_for.clone());
+        if !told.fenced {
+            return Ok(told);
+        }
+        match self.approval_to_lift(state, waits_for.as_deref(), request.break_glass.as_deref()) {
+            outcome if request.dry_run => {
+                told.refusal = outcome.err().map(|refusal| refusal.to_string());
+                return Ok(told);
+            }
+            outcome => told.approval = outcome?,
+        }
+        if told.approval.is_some() {
+            return Ok(told);
+        }
+        let alone = waits_for.is_some();
+        let lifted = self.step(|allowed| Ok(Decided::new(allowed, Command::LiftFence(LiftFence { alone }))));
+        lifted.await?;
+        Ok(v1::LiftFenceResponse {
+            fenced: false,
+            ..told
+        })
+    }
+
+    /// Checks that the fence may be lifted. Returns an approval if a second operator has to repeat the call
+    /// first.
+    fn approval_to_lift(
+        &self,
+        state: &State,
+        waits_for: Option<&str>,
+        break_glass: Option<&str>,
+    ) -> Result<Option<String>, OperationError> {
+        let awaits = state.awaits();
+        let Some(reason) = waits_for.filter(|_| awaits != Some(Awaits::Nobody)) else {
+            // An operator who requests an approval does not expect this call to lift the fence.
+            if break_glass == Some("") {
+                let text = "the region waits for no other one, so that one operator is enough: leave --break-glass out";
+                return Err(KmsError::Validation(text.into()).into());
+            }
+            return Ok(None);
+        };
+        if break_glass.is_none() || awaits == Some(Awaits::NewLife) {
+            return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
+        }
+        Ok(
+            match self.glass(state, "unfence", break_glass).map_err(no_resolution)? {
+                Glass::Approval(approval) => Some(approval),
+                Glass::Whole | Glass::Broken(_) => None,
+            },
+        )
+    }
+
+    /// What a fenced region waits for, in words.
+    pub(crate) fn waits_for(&self, state: &State) -> Option<String> {
+        state.region().filter(|region| region.fenced)?;
+        if let Some(awaits) = state.awaits() {
+            return Some(awaits.to_string());
+        }
+        let silent = self.replication.silent_about_the_past();
+        let silent: Vec<&str> = silent.iter().map(|region| region.as_str()).collect();
+        (!silent.is_empty()).then(|| format!("it has not heard all from {} yet", silent.join(", ")))
+    }
+}
+
+fn told(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
+    let region = state.region();
+    let active = state
+        .access_keys()
+        .filter(|row| row.status == AccessKeyStatus::Active);
+    let destroyed = state.keys().filter(|key| key.was_destroyed());
+    let destroyed = destroyed.filter_map(|key| state.key_arn(&key.name));
+    v1::LiftFenceResponse {
+        fenced: region.is_some_and(|region| region.fenced),
+        waits_for,
+        as_of: region.and_then(|region| region.as_of).map(time),
+        enabled_keys: state.keys().filter(|key| key.enabled).count() as u64,
+        active_access_keys: active.count() as u64,
+        approval: None,
+        refusal: None,
+        restored_access: restored_access(state),
+        destroyed_keys: destroyed
+            .take(DESTROYED_KEYS_MAX)
+            .map(|arn| arn.to_string())
+            .collect(),
+    }
+}
+
+/// Lists the restored items that may have been revoked since the backup.
+pub(crate) fn restored_access(state: &State) -> Vec<v1::RestoredAccess> {
+    let kinds = state
+        .restored_access()
+        .into_iter()
+        .map(|access| v1::RestoredAccess {
+            kind: access.kind.to_owned(),
+            count: access.count as u64,
+            ids: access.ids,
+            risk: access.risk.to_owned(),
+            corrected_by_peers: access.corrected_by_peers,
+        });
+    kinds.collect()
+}

@@ -1,0 +1,192 @@
+//! RefoundCouncil: all regions were restored at once, or most; those that were decide together again.
+
+use std::collections::BTreeSet;
+
+use super::break_glass::Glass;
+use super::failover::ANSWERS_WITHIN;
+use crate::admin::council::{VOTES_PATIENCE, member, no_resolution, own_name, refuse, region_name};
+use crate::admin::operating::Operating;
+use crate::errors::OperationError;
+use kms_domain::State;
+use kms_domain::council::{CouncilMember, Motion, validate_motion};
+use kms_domain::feature_level::FOUNDING_LEVEL;
+use kms_domain::vocabulary::RegionName;
+use kms_proto::admin::v1;
+use kms_replication::CouncilError;
+use tokio::time::Instant;
+
+/// Who founds the council anew.
+struct Founding {
+    /// In order of name, those that were restored in their present lives.
+    members: Vec<CouncilMember>,
+    /// Those, in order of name.
+    founders: Vec<RegionName>,
+    /// Who is asked first to take primary roles.
+    order: Vec<RegionName>,
+}
+
+impl Operating {
+    /// Has the restored regions found the council anew, and waits until all keys have a primary that can have one.
+    pub(crate) async fn refound_council(
+        &self,
+        request: v1::RefoundCouncilRequest,
+    ) -> Result<v1::RefoundCouncilResponse, OperationError> {
+        let without = request.without.iter().map(|region| region_name(region));
+        let without: BTreeSet<RegionName> = without.collect::<Result<_, _>>()?;
+        let first = request.successor.as_deref().map(region_name).transpose()?;
+        let view = self.view().await?;
+        let founding = self.founding(&view.state, &without, first.as_ref());
+        let founding = founding.map_err(no_resolution)?;
+        let told = told(&view.state, &founding);
+        let names: Vec<&str> = founding.founders.iter().map(RegionName::as_str).collect();
+        let subject = format!("refound-{}", names.join(","));
+        // A dry run predicts the command of two operators, which is the only one that can succeed.
+        let given = request.break_glass.as_deref().or(request.dry_run.then_some(""));
+        let glass = self.glass(&view.state, &subject, given).map_err(no_resolution)?;
+        if !matches!(glass, Glass::Whole) {
+            let motion = self.motion_to_refound(&view.state, &founding, &request.reason);
+            validate_motion(&view.state, &glass.preview(motion))?;
+        }
+        if request.dry_run {
+            return Ok(told);
+        }
+        let glass = match glass {
+            Glass::Approval(approval) => {
+                return Ok(v1::RefoundCouncilResponse {
+                    approval: Some(approval),
+                    ..told
+                });
+            }
+            Glass::Whole => {
+                let text =
+                    "a council is founded anew by two operators: the first one asks with --break-glass";
+                return Err(no_resolution(CouncilError::Refused(text.to_owned())));
+            }
+            broken => broken,
+        };
+        let wish = |state: &State| {
+            // Somebody else may have done it meanwhile.
+            Ok(state
+                .may_found_council()
+                .then(|| glass.sign(self.motion_to_refound(state, &founding, &request.reason))))
+        };
+        let decided = self.replication.resolve(wish, Instant::now() + VOTES_PATIENCE);
+        decided.await.map_err(no_resolution)?;
+        self.replication.spread_newest_resolution().await;
+        let resolution = self.await_succession().await?;
+        Ok(v1::RefoundCouncilResponse { resolution, ..told })
+    }
+
+    /// Who would take part, unless something speaks against it.
+    fn founding(
+        &self,
+        state: &State,
+        without: &BTreeSet<RegionName>,
+        first: Option<&RegionName>,
+    ) -> Result<Founding, CouncilError> {
+        let own = own_name(state)?;
+        if !state.may_found_council() {
+            return refuse(format!(
+                "{own} was not restored, or has its place in the council: nothing is to be founded anew (that needs feature level \
+                 {FOUNDING_LEVEL}, too)"
+            ));
+        }
+        let before = state.council();
+        let mut names: Vec<&RegionName> = match before {
+            [] => state.peers().map(|peer| &peer.name).chain([own]).collect(),
+            before => before.iter().map(|member| &member.region).collect(),
+        };
+        names.sort();
+        let (mut members, mut founders) = (Vec::new(), Vec::new());
+        for region in names {
+            let former = before.iter().find(|member| member.region == *region);
+            let paired = member(state, region);
+            // One that was made anew without a backup is left out in its former life, too.
+            let is_left_out = without.contains(region) && paired.as_ref().ok() != former;
+            let present = match former.filter(|_| is_left_out) {
+                Some(former) => former.clone(),
+                None => paired?,
+            };
+            let is_restored = former != Some(&present);
+            if !is_left_out {
+                self.check_founder(region, region == own, is_restored, without)?;
+            }
+            if is_restored {
+                founders.push(region.clone());
+            }
+            members.push(present);
+        }
+        let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
+        order.sort_by_key(|region| (!founders.contains(region), Some(region) != first, region.clone()));
+        if let Some(first) = first.filter(|first| order.first() != Some(first)) {
+            return refuse(format!(
+                "{first} cannot be the first: it was not restored, or is no region here"
+            ));
+        }
+        Ok(Founding {
+            members,
+            founders,
+            order,
+        })
+    }
+
+    /// Refuses where a region lives that was not restored, or one that was restored does not answer.
+    fn check_founder(
+        &self,
+        region: &RegionName,
+        is_own: bool,
+        is_restored: bool,
+        without: &BTreeSet<RegionName>,
+    ) -> Result<(), CouncilError> {
+        if is_own {
+            return Ok(());
+        }
+        let greeting = self.replication.greeting(region);
+        let heard =
+            greeting.filter(|greeting| greeting.heard_at.is_some() && greeting.silent_for < ANSWERS_WITHIN);
+        match (is_restored, heard) {
+            (_, Some(greeting)) if greeting.problem.is_some() => refuse(greeting.problem.unwrap_or_default()),
+            (true, Some(_)) => Ok(()),
+            (true, None) => refuse(format!("{region} was restored, and does not answer: wait for it")),
+            (false, Some(_)) => refuse(format!(
+                "{region} lives, and knows what the others have missed: have it readmit them, one by one (`kmsctl --context {region} \
+                 disaster readmit REGION --break-glass`)"
+            )),
+            (false, None) if without.contains(region) => Ok(()),
+            (false, None) => refuse(format!(
+                "{region} was not restored yet: restore it and pair it with the others, or go on `--without {region}`"
+            )),
+        }
+    }
+
+    fn motion_to_refound(&self, state: &State, founding: &Founding, reason: &str) -> Motion {
+        Motion {
+            previous: state.newest_resolution().map_or([0; 32], |newest| newest.digest),
+            members: founding.members.clone(),
+            reason: reason.to_owned(),
+            operator: self.operator().to_owned(),
+            time: self.clock.now(),
+            lost: founding
+                .members
+                .iter()
+                .map(|member| member.region.clone())
+                .collect(),
+            order: founding.order.clone(),
+            consents: Vec::new(),
+            second_operator: None,
+            founders: founding.founders.clone(),
+        }
+    }
+}
+
+fn told(state: &State, founding: &Founding) -> v1::RefoundCouncilResponse {
+    let regions = founding.order.iter().map(|region| v1::RestoredRegion {
+        region: region.to_string(),
+        restored: founding.founders.contains(region),
+    });
+    v1::RefoundCouncilResponse {
+        resolution: state.newest_resolution().map_or(0, |newest| newest.number),
+        regions: regions.collect(),
+        approval: None,
+    }
+}

@@ -1,0 +1,53 @@
+//! Replicas that were lost with a region are made again there, once it has been made anew.
+
+use crate::admin::council::region_name;
+use crate::admin::many_keys::ManyKeys;
+use crate::admin::operating::Operating;
+use crate::errors::OperationError;
+use kms_domain::command::RemakeReplicas;
+use kms_domain::feature_level::{IAM_LEVEL, REMAKE_LEVEL};
+use kms_domain::key::Key;
+use kms_domain::vocabulary::Incarnation;
+use kms_domain::{Command, KmsError};
+use kms_proto::admin::v1;
+
+impl Operating {
+    /// Asks for them, and says of which keys it did not.
+    pub(crate) async fn remake_replicas(
+        &self,
+        request: v1::RemakeReplicasRequest,
+    ) -> Result<v1::RemakeReplicasResponse, OperationError> {
+        let region = region_name(&request.region)?;
+        let view = self.view().await?;
+        let state = &view.state;
+        if state.peer(&region).is_none() {
+            return Err(KmsError::RegionNotPaired(region).into());
+        }
+        // A region below it does not know of replicas that begin disabled.
+        let level = self.replication.feature_level(&region);
+        if level.is_none_or(|level| level < REMAKE_LEVEL) {
+            return Err(KmsError::Validation(match level {
+                None => format!("{region} has not answered yet: try again in a few seconds"),
+                Some(level) => format!("{region} needs feature level {REMAKE_LEVEL}, and has {level}"),
+            })
+            .into());
+        }
+        let keys = ManyKeys::of(state, None, || state.lost_copies_in(&region).collect())?;
+        let check = |key: &Key| match key.policy.is_empty() || level >= Some(IAM_LEVEL) {
+            true => state.check_remake(key, &region),
+            false => Err(KmsError::Validation(format!(
+                "{region} does not enforce the key's policy: it needs feature level {IAM_LEVEL}"
+            ))),
+        };
+        let command = |keys| {
+            Command::RemakeReplicas(RemakeReplicas {
+                region: region.clone(),
+                keys,
+                incarnation: Incarnation(self.keyring.random_bytes()),
+                as_primary: request.as_primary,
+            })
+        };
+        let (asked_for, refused) = self.change_many(keys, check, command).await?;
+        Ok(v1::RemakeReplicasResponse { asked_for, refused })
+    }
+}

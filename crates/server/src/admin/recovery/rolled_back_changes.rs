@@ -1,0 +1,81 @@
+//! What the loss of this region has undone: shown, asked for again, or forgotten.
+
+use super::lift_fence::restored_access;
+use crate::admin::fold::time;
+use crate::admin::identities::{Page, parsed};
+use crate::admin::operating::Operating;
+use crate::errors::OperationError;
+use kms_domain::command::SettleAside;
+use kms_domain::key::KeyName;
+use kms_domain::multi_region::ChangesAside;
+use kms_domain::vocabulary::{Incarnation, RegionName};
+use kms_domain::{Command, State};
+use kms_proto::admin::v1;
+
+impl Operating {
+    /// Lists them.
+    pub(crate) async fn list_undone_changes(
+        &self,
+        request: v1::ListUndoneChangesRequest,
+    ) -> Result<v1::ListUndoneChangesResponse, OperationError> {
+        let view = self.view().await?;
+        let state = &view.state;
+        let page = Page::of(
+            state.changes_aside(),
+            |aside| aside.key,
+            |aside| shown(state, &aside),
+            request.limit,
+            request.marker.as_deref(),
+        )?;
+        Ok(v1::ListUndoneChangesResponse {
+            keys: page.entries,
+            truncated: page.next_marker.is_some(),
+            next_marker: page.next_marker,
+            as_of: state.region().and_then(|region| region.as_of).map(time),
+            restored_access: match request.marker {
+                None => restored_access(state),
+                Some(_) => Vec::new(),
+            },
+        })
+    }
+
+    /// Asks for those of one key again, or forgets them.
+    pub(crate) async fn settle_undone_changes(
+        &self,
+        request: v1::SettleUndoneChangesRequest,
+    ) -> Result<v1::SettleUndoneChangesResponse, OperationError> {
+        let key: KeyName = parsed("key", &request.key)?;
+        let view = self.view().await?;
+        let aside = view.state.change_aside(&key);
+        let regions = aside.into_iter().flat_map(|aside| aside.replicas.into_keys());
+        let life = |region: RegionName| (region, Incarnation(self.keyring.random_bytes()));
+        let command = SettleAside {
+            key,
+            adopts: request.adopt,
+            lives: regions.map(life).collect(),
+        };
+        let changed = self.command(&request, Command::SettleAside(command)).await?;
+        let left = changed.state().change_aside(&key);
+        Ok(v1::SettleUndoneChangesResponse {
+            left: left.map(|aside| shown(changed.state(), &aside)),
+        })
+    }
+}
+
+fn shown(state: &State, aside: &ChangesAside) -> v1::UndoneChanges {
+    let copy = state.key(&aside.key).and_then(|key| key.multi_region.as_ref());
+    let set = aside.rotation.map(|rotation| match rotation.automatic {
+        true => rotation.period_days,
+        false => 0,
+    });
+    v1::UndoneChanges {
+        key: aside.key.to_string(),
+        primary_region: copy.map(|copy| copy.epoch.region.to_string()).unwrap_or_default(),
+        since: Some(time(aside.since)),
+        rotation_period_days: set,
+        on_demand_rotations: aside.on_demand_rotations,
+        replica_regions: aside.replicas.keys().map(ToString::to_string).collect(),
+        moved_to: aside.moved_to.as_ref().map(ToString::to_string),
+        imported_material_id: aside.imported.map(|id| id.to_string()),
+    }
+}

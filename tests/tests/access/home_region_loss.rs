@@ -1,0 +1,50 @@
+//! Sessions and rights of an account outlive a restart of all nodes, and the loss of its home region.
+
+use crate::recovery::failover::{HEIR, LOST, THIRD, kill_and_promote};
+use crate::security::hostile_http;
+use kms_tests::cluster::ACCOUNT;
+use kms_tests::summary::skipped;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use std::time::Duration;
+
+const DONE_WITHIN: Duration = Duration::from_secs(180);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_and_rights_outlive_restarts_and_their_home_and_its_heir_takes_changes() -> anyhow::Result<()>
+{
+    let cluster = TestCluster::start("home_away", &THREE_REGIONS, 1).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    cluster.make_aws_profiles().await?;
+    let file = cluster.folder().join("kept.json").display().to_string();
+    let run = async |step: &str| {
+        hostile_http::run(
+            &cluster,
+            "home_away.py",
+            &[step, &file, LOST, HEIR, THIRD],
+            DONE_WITHIN,
+        )
+        .await
+    };
+    if run("at_home").await?.is_none() {
+        skipped("an account without its home", "no Python is named");
+        return Ok(());
+    }
+
+    cluster.kill_all(&cluster.nodes())?;
+    cluster.bring_up().await?;
+    run("started_again").await?;
+
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let thief = format!("arn:aws:iam::{ACCOUNT}:user/thief");
+    cluster.kmsctl(&["--context", HEIR, "blocks", "add", &thief, "--reason", "INC-4211"])?;
+    run("away").await?;
+
+    kill_and_promote(&cluster)?;
+    run("lost").await?;
+
+    cluster.start_all()?;
+    cluster.region_ready(LOST).await?;
+    run("returned").await?;
+    cluster.passed();
+    Ok(())
+}

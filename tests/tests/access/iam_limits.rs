@@ -1,0 +1,102 @@
+//! An account at the limits of IAM is stored like any other, and whoever calls too often is throttled alone.
+
+use crate::security::hostile_http;
+use crate::support::{SETTLED, log_lines, same_state_hash, status};
+use kms_tests::interop::python;
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::{TestCluster, long};
+use kms_tests::wait::until;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::time::Duration;
+
+const HOME: &str = "us-east-1";
+const OTHER: &str = "eu-west-1";
+const PROMISE: &str = "limits of IAM";
+const PROGRAM: &str = "iam_limits.py";
+const DONE_WITHIN: Duration = Duration::from_secs(1_800);
+
+/// Calls a second: so few that a busy machine makes more.
+const OF_CALLER: &str = "3";
+const OF_ACCOUNT: &str = "5";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn at_every_limit_a_store_snapshots_catches_up_and_opens_and_runaways_are_throttled()
+-> anyhow::Result<()> {
+    if python().is_none() {
+        skipped(PROMISE, "no Python is named");
+        return Ok(());
+    }
+    let regions: &[&str] = if long() { &[HOME, OTHER] } else { &[HOME] };
+    let cluster = TestCluster::start_with("iam_limits", regions, 3, |plan| {
+        plan.snapshot_every_entries = Some(if long() { 10_000 } else { 100 });
+    })
+    .await?;
+    cluster.make_aws_profiles().await?;
+    let nodes = cluster.nodes_of(HOME);
+    // Neither the leader nor the first node, which AWS clients call.
+    let late = if cluster.leader(HOME).await? == nodes[2] {
+        &nodes[1]
+    } else {
+        &nodes[2]
+    };
+    cluster.kill(late)?;
+    let mut arguments = vec!["fill", HOME];
+    if long() {
+        arguments.extend([OTHER, "--long"]);
+    }
+    hostile_http::run(&cluster, PROGRAM, &arguments, DONE_WITHIN).await?;
+
+    // The log that it has missed is gone.
+    cluster.start(late)?;
+    until("the late node to have a snapshot", SETTLED, || async {
+        anyhow::ensure!(status(&cluster, late).await?.snapshot_index > 0, "it has none");
+        Ok(())
+    })
+    .await?;
+    same_state_hash(&cluster, HOME).await?;
+
+    // Two open their images; the one that is called has nothing but snapshot and log.
+    cluster.kmsctl(&["--context", HOME, "region", "snapshot"])?;
+    let summary = || cluster.kmsctl(&["--context", HOME, "iam", "GetAccountSummary"]);
+    let before = summary()?;
+    cluster.kill_all(&nodes)?;
+    std::fs::remove_dir_all(cluster.node(&nodes[0]).data().join("image"))?;
+    for node in &nodes {
+        let mut config = OpenOptions::new()
+            .append(true)
+            .open(cluster.node(node).config())?;
+        writeln!(config, "\n[rates]\nuses_per_account = {OF_ACCOUNT}")?;
+        writeln!(
+            config,
+            "uses_per_caller = {OF_CALLER}\nothers_per_caller = {OF_CALLER}"
+        )?;
+        cluster.start(node)?;
+    }
+    cluster.region_ready(HOME).await?;
+    same_state_hash(&cluster, HOME).await?;
+    let after = until("the account's summary", SETTLED, || async { summary() }).await?;
+    assert_eq!(after, before);
+    for node in &cluster.nodes() {
+        let said = log_lines(&cluster, node, "too large for the image")?;
+        assert!(said.is_empty(), "{node}: {said:?}");
+    }
+
+    hostile_http::run(
+        &cluster,
+        PROGRAM,
+        &["rates", HOME, OF_CALLER, OF_ACCOUNT],
+        DONE_WITHIN,
+    )
+    .await?;
+    figure(
+        PROMISE,
+        if long() {
+            "all reached"
+        } else {
+            "all reached but the numbers of users, groups, roles, policies and grants"
+        },
+    );
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,142 @@
+//! Condition keys, service principals, policy validation, grants and `kmsctl policy check`.
+
+use crate::region::clocks::{DAY_MS, move_clock};
+use crate::security::hostile_http;
+use crate::support::{SETTLED, create_key, encrypt, kmsctl_json, status};
+use kms_proto::kms::v1::{
+    DisableKeyRequest, GetKeyLastUsageRequest, PutKeyPolicyRequest, ScheduleKeyDeletionRequest,
+};
+use kms_tests::client::{Kms, exception};
+use kms_tests::cluster::{ACCOUNT, Endpoint};
+use kms_tests::interop::python;
+use kms_tests::summary::skipped;
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use serde_json::json;
+use std::io::Write;
+use std::time::{Duration, SystemTime};
+
+const REGION: &str = "us-east-1";
+const SERVICES: &str = "\n[services]\ns3 = \"arn:aws:iam::444455556666:user/object-store\"\n";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policies_and_grants_take_effect_or_are_reported() -> anyhow::Result<()> {
+    if python().is_none() {
+        skipped("policies", "no Python is named");
+        return Ok(());
+    }
+    let cluster = TestCluster::start("policies", &[REGION], 1).await?;
+    cluster.make_aws_profiles().await?;
+    let node = &cluster.nodes_of(REGION)[0];
+    let config = cluster.node(node).config();
+    let mut config = std::fs::OpenOptions::new().append(true).open(config)?;
+    config.write_all(SERVICES.as_bytes())?;
+    cluster.stop(node)?;
+    cluster.start(node)?;
+    cluster.region_ready(REGION).await?;
+    let arguments = [
+        REGION.to_owned(),
+        cluster.address(node, Endpoint::Http),
+        cluster.binaries().kmsctl.display().to_string(),
+        cluster.kmsctl_config().display().to_string(),
+    ];
+    hostile_http::run(&cluster, "policy_calls.py", &arguments, Duration::from_secs(180)).await?;
+    cluster.passed();
+    Ok(())
+}
+
+/// Creates a key that cannot be disabled or deleted within five days of a use.
+async fn create_protected_key(kms: &mut Kms) -> anyhow::Result<String> {
+    let key_id = create_key(kms, false).await?;
+    let policy = json!({"Version": "2012-10-17", "Statement": [
+        {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"},
+        {
+            "Effect": "Deny", "Principal": "*", "Resource": "*",
+            "Action": ["kms:DisableKey", "kms:ScheduleKeyDeletion"],
+            "Condition": {"NumericLessThanEquals": {"kms:TrailingDaysWithoutKeyUsage": "5"}},
+        },
+    ]});
+    let request = PutKeyPolicyRequest {
+        key_id: key_id.clone(),
+        policy: policy.to_string(),
+        ..Default::default()
+    };
+    kms.put_key_policy(request).await?;
+    Ok(key_id)
+}
+
+/// The outcomes of DisableKey and ScheduleKeyDeletion: `ok`, or the exception.
+async fn disable_and_delete(kms: &mut Kms, key_id: &str) -> [String; 2] {
+    let key_id = key_id.to_owned();
+    let disabled = kms
+        .disable_key(DisableKeyRequest {
+            key_id: key_id.clone(),
+        })
+        .await;
+    let request = ScheduleKeyDeletionRequest {
+        key_id,
+        pending_window_in_days: None,
+    };
+    let scheduled = kms.schedule_key_deletion(request).await;
+    [disabled.err(), scheduled.err()]
+        .map(|error| error.map_or("ok".to_owned(), |error| exception(&error).to_string()))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trailing_days_count_unflushed_uses_on_other_members() -> anyhow::Result<()> {
+    let denied = ["AccessDeniedException"; 2];
+    let cluster = TestCluster::start("trailing-days", &[REGION], 3).await?;
+    cluster.make_administrator(ACCOUNT).await?;
+    let nodes = cluster.nodes_of(REGION);
+    let leader = cluster.leader(REGION).await?;
+    let follower = nodes.iter().find(|node| **node != leader).unwrap();
+    let mut kms = cluster.kms(&leader)?;
+    let used = create_protected_key(&mut kms).await?;
+    let unused = create_protected_key(&mut kms).await?;
+    assert_eq!(disable_and_delete(&mut kms, &unused).await, denied, "a new key");
+
+    for node in &nodes {
+        move_clock(&cluster, node, 10 * DAY_MS)?;
+    }
+    let next_week = prost_types::Timestamp::from(SystemTime::now()).seconds + 7 * DAY_MS / 1_000;
+    // A node dates calls by the region's time, which follows the clocks with a delay.
+    for node in [&leader, follower] {
+        until("the node to use the new time", SETTLED, || async {
+            let log_time = status(&cluster, node).await?.log_time.unwrap_or_default();
+            anyhow::ensure!(log_time.seconds > next_week, "the log time is {log_time}");
+            let mut kms = cluster.kms(node)?;
+            let probe = create_key(&mut kms, false).await?;
+            let created = crate::support::describe(&mut kms, &probe)
+                .await?
+                .creation_date
+                .unwrap_or_default();
+            anyhow::ensure!(created.seconds > next_week, "the node's time is {created}");
+            Ok(())
+        })
+        .await?;
+    }
+
+    encrypt(&mut cluster.kms(follower)?, &used, b"x").await?;
+    assert_eq!(disable_and_delete(&mut kms, &used).await, denied, "a key in use");
+    let usage = kms
+        .get_key_last_usage(GetKeyLastUsageRequest { key_id: used.clone() })
+        .await?;
+    let operation = usage
+        .into_inner()
+        .key_last_usage
+        .and_then(|usage| usage.operation);
+    assert_eq!(operation.as_deref(), Some("Encrypt"));
+    let administrator = format!("arn:aws:iam::{ACCOUNT}:user/administrator");
+    for (key, decision) in [(&used, "explicitDeny"), (&unused, "allowed")] {
+        let simulate = ["policy", "simulate", key, "DisableKey", "--as", &administrator];
+        let simulated = kmsctl_json(&cluster, REGION, &simulate)?;
+        assert_eq!(simulated["EvaluationResults"][0]["EvalDecision"], decision);
+    }
+
+    // A member that stops flushes its uses, and its absence does not block the call.
+    cluster.stop(follower)?;
+    assert_eq!(disable_and_delete(&mut kms, &used).await, denied, "a flushed use");
+    assert_eq!(disable_and_delete(&mut kms, &unused).await, ["ok"; 2]);
+    cluster.passed();
+    Ok(())
+}

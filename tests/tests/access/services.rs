@@ -1,0 +1,55 @@
+//! Services that encrypt for those who ask them.
+
+use crate::security::hostile_http;
+use kms_tests::cluster::Endpoint;
+use kms_tests::interop::python;
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::TestCluster;
+use std::fs;
+use std::io::Write;
+use std::time::Duration;
+
+const REGION: &str = "us-east-1";
+const PROMISE: &str = "services";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_store_encrypts_for_its_callers_by_their_keys_or_its_own_and_nobody_else_does()
+-> anyhow::Result<()> {
+    if python().is_none() {
+        skipped(PROMISE, "no Python is named");
+        return Ok(());
+    }
+    let cluster = TestCluster::start("services", &[REGION], 1).await?;
+    cluster.make_aws_profiles().await?;
+    let node = cluster.nodes_of(REGION)[0].clone();
+    let folder = cluster.folder().join("objects");
+    fs::create_dir(&folder)?;
+    let run = async |step: &str, rest: &[String]| {
+        let start = [step.to_owned(), folder.display().to_string(), REGION.to_owned()];
+        let arguments = [&start, rest].concat();
+        hostile_http::run(
+            &cluster,
+            "services_calls.py",
+            &arguments,
+            Duration::from_secs(120),
+        )
+        .await
+    };
+    let principal = run("prepare", &[]).await?.unwrap_or_default();
+    let mut config = fs::OpenOptions::new()
+        .append(true)
+        .open(cluster.node(&node).config())?;
+    write!(config, "\n[services]\ns3 = {:?}\n", principal.trim())?;
+    cluster.stop(&node)?;
+    cluster.start(&node)?;
+    cluster.region_ready(REGION).await?;
+    let kept = run("use", &[cluster.address(&node, Endpoint::Http)])
+        .await?
+        .unwrap_or_default();
+    let caller = fs::read_to_string(folder.join("caller"))?;
+    cluster.kmsctl(&["blocks", "add", &caller, "--reason", "INC-4211"])?;
+    run("blocked", &[cluster.address(&node, Endpoint::Http)]).await?;
+    figure(PROMISE, &format!("{} promises kept", kept.lines().count()));
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! `kmsctl policy simulate` foretells what becomes of a real call, and why, in the words of the audit trail.
+
+use crate::clients::rust_sdk::client;
+use crate::support::{any_kms, create_key, iam, new_user};
+use aws_sdk_kms::primitives::Blob;
+use kms_proto::kms::v1::{CreateGrantRequest, GrantConstraints};
+use kms_tests::cluster::ACCOUNT;
+use kms_tests::test_cluster::TestCluster;
+use serde_json::{Value, json};
+
+const REGION: &str = "us-east-1";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_simulation_on_a_key_says_what_the_call_and_its_record_say() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("simulating", &[REGION], 1).await?;
+    cluster.make_administrator(ACCOUNT).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let key = create_key(&mut kms, false).await?;
+    let app = client(&cluster, REGION, &new_user(&cluster, REGION, "app")?)?;
+    let arn = format!("arn:aws:iam::{ACCOUNT}:user/app");
+    let simulate = |rest: &[&str]| {
+        let command = [
+            &["--output", "json", "policy", "simulate", &key, "--as", &arn],
+            rest,
+        ]
+        .concat();
+        anyhow::Ok(serde_json::from_str::<Value>(&cluster.kmsctl(&command)?)?["EvaluationResults"][0].take())
+    };
+    let agree = async |tenant: &str, decision: &str, why: &str| {
+        let told = simulate(&["Encrypt", "-e", &format!("Tenant={tenant}")])?;
+        assert_eq!([&told["EvalDecision"], &told["DecidedBy"]], [decision, why]);
+        let call = app.encrypt().key_id(&key).plaintext(Blob::new("x"));
+        let answer = call.encryption_context("Tenant", tenant).send().await;
+        assert_eq!(answer.is_ok(), decision == "allowed", "{answer:?}");
+        let record = cluster.kmsctl(&["audit", "search", "--user", "app", "--limit", "1"])?;
+        assert!(record.contains(why), "{record}");
+        anyhow::Ok(())
+    };
+    let policy = |effect: &str, condition: Value| {
+        let statement =
+            json!({"Effect": effect, "Action": "kms:Encrypt", "Resource": "*", "Condition": condition});
+        format!(
+            "PolicyDocument={}",
+            json!({"Version": "2012-10-17", "Statement": statement})
+        )
+    };
+
+    kms.create_grant(CreateGrantRequest {
+        key_id: key.clone(),
+        grantee_principal: arn.clone(),
+        operations: vec!["Encrypt".into()],
+        constraints: Some(GrantConstraints {
+            encryption_context_equals: [("Tenant".into(), "one".into())].into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    })
+    .await?;
+    agree("one", "allowed", "allowed by a grant").await?;
+    agree(
+        "two",
+        "implicitDeny",
+        "refused: no identity-based policy allows it",
+    )
+    .await?;
+
+    let facts = json!({"kms:KeyOrigin": "AWS_KMS", "aws:username": "app", "kms:EncryptionAlgorithm": "SYMMETRIC_DEFAULT"});
+    let own = policy("Allow", json!({ "StringEquals": facts }));
+    iam(
+        &cluster,
+        REGION,
+        &["PutUserPolicy", "UserName=app", "PolicyName=own", &own],
+    )?;
+    agree(
+        "two",
+        "allowed",
+        "allowed by statement 1 of identity-based policy 1 (own)",
+    )
+    .await?;
+
+    let not_here = policy(
+        "Deny",
+        json!({"IpAddress": {"aws:SourceIp": ["127.0.0.0/8", "::1"]}}),
+    );
+    iam(
+        &cluster,
+        REGION,
+        &["CreatePolicy", "PolicyName=not-here", &not_here],
+    )?;
+    iam(&cluster, REGION, &["CreateGroup", "GroupName=all"])?;
+    iam(
+        &cluster,
+        REGION,
+        &["AddUserToGroup", "GroupName=all", "UserName=app"],
+    )?;
+    let attached = format!("PolicyArn=arn:aws:iam::{ACCOUNT}:policy/not-here");
+    iam(
+        &cluster,
+        REGION,
+        &["AttachGroupPolicy", "GroupName=all", &attached],
+    )?;
+    agree(
+        "one",
+        "explicitDeny",
+        "refused by statement 1 of identity-based policy 2 (not-here)",
+    )
+    .await?;
+    let elsewhere = simulate(&["kms:encrypt", "--given", "aws:SourceIp=192.0.2.7"])?;
+    assert_eq!(elsewhere["EvalDecision"], "allowed");
+
+    let mistyped = simulate(&["Encrpyt"]).unwrap_err().to_string();
+    assert!(
+        mistyped.contains("kms:Encrpyt is no action on a key"),
+        "{mistyped}"
+    );
+
+    // Whoever may not read a key's policy is not told what it comes to.
+    let file = cluster.folder().join("policy.json").display().to_string();
+    let hidden = json!({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:PutKeyPolicy", "Resource": "*"});
+    std::fs::write(&file, json!({ "Statement": hidden }).to_string())?;
+    cluster.kmsctl(&["policy", "put", &key, &file])?;
+    let refused = simulate(&["Encrypt"]).unwrap_err().to_string();
+    assert!(refused.contains("kms:GetKeyPolicy"), "{refused}");
+    cluster.passed();
+    Ok(())
+}

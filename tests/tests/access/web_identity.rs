@@ -1,0 +1,91 @@
+//! Jobs that have no stored secret: a provider vouches for them, and a role lets them in.
+
+mod kubernetes;
+mod sts;
+
+use crate::region::clocks::{DAY_MS, move_clock};
+use crate::security::hostile_http;
+use kms_tests::cluster::ACCOUNT;
+use kms_tests::interop::python;
+use kms_tests::ports::PortBlock;
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::TestCluster;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
+const PROMISE: &str = "web identities";
+const DONE_WITHIN: Duration = Duration::from_secs(120);
+
+/// Lets every node fetch keys from these hosts, whose certificates are issued by `ca.pem` in `folder`.
+fn allow_issuer(cluster: &TestCluster, folder: &Path, hosts: &[String]) -> anyhow::Result<()> {
+    let ca = folder.join("ca.pem");
+    append_to_configs(
+        cluster,
+        &format!("[web_identity]\nhosts = {hosts:?}\nca = {ca:?}"),
+    )
+}
+
+fn append_to_configs(cluster: &TestCluster, section: &str) -> anyhow::Result<()> {
+    for node in &cluster.nodes() {
+        let mut config = OpenOptions::new()
+            .append(true)
+            .open(cluster.node(node).config())?;
+        writeln!(config, "\n{section}")?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_region() -> anyhow::Result<()>
+{
+    if python().is_none() {
+        skipped(PROMISE, "no Python is named");
+        return Ok(());
+    }
+    let cluster = TestCluster::make("web_identity", &REGIONS, 1, |_| ()).await?;
+    let ports = PortBlock::take()?;
+    let (folder, port) = (cluster.folder().join("issuer"), ports.base().to_string());
+    std::fs::create_dir(&folder)?;
+    let path = folder.display().to_string();
+    let run = async |step: &str, rest: &[&str]| {
+        let mut arguments = vec![step.to_owned(), path.clone()];
+        arguments.extend(rest.iter().map(|argument| (*argument).to_owned()));
+        let said = hostile_http::run(&cluster, "web_identity.py", &arguments, DONE_WITHIN).await?;
+        anyhow::Ok(said.unwrap_or_default().lines().count())
+    };
+    run("prepare", &[]).await?;
+    allow_issuer(&cluster, &folder, &[format!("localhost:{port}")])?;
+    cluster.bring_up().await?;
+    cluster.make_aws_profiles().await?;
+    let [home, other] = REGIONS;
+    let mut kept = run("use", &[&port, home, other]).await?;
+    for node in &cluster.nodes_of(home) {
+        cluster.kill(node)?;
+        cluster.start(node)?;
+    }
+    cluster.region_ready(home).await?;
+    kept += run("issuer-away", &[home]).await?;
+    let node = cluster.nodes_of(home)[0].clone();
+    move_clock(&cluster, &node, DAY_MS / 12)?;
+    kept += run("hours-later", &[home, &port]).await?;
+    move_clock(&cluster, &node, DAY_MS)?;
+    kept += run("a-day-later", &[home]).await?;
+    cluster.kill_all(&cluster.nodes_of(home))?;
+    kept += run("home-away", &[other]).await?;
+    // Nobody can change the role now, and nobody waits for that.
+    let role = format!("arn:aws:iam::{ACCOUNT}:role/orders");
+    let blocks = |rest: &[&str]| cluster.kmsctl(&[&["--context", other, "blocks"], rest].concat());
+    blocks(&["add", &role, "--reason", "INC-4211"])?;
+    kept += run("blocked", &[other]).await?;
+    let listed = blocks(&["list"])?;
+    anyhow::ensure!(listed.contains(&role) && listed.contains("INC-4211"), "{listed}");
+    blocks(&["remove", &role])?;
+    kept += run("home-away", &[other]).await?;
+    anyhow::ensure!(kept == 11, "{kept} promises were kept, not 11");
+    figure(PROMISE, "11 promises kept");
+    cluster.passed();
+    Ok(())
+}

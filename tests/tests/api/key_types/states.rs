@@ -1,0 +1,82 @@
+//! What keys answer that are not Enabled. The whole table of states is compared in the domain crate; here each
+//! cryptographic operation meets it over the wire.
+
+use super::Keys;
+use super::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
+use crate::support::CALL;
+use crate::support::calls::{create, external, key_of, public_key, refusal, told};
+use crate::support::service_model::{ENCAPSULATE, ENCRYPT, SYMMETRIC};
+use kms_proto::kms::v1::*;
+use kms_tests::ledger::within;
+
+pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) -> anyhow::Result<()> {
+    let mut kms = keys.kms()?;
+    for (spec, usage) in REPRESENTATIVES {
+        let key = create(&mut kms, key_of(spec, usage)).await?;
+        let subject = Subject::of(&mut kms, key).await?;
+        let key_id = subject.id().to_owned();
+        let disable = DisableKeyRequest {
+            key_id: key_id.clone(),
+        };
+        kms.disable_key(within(disable, CALL)).await?;
+        refuses(keys, &subject, "DisabledException", "is disabled.").await?;
+        the_usage_is_told_before_the_state(keys, &subject).await?;
+        let schedule = ScheduleKeyDeletionRequest {
+            key_id,
+            pending_window_in_days: Some(7),
+        };
+        kms.schedule_key_deletion(within(schedule, CALL)).await?;
+        refuses(keys, &subject, "KMSInvalidStateException", "is pending deletion.").await?;
+        // Keys of the last spec cannot be imported.
+        if usage != ENCAPSULATE {
+            let key = create(&mut kms, external(spec, usage)).await?;
+            let subject = Subject::unused(key);
+            refuses(keys, &subject, "KMSInvalidStateException", "is pending import.").await?;
+        }
+    }
+    Ok(())
+}
+
+/// Every operation that the key's usage allows is refused so.
+async fn refuses(keys: &Keys, subject: &Subject, exception: &str, text: &str) -> anyhow::Result<()> {
+    let mut kms = keys.kms()?;
+    let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
+    let refused = || told(exception, format!("{} {text}", subject.key.arn));
+    let mut tried = 0;
+    for operation in Attempt::ALL.iter().filter(|a| a.usage() == subject.key.key_usage) {
+        let answer = attempt(&mut kms, *operation, subject, helper, None).await;
+        assert_eq!(refusal(answer), refused(), "{operation:?}");
+        let answer = attempt(&mut kms, *operation, subject, helper, Some(true)).await;
+        assert_eq!(refusal(answer), refused(), "{operation:?}, dry run");
+        tried += 1;
+    }
+    assert!(tried > 0, "no operation for {}", subject.key.key_usage);
+    if subject.spec().starts_with("ECC") || subject.spec().starts_with("ML") {
+        let shown = public_key(&mut kms, subject.id()).await;
+        match exception {
+            "DisabledException" => assert!(shown.is_ok(), "GetPublicKey: {shown:?}"),
+            _ => assert_eq!(refusal(shown), refused(), "GetPublicKey"),
+        }
+    }
+    Ok(())
+}
+
+async fn the_usage_is_told_before_the_state(keys: &Keys, disabled: &Subject) -> anyhow::Result<()> {
+    let mut kms = keys.kms()?;
+    let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
+    let others = [Attempt::Sign, Attempt::GenerateMac];
+    for operation in others
+        .into_iter()
+        .filter(|other| other.usage() != disabled.key.key_usage)
+    {
+        let answer = attempt(&mut kms, operation, disabled, helper, None).await;
+        let text = format!(
+            "{} key usage is {} which is not valid for {}.",
+            disabled.key.arn,
+            disabled.key.key_usage,
+            operation.operation()
+        );
+        assert_eq!(refusal(answer), told("InvalidKeyUsageException", text));
+    }
+    Ok(())
+}

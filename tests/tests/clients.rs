@@ -1,0 +1,8 @@
+//! Unmodified AWS clients and third-party tools.
+
+pub(crate) mod ansible;
+pub(crate) mod aws_clients;
+pub(crate) mod forwarding;
+pub(crate) mod rust_sdk;
+pub(crate) mod several_addresses;
+pub(crate) mod terraform;

@@ -1,0 +1,62 @@
+//! AWS clients name one endpoint: a name with the addresses of all nodes keeps them going when any node is killed.
+
+use crate::security::hostile_http;
+use anyhow::Context;
+use kms_tests::cluster::Endpoint;
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::TestCluster;
+use std::time::Duration;
+
+const REGION: &str = "us-east-1";
+const PROMISE: &str = "one name, three addresses";
+const DONE_WITHIN: Duration = Duration::from_secs(120);
+
+/// How long callers go on without the node, and with it again.
+const MEANWHILE: Duration = Duration::from_secs(1);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_call_fails_while_one_node_after_another_is_killed() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("several_addresses", &[REGION], 3, |_| ()).await?;
+    let nodes = cluster.nodes();
+    let port = cluster.port(nodes.first().context("a node")?, Endpoint::Http);
+    let address = |id: u64| format!("127.0.0.{}", id + 1);
+    for node in &nodes {
+        let file = cluster.node(node).config();
+        let config = std::fs::read_to_string(&file)?;
+        let own = format!("127.0.0.1:{}", cluster.port(node, Endpoint::Http));
+        anyhow::ensure!(config.contains(&own), "{own} is not in {}", file.display());
+        std::fs::write(
+            &file,
+            config.replace(&own, &format!("{}:{port}", address(node.id))),
+        )?;
+    }
+    cluster.bring_up().await?;
+    cluster.make_aws_profiles().await?;
+
+    let end = cluster.folder().join("callers-end");
+    let mut arguments = vec![REGION.to_owned(), port.to_string(), end.display().to_string()];
+    arguments.extend(nodes.iter().map(|node| address(node.id)));
+    let callers = hostile_http::run(&cluster, "several_addresses.py", &arguments, DONE_WITHIN);
+    let kills = async {
+        for node in &nodes {
+            tokio::time::sleep(MEANWHILE).await;
+            cluster.kill(node)?;
+            tokio::time::sleep(MEANWHILE).await;
+            cluster.start(node)?;
+            cluster.region_ready(REGION).await?;
+        }
+        anyhow::Ok(std::fs::write(&end, "")?)
+    };
+    let (called, killed) = tokio::join!(callers, kills);
+    killed?;
+    let Some(called) = called? else {
+        skipped(PROMISE, "no Python is named");
+        return Ok(());
+    };
+    figure(
+        PROMISE,
+        &format!("{} calls, none failed, three nodes killed", called.trim()),
+    );
+    cluster.passed();
+    Ok(())
+}

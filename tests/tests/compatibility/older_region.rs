@@ -1,0 +1,72 @@
+//! A region of a feature level without users, among newer ones, gives nobody more than they do.
+
+use crate::clients::rust_sdk::client;
+use crate::recovery::failover::{HEIR, LOST, THIRD, disaster};
+use crate::support::{SETTLED, iam, new_user};
+use aws_sdk_kms::error::ProvideErrorMetadata;
+use kms_tests::cluster::ACCOUNT;
+use kms_tests::files::private_folder;
+use kms_tests::names::NodeName;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_tests::wait::until;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_without_users_hears_of_administrators_only_and_inherits_no_account() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("older_region", &THREE_REGIONS, 1, |_| ()).await?;
+    let data = cluster.node(&NodeName::new(HEIR, 1)).data();
+    private_folder(&data)?;
+    std::fs::write(data.join("fault-feature-level"), "6")?;
+    cluster.bring_up().await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    cluster.kmsctl(&["--context", LOST, "accounts", "create", ACCOUNT, "--name", "shop"])?;
+    let app = new_user(&cluster, LOST, "app")?;
+    let administrator = cluster.make_administrator_at_home(ACCOUNT).await?;
+    for region in [HEIR, THIRD] {
+        let kms = client(&cluster, region, &administrator)?;
+        until("the administrator to be known", SETTLED, || async {
+            Ok(kms.list_keys().send().await?)
+        })
+        .await?;
+    }
+
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let promote = |to, how| {
+        disaster(
+            &cluster,
+            THIRD,
+            &[
+                "promote",
+                "--lost",
+                LOST,
+                "--to",
+                to,
+                how,
+                "--although-it-answers",
+            ],
+        )
+    };
+    until("the older region to be no heir", SETTLED, || async {
+        let said = format!("{:?}", promote(HEIR, "--dry-run"));
+        anyhow::ensure!(said.contains(&format!("give --to {THIRD}")), "{said}");
+        Ok(())
+    })
+    .await?;
+    promote(THIRD, "--yes")?;
+    until("the newer one to take changes", SETTLED, || async {
+        iam(&cluster, THIRD, &["CreateUser", "UserName=later"])
+    })
+    .await?;
+    for (region, code) in [
+        (HEIR, "UnrecognizedClientException"),
+        (THIRD, "AccessDeniedException"),
+    ] {
+        let refused = client(&cluster, region, &app)?
+            .list_keys()
+            .send()
+            .await
+            .unwrap_err();
+        assert_eq!(refused.code(), Some(code), "{region}");
+    }
+    cluster.passed();
+    Ok(())
+}

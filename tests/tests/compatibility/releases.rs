@@ -1,0 +1,188 @@
+//! Data that a release stored opens completely in this version. `tests/releases` has the stores, and its README
+//! explains how to add one.
+//!
+//! These tests do not depend on the date. Certificates are issued anew, and the nodes' clocks continue from the time
+//! when the store was stopped, so nothing has expired, rotated or been deleted.
+
+mod access;
+mod audit;
+mod aws_client;
+mod expected;
+mod keys;
+
+use crate::recovery::backups::{kmsd, plan_first, restore_on};
+use crate::recovery::failover::{add_operator, two_operators};
+use crate::support::{kmsctl_json, status};
+use anyhow::Context;
+use aws_client::AwsClient;
+use expected::{assert_contains, object, text, time};
+use kms_tests::files::write_private;
+use kms_tests::names::NodeName;
+use kms_tests::test_cluster::TestCluster;
+use serde_json::Value;
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const EAST: &str = "us-east-1";
+const WEST: &str = "eu-west-1";
+
+/// Each release, with the newest feature level that it supports.
+pub(crate) const RELEASES: [(&str, u32); 2] = [("490e71a", 1), ("76a2c35", 10)];
+
+/// How long after the creation of its newest key a store's clock resumes. This is later than its last log entry.
+const CLOCK_AHEAD_MS: i64 = 120_000;
+
+/// The settings that the stores with access control were created with.
+const SETTINGS: &str =
+    "\n[services]\ns3 = \"arn:aws:iam::444455556666:user/object-store\"\n\n[audit]\nkeep_days = 3650\n";
+
+/// A folder in `tests/releases`.
+struct Store {
+    folder: PathBuf,
+    /// The contents of `expected.json`.
+    expected: Value,
+    /// The difference between the nodes' clocks and the real time.
+    clock_offset_ms: i64,
+}
+
+fn stores_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
+}
+
+impl Store {
+    fn read(release: &str) -> anyhow::Result<Self> {
+        let folder = stores_folder().join(release);
+        let expected: Value = serde_json::from_slice(&fs::read(folder.join("expected.json"))?)?;
+        let keys = object(&expected["east"])?.values();
+        let newest = keys.filter_map(|key| time(&key["key"]["CreationDate"])).max();
+        let newest_ms = newest.context("no key has a creation date")?.as_millisecond();
+        let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
+        Ok(Self {
+            folder,
+            expected,
+            clock_offset_ms: newest_ms + CLOCK_AHEAD_MS - now_ms,
+        })
+    }
+
+    /// Gives a node the store's clock and settings.
+    fn configure(&self, cluster: &mut TestCluster, node: &NodeName) -> anyhow::Result<()> {
+        let offset = self.clock_offset_ms.to_string();
+        cluster.set_environment(node, vec![("CONCORD_FAULT_CLOCK_OFFSET_MS".to_owned(), offset)]);
+        let mut config = OpenOptions::new()
+            .append(true)
+            .open(cluster.node(node).config())?;
+        Ok(config.write_all(SETTINGS.as_bytes())?)
+    }
+}
+
+#[test]
+fn every_stored_release_is_listed() -> anyhow::Result<()> {
+    let mut stored = Vec::new();
+    for entry in stores_folder().read_dir()? {
+        let entry = entry?;
+        if entry.path().is_dir() {
+            stored.push(entry.file_name());
+        }
+    }
+    stored.sort();
+    let mut listed = RELEASES.map(|(release, _)| release);
+    listed.sort_unstable();
+    assert_eq!(stored, listed);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_each_release_stored_is_there_and_opens() -> anyhow::Result<()> {
+    for (release, level) in RELEASES {
+        open_store(&Store::read(release)?, level)
+            .await
+            .with_context(|| format!("the store of release {release}"))?;
+    }
+    Ok(())
+}
+
+async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
+    let mut cluster = TestCluster::of_release(&store.folder, &[EAST, WEST]).await?;
+    for node in cluster.nodes() {
+        store.configure(&mut cluster, &node)?;
+    }
+    cluster.bring_up().await?;
+    let (expected, rights) = (&store.expected, store.expected.get("rights"));
+    for region in [EAST, WEST] {
+        let node = NodeName::new(region, 1);
+        assert_eq!(status(&cluster, &node).await?.feature_level, level, "{region}");
+        if let Some(rights) = rights {
+            audit::check_trail(&cluster, region, &rights["audit"])?;
+            access::check_operator_view(&cluster, region, &rights["operated"][region])?;
+        }
+        check_contents(&cluster, store, region).await?;
+    }
+    // Raising the feature level may migrate rows, so everything is checked again afterwards.
+    for region in [EAST, WEST] {
+        cluster.kmsctl(&["--context", region, "region", "raise-feature-level"])?;
+        check_contents(&cluster, store, region).await?;
+    }
+    keys::check_other_account(&cluster, &expected["other"]).await?;
+    keys::check_replication(&cluster, expected).await?;
+    if let Some(rights) = rights {
+        audit::check_export(&cluster, &store.folder, &rights["audit"])?;
+        access::check_linked_key(&cluster, &text(&rights["linked"])).await?;
+    }
+    cluster.passed();
+    Ok(())
+}
+
+/// Checks everything in a region that a backup also contains.
+async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> anyhow::Result<()> {
+    keys::check_region(cluster, region, &store.expected).await?;
+    if let Some(rights) = store.expected.get("rights") {
+        access::check_iam(cluster, region, &rights["iam"])?;
+        let client = AwsClient::new(cluster, region, store.clock_offset_ms)?;
+        access::check_decisions(&client, rights).await?;
+    }
+    Ok(())
+}
+
+/// The region is restored alone, on a new node, with nothing but its root key and the backup.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
+    let mut store = Store::read("76a2c35")?;
+    let backup = &store.expected["rights"]["backup"];
+    let file = store.folder.join(text(&backup["file"])).display().to_string();
+    let mut cluster = TestCluster::make("released", &[EAST], 1, |plan| plan.cluster = "local".into()).await?;
+    let root_key = Path::new(EAST).join("root.key");
+    write_private(
+        &cluster.folder().join(&root_key),
+        &fs::read(store.folder.join(&root_key))?,
+    )?;
+    let node = plan_first(&mut cluster, EAST)?;
+    store.configure(&mut cluster, &node)?;
+
+    let verified = kmsctl_json(&cluster, EAST, &["backup", "verify", &file])?;
+    assert_contains("backup verify", &backup["verify"], &verified)?;
+    let config = cluster.node(&node).config().display().to_string();
+    let opened = kmsd(&cluster, &["verify-backup", "--config", &config, &file])?;
+    let (keys, access_keys) = (&backup["opened"][0], &backup["opened"][1]);
+    assert!(
+        opened.contains(&format!("all {keys} keys and {access_keys} access keys")),
+        "{opened}"
+    );
+
+    restore_on(&cluster, EAST, &node, ["--from", &file]).await?;
+    add_operator(&cluster)?;
+    two_operators(&cluster, EAST, &["region", "unfence"])?;
+    // A restore restarts the waiting period of a pending deletion. Everything else is as it was.
+    for (id, key) in store.expected["east"].as_object_mut().into_iter().flatten() {
+        if let Some(due) = time(&key["key"]["DeletionDate"]) {
+            let shown = kmsctl_json(&cluster, EAST, &["keys", "describe", id])?;
+            let restarted = &shown["KeyMetadata"]["DeletionDate"];
+            assert!(time(restarted) > Some(due), "{restarted} is not after {due}");
+            key["key"]["DeletionDate"] = restarted.clone();
+        }
+    }
+    check_contents(&cluster, &store, EAST).await?;
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! A region that serves is brought to this version node by node, from each released version whose program is there, and a
+//! node back again. Meanwhile a node is replaced, and the other region still runs the old version.
+
+mod access;
+
+use crate::audit::{Callers, complete, export};
+use crate::compatibility::releases::RELEASES;
+use crate::region::clocks::lead;
+use crate::support::{any_kms, create_key, replicate, rotation_reaches, same_state_hash, status};
+use access::Access;
+use anyhow::Context;
+use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL};
+use kms_tests::cluster::{Cluster, Plan};
+use kms_tests::ledger::{Writers, count, verify};
+use kms_tests::names::NodeName;
+use kms_tests::replacement::{add_node, remove_node, start_newcomer};
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::TestCluster;
+use std::env::consts::ARCH;
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const EAST: &str = "us-east-1";
+const WEST: &str = "eu-west-1";
+const PROMISE: &str = "rolling upgrades";
+
+/// The server of a release: `RELEASE-kmsd-ARCHITECTURE.xz` in the folder that `CONCORD_RELEASED_PROGRAMS` names.
+fn released_binary(release: &str) -> Option<PathBuf> {
+    let folder = PathBuf::from(std::env::var_os("CONCORD_RELEASED_PROGRAMS")?);
+    Some(folder.join(format!("{release}-kmsd-{ARCH}.xz"))).filter(|file| file.is_file())
+}
+
+fn unpack(packed: &Path, to: &Path) -> anyhow::Result<()> {
+    let done = Command::new("xz")
+        .arg("-dc")
+        .arg(packed)
+        .stdout(File::create(to)?)
+        .status()
+        .context("cannot run xz")?;
+    anyhow::ensure!(done.success(), "xz cannot unpack {}", packed.display());
+    Ok(std::fs::set_permissions(to, Permissions::from_mode(0o700))?)
+}
+
+/// Restarts a node with another program, as an operator does, and waits for it.
+async fn change_program(cluster: &Cluster, node: &NodeName, program: &Path) -> anyhow::Result<()> {
+    cluster.stop(node)?;
+    cluster.node(node).start(program, &[])?;
+    cluster.region_ready(&node.region).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_serves_changes_its_version_node_by_node() -> anyhow::Result<()> {
+    for (release, level) in RELEASES {
+        let Some(packed) = released_binary(release) else {
+            skipped(
+                PROMISE,
+                &format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}"),
+            );
+            continue;
+        };
+        upgrade_from(release, level, &packed)
+            .await
+            .with_context(|| format!("from release {release}"))?;
+    }
+    Ok(())
+}
+
+async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Result<()> {
+    let one_in_the_west = |plan: &mut Plan| {
+        plan.regions.insert(WEST.to_owned(), [1].into());
+    };
+    let mut cluster = TestCluster::make("upgrade", &[EAST, WEST], 3, one_in_the_west).await?;
+    let (old, new) = (
+        cluster.folder().join("released-kmsd"),
+        cluster.binaries().kmsd.clone(),
+    );
+    unpack(packed, &old)?;
+    for node in cluster.nodes() {
+        cluster.node(&node).start(&old, &[])?;
+    }
+    cluster.bring_up().await?;
+    let shared = create_key(&mut any_kms(&cluster, EAST)?, true).await?;
+    replicate(&cluster, EAST, WEST, &shared).await?;
+    let access = Access::create(&cluster, level).await?;
+
+    let writers = Writers::start(&cluster, EAST, 3).await?;
+    let nodes = cluster.nodes_of(EAST);
+    let [first, second, third] = &nodes[..] else {
+        anyhow::bail!("not three nodes: {nodes:?}");
+    };
+    change_program(&cluster, first, &new).await?;
+    rotate_leadership(&cluster).await?;
+    // A mixed region stands the loss of a node, too.
+    let newcomer = start_newcomer(&mut cluster, EAST).await?;
+    add_node(&cluster, &newcomer).await?;
+    remove_node(&cluster, third).await?;
+    cluster.stop(third)?;
+    cluster.forget_node(third)?;
+    change_program(&cluster, second, &new).await?;
+    for program in [&old, &new] {
+        change_program(&cluster, first, program).await?;
+    }
+    let promises = writers.stop().await?;
+    anyhow::ensure!(count(&promises) > 100, "the load was too small to mean anything");
+    for node in cluster.nodes_of(EAST) {
+        verify(&cluster, &node, &promises).await?;
+    }
+    same_state_hash(&cluster, EAST).await?;
+    access.before_the_level(&cluster).await?;
+    raise_feature_level(&cluster, level, &shared).await?;
+    let newer = access.beside_an_old_region(&cluster).await?;
+
+    // From then on a restart node by node loses no record.
+    let nodes = cluster.nodes_of(EAST);
+    let clients: anyhow::Result<Vec<_>> = nodes.iter().map(|node| cluster.kms(node)).collect();
+    let callers = Callers::start(&clients?, &shared, 3);
+    for node in &nodes {
+        change_program(&cluster, node, &new).await?;
+    }
+    let answered = callers.end().await?;
+    anyhow::ensure!(answered.len() > 10, "only {} calls were answered", answered.len());
+    // The trail of the node that was replaced went with its disk.
+    let without_replaced = ["--without", &third.to_string()];
+    complete(&export(&cluster, "upgraded.jsonl", &without_replaced)?, &answered)?;
+
+    // The other region follows as it is, and when it is new itself.
+    let west = cluster.nodes_of(WEST).remove(0);
+    rotation_reaches(&cluster, EAST, &west, &shared, 100).await?;
+    change_program(&cluster, &west, &new).await?;
+    rotation_reaches(&cluster, EAST, &west, &shared, 200).await?;
+    access.in_both(&cluster, &newer).await?;
+    figure(
+        PROMISE,
+        &format!("from {release}, {} acknowledged writes kept", count(&promises)),
+    );
+    cluster.passed();
+    Ok(())
+}
+
+/// Checks that the upgraded nodes keep the release's feature level, and refuse what it lacks, until an operator raises it.
+async fn raise_feature_level(cluster: &Cluster, released_level: u32, key: &str) -> anyhow::Result<()> {
+    let node = cluster.nodes_of(EAST).remove(0);
+    assert_eq!(status(cluster, &node).await?.feature_level, released_level);
+    let policy = cluster.kmsctl(&["--context", EAST, "policy", "get", key])?;
+    let file = cluster.folder().join("policy.json");
+    std::fs::write(&file, policy.replace("key-default-1", "mine"))?;
+    let file = file.to_string_lossy();
+    let put = ["--context", EAST, "policy", "put", key, &file];
+    if released_level == FIRST_LEVEL {
+        let refused = cluster.kmsctl(&put).unwrap_err().to_string();
+        anyhow::ensure!(refused.contains("this needs feature level 2"), "{refused}");
+    }
+    cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
+    cluster.kmsctl(&put)?;
+    let policy = cluster.kmsctl(&["--context", EAST, "policy", "get", key])?;
+    anyhow::ensure!(policy.contains("mine"), "{policy}");
+    same_state_hash(cluster, EAST).await?;
+    assert_eq!(status(cluster, &node).await?.feature_level, FEATURE_LEVEL);
+    Ok(())
+}
+
+/// Makes each node the leader in turn, so that old and new binaries both replicate to each other under load.
+async fn rotate_leadership(cluster: &Cluster) -> anyhow::Result<()> {
+    for node in cluster.nodes_of(EAST) {
+        lead(cluster, &node).await?;
+        create_key(&mut cluster.kms(&node)?, false).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,128 @@
+//! Access keys keep exactly their permissions through an upgrade, including from a release without IAM users.
+
+use super::{EAST, WEST};
+use crate::clients::rust_sdk::client;
+use crate::support::{SETTLED, iam, new_user};
+use aws_sdk_kms::error::ProvideErrorMetadata;
+use kms_domain::feature_level::IAM_LEVEL;
+use kms_tests::aws_profiles::AwsCredentials;
+use kms_tests::cluster::ACCOUNT;
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+
+const ALLOWED: &str = "allowed";
+const DENIED: &str = "AccessDeniedException";
+const NOBODY: &str = "UnrecognizedClientException";
+
+/// Three administrators that the release created.
+pub(super) struct Access {
+    /// Whether the release supports IAM users.
+    release_has_users: bool,
+    stays: AwsCredentials,
+    demoted: AwsCredentials,
+    leaves: AwsCredentials,
+}
+
+async fn expect(
+    cluster: &TestCluster,
+    region: &str,
+    caller: &AwsCredentials,
+    wanted: &str,
+) -> anyhow::Result<()> {
+    let answer = client(cluster, region, caller)?.create_key().send().await;
+    let found = answer
+        .as_ref()
+        .map_or_else(|error| error.code(), |_| Some(ALLOWED));
+    anyhow::ensure!(found == Some(wanted), "{region}: {found:?}, not {wanted}");
+    Ok(())
+}
+
+async fn soon(
+    cluster: &TestCluster,
+    region: &str,
+    caller: &AwsCredentials,
+    wanted: &str,
+) -> anyhow::Result<()> {
+    until(wanted, SETTLED, || expect(cluster, region, caller, wanted)).await
+}
+
+impl Access {
+    pub(super) async fn create(cluster: &TestCluster, released_level: u32) -> anyhow::Result<Self> {
+        let node = &cluster.nodes_of(EAST)[0];
+        let of = |name: &str| cluster.make_access_key(node, format!("arn:aws:iam::{ACCOUNT}:user/{name}"));
+        Ok(Self {
+            release_has_users: released_level >= IAM_LEVEL,
+            stays: cluster.make_administrator(ACCOUNT).await?,
+            demoted: of("demoted").await?,
+            leaves: of("leaves").await?,
+        })
+    }
+
+    async fn all_administer(&self, cluster: &TestCluster) -> anyhow::Result<()> {
+        for caller in [&self.stays, &self.demoted, &self.leaves] {
+            expect(cluster, EAST, caller, ALLOWED).await?;
+            expect(cluster, WEST, caller, ALLOWED).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn before_the_level(&self, cluster: &TestCluster) -> anyhow::Result<()> {
+        let created = iam(cluster, EAST, &["CreateUser", "UserName=early"]);
+        if self.release_has_users {
+            created?;
+        } else {
+            let refused = created.unwrap_err();
+            assert!(refused.to_string().contains("feature level 7"), "{refused}");
+        }
+        self.all_administer(cluster).await
+    }
+
+    /// How a region at the release's level refuses a user without permissions. A level without users would treat the
+    /// access key as an administrator's, so such a region must not know the key at all.
+    fn refusal_at_released_level(&self) -> &'static str {
+        if self.release_has_users { DENIED } else { NOBODY }
+    }
+
+    /// Changes permissions while the other region runs the release. Returns the access key of a user without any.
+    pub(super) async fn beside_an_old_region(&self, cluster: &TestCluster) -> anyhow::Result<AwsCredentials> {
+        self.all_administer(cluster).await?;
+        let newer = new_user(cluster, EAST, "newer")?;
+        expect(cluster, EAST, &newer, DENIED).await?;
+        let everything = "PolicyArn=arn:aws:iam::aws:policy/AdministratorAccess";
+        iam(
+            cluster,
+            EAST,
+            &["DetachUserPolicy", "UserName=demoted", everything],
+        )?;
+        expect(cluster, EAST, &self.demoted, DENIED).await?;
+        let id = format!("AccessKeyId={}", self.leaves.access_key_id);
+        iam(cluster, EAST, &["DeleteAccessKey", "UserName=leaves", &id])?;
+        iam(
+            cluster,
+            EAST,
+            &["DetachUserPolicy", "UserName=leaves", everything],
+        )?;
+        iam(cluster, EAST, &["DeleteUser", "UserName=leaves"])?;
+        expect(cluster, EAST, &self.leaves, NOBODY).await?;
+        soon(cluster, WEST, &self.leaves, NOBODY).await?;
+        expect(cluster, WEST, &newer, ALLOWED).await.unwrap_err();
+        soon(cluster, WEST, &newer, self.refusal_at_released_level()).await?;
+        expect(cluster, WEST, &self.stays, ALLOWED).await?;
+        Ok(newer)
+    }
+
+    /// The other region has the new program, and takes its level now.
+    pub(super) async fn in_both(&self, cluster: &TestCluster, newer: &AwsCredentials) -> anyhow::Result<()> {
+        expect(cluster, WEST, newer, self.refusal_at_released_level()).await?;
+        cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
+        until("the other region to know the users", SETTLED, || async {
+            // Not for a moment is it otherwise.
+            expect(cluster, WEST, &self.stays, ALLOWED).await.unwrap();
+            expect(cluster, WEST, newer, ALLOWED).await.unwrap_err();
+            expect(cluster, WEST, newer, DENIED).await?;
+            expect(cluster, WEST, &self.demoted, DENIED).await
+        })
+        .await?;
+        expect(cluster, WEST, &self.leaves, NOBODY).await
+    }
+}

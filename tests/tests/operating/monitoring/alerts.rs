@@ -1,0 +1,242 @@
+//! Each alert of docs/alerts.yml fires when it should, and none on regions that are well.
+
+use super::prometheus::{MADE_UP_REGION, Prometheus, alert_names, programs};
+use crate::recovery::backups::keep_backups;
+use crate::region::clocks::move_clock;
+use crate::support::{CALL, SETTLED, any_kms, create_key};
+use kms_proto::kms::v1::ListKeysRequest;
+use kms_proto::kms::v1::kms_client::KmsClient;
+use kms_tests::certificates::Subject;
+use kms_tests::client::Credentials;
+use kms_tests::cluster::{Cluster, Endpoint};
+use kms_tests::ledger::within;
+use kms_tests::names::NodeName;
+use kms_tests::summary::skipped;
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+const HERE: &str = "us-east-1";
+const THERE: &str = "eu-west-1";
+
+/// What a test cannot bring a region to within seconds is shown to Prometheus in a region's own words. `COUNT` grows.
+const MADE_UP: &[(&str, &str)] = &[
+    (
+        "KmsNodeBehind",
+        "kms_raft_applied_index{node=\"a\"} 5000\nkms_raft_applied_index{node=\"b\"} 10\n",
+    ),
+    (
+        "KmsCallsThrottled",
+        "kms_operations_total{operation=\"Encrypt\",outcome=\"throttled\"} COUNT\n",
+    ),
+    (
+        "KmsPeerRegionSilent",
+        "kms_peer_region_silent_seconds{peer=\"eu-west-1\"} 61\n",
+    ),
+    ("KmsKeysWithoutPrimary", "kms_keys_without_primary 2\n"),
+    ("KmsChangesUndone", "kms_undone_changes 2\n"),
+    ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
+    ("KmsRegionFenced", "kms_region_fenced 1\n"),
+    ("KmsDiskFills", "kms_disk_free_bytes 1000000\n"),
+    ("KmsDiskFull", "kms_disk_changes_refused 1\n"),
+    ("KmsLogLinesLost", "kms_log_lines_lost_total COUNT\n"),
+    ("KmsAuditDiskFills", "kms_audit_free_bytes 1000000\n"),
+    ("KmsAuditRemovesEarly", "kms_audit_removed_early_total COUNT\n"),
+    ("KmsAuditFilesDamaged", "kms_audit_files_damaged_total COUNT\n"),
+    ("KmsAuditRefusesCalls", "kms_audit_refuses_calls 1\n"),
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow::Result<()> {
+    let Some(programs) = programs() else {
+        skipped("alerts", "there is no Prometheus (CONCORD_PROMETHEUS)");
+        return Ok(());
+    };
+    let cluster = TestCluster::start("alerts", &[HERE, THERE], 3).await?;
+    for node in cluster.nodes() {
+        keep_backups(&cluster, &node, "")?;
+        cluster.region_ready(&node.region).await?;
+    }
+    let prometheus = Prometheus::start(&programs, &cluster).await?;
+    until("regions that are well to raise no alert", SETTLED, || async {
+        let firing = prometheus.firing().await?;
+        anyhow::ensure!(firing.is_empty(), "these fire: {firing:?}");
+        Ok(())
+    })
+    .await?;
+    // Calls are counted from the first one on.
+    create_key(&mut any_kms(&cluster, HERE)?, false).await?;
+    let mut fired = BTreeSet::new();
+    fired.extend(made_up(&prometheus).await?);
+    fired.extend(from_outside(&cluster, &prometheus).await?);
+    fired.extend(nodes_that_fail(&cluster, &prometheus).await?);
+    let fired: BTreeSet<String> = fired.into_iter().map(str::to_owned).collect();
+    assert_eq!(fired, alert_names()?, "an alert was not tried, or is not there");
+    cluster.passed();
+    Ok(())
+}
+
+#[test]
+fn a_disk_that_fills_quickly_is_warned_of_hours_before() -> anyhow::Result<()> {
+    let Some(programs) = programs() else {
+        skipped("alerts over hours", "there is no Prometheus (CONCORD_PROMETHEUS)");
+        return Ok(());
+    };
+    let tried = std::process::Command::new(programs.join("promtool"))
+        .args([
+            "test",
+            "rules",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operating/monitoring/hours.yml"),
+        ])
+        .output()?;
+    assert!(tried.status.success(), "{tried:?}");
+    Ok(())
+}
+
+async fn made_up(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
+    let mut fired = Vec::new();
+    prometheus.make_up(&MADE_UP.iter().map(|(_, metrics)| *metrics).collect::<String>());
+    for (alert, metrics) in MADE_UP {
+        for metric in metrics.lines().filter_map(|line| line.split(['{', ' ']).next()) {
+            anyhow::ensure!(prometheus.knows(metric).await?, "no node has the metric {metric}");
+        }
+        prometheus.wait_for(alert, MADE_UP_REGION).await?;
+        fired.push(*alert);
+    }
+    // These exclude each other and KmsBackupOld.
+    for (alert, metrics) in [
+        ("KmsBackupsNotConfigured", "kms_region_fenced 0\n"),
+        ("KmsBackupMissing", "kms_backup_age_seconds inf\n"),
+    ] {
+        prometheus.make_up(metrics);
+        prometheus.wait_for(alert, MADE_UP_REGION).await?;
+        fired.push(alert);
+    }
+    prometheus.make_up("");
+    Ok(fired)
+}
+
+/// Wrong clocks, certificates and signatures.
+async fn from_outside(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
+    let node = &cluster.nodes_of(HERE)[2];
+    move_clock(cluster, node, 3_600_000)?;
+    prometheus.wait_for("KmsClockOff", HERE).await?;
+    move_clock(cluster, node, 0)?;
+
+    let tls = cluster.node(node).folder.join("tls");
+    let ends_soon = Subject {
+        dns: "localhost",
+        uri: format!(
+            "spiffe://{}/region/{HERE}/node/{}",
+            cluster.plan().cluster,
+            node.id
+        ),
+        valid_for: Duration::from_secs(3 * 86_400),
+    };
+    cluster.authority("client")?.issue(&tls, "client", &ends_soon)?;
+    prometheus.wait_for("KmsCertificateExpires", HERE).await?;
+
+    let stranger = Subject {
+        dns: "localhost",
+        uri: "spiffe://another-cluster/account/111122223333/user/administrator".to_owned(),
+        valid_for: Duration::from_secs(86_400),
+    };
+    let files =
+        cluster
+            .authority("client")?
+            .issue(&cluster.folder().join("callers"), "stranger", &stranger)?;
+    let credentials = Credentials {
+        identity: Some((&files.certificate, &files.key)),
+        server_ca: &cluster.client_ca(),
+        server_name: "localhost",
+    };
+    provoke(prometheus, "KmsConnectionsRefused", || async {
+        let channel = credentials.lazy_channel(&cluster.address(node, Endpoint::Client))?;
+        let refused = KmsClient::new(channel)
+            .list_keys(within(ListKeysRequest::default(), CALL))
+            .await;
+        anyhow::ensure!(refused.is_err(), "a stranger is answered");
+        Ok(())
+    })
+    .await?;
+    provoke(prometheus, "KmsSignaturesRefused", || sign_wrongly(cluster, node)).await?;
+    Ok(vec![
+        "KmsClockOff",
+        "KmsCertificateExpires",
+        "KmsConnectionsRefused",
+        "KmsSignaturesRefused",
+    ])
+}
+
+/// First the other region is gone, then this one's majority.
+async fn nodes_that_fail(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
+    cluster.kill_all(&cluster.nodes_of(THERE))?;
+    prometheus.wait_for("KmsNodeDown", THERE).await?;
+    prometheus.wait_for("KmsRegionDown", THERE).await?;
+    let account = ["accounts", "create", "444455556666", "--name", "Payroll"];
+    cluster.kmsctl(&[&["--context", HERE][..], &account].concat())?;
+    prometheus.wait_for("KmsPeerRegionBehind", HERE).await?;
+
+    let leader = cluster.leader(HERE).await?;
+    let others: Vec<NodeName> = cluster
+        .nodes_of(HERE)
+        .into_iter()
+        .filter(|node| *node != leader)
+        .collect();
+    let survivor = &others[0];
+    cluster.kill_all(&[leader, others[1].clone()])?;
+    prometheus.wait_for("KmsNodeNotServing", HERE).await?;
+    prometheus.wait_for("KmsRegionLeaderless", HERE).await?;
+    provoke(prometheus, "KmsCallsFail", || async {
+        let refused = create_key(&mut cluster.kms(survivor)?, false).await;
+        anyhow::ensure!(refused.is_err(), "a key was made without a majority");
+        Ok(())
+    })
+    .await?;
+    Ok(vec![
+        "KmsNodeDown",
+        "KmsRegionDown",
+        "KmsPeerRegionBehind",
+        "KmsNodeNotServing",
+        "KmsRegionLeaderless",
+        "KmsCallsFail",
+    ])
+}
+
+/// Does something again and again until its alert fires: Prometheus sees a counter grow only between two looks.
+async fn provoke<F>(prometheus: &Prometheus, alert: &str, act: impl Fn() -> F) -> anyhow::Result<()>
+where
+    F: Future<Output = anyhow::Result<()>>,
+{
+    until(&format!("{alert} to fire"), SETTLED, || async {
+        act().await?;
+        let firing = prometheus.firing().await?;
+        let fires = firing
+            .iter()
+            .any(|(name, region)| name == alert && region == HERE);
+        anyhow::ensure!(fires, "these fire: {firing:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn sign_wrongly(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
+    let port = cluster.port(node, Endpoint::Http);
+    let request = format!(
+        "POST / HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\nContent-Length: 2\r\n\
+         Content-Type: application/x-amz-json-1.1\r\nX-Amz-Target: TrentService.ListKeys\r\n\
+         X-Amz-Date: 20260101T000000Z\r\nAuthorization: AWS4-HMAC-SHA256 \
+         Credential=AKIAIOSFODNN7EXAMPLE/20260101/{HERE}/kms/aws4_request, \
+         SignedHeaders=content-type;host;x-amz-date;x-amz-target, Signature={}\r\n\r\n{{}}",
+        "0".repeat(64)
+    );
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+    stream.write_all(request.as_bytes()).await?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await?;
+    anyhow::ensure!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    Ok(())
+}

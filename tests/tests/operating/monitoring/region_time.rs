@@ -1,0 +1,62 @@
+//! A node whose clock is wrong is noticed, and dates by its region's time.
+
+use crate::region::clocks::move_clock;
+use crate::support::{CALL, SETTLED, status};
+use anyhow::Context;
+use kms_proto::kms::v1::CreateKeyRequest;
+use kms_tests::ledger::within;
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use std::time::{Duration, SystemTime};
+
+const REGION: &str = "us-east-1";
+const HOUR_MS: i64 = 3_600_000;
+
+/// Dates may differ by what the test itself takes, and by what a clock may be off unnoticed.
+const SAME_TIME: Duration = Duration::from_secs(60);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_clock_is_an_hour_ahead_is_shown_and_dates_keys_by_the_regions_time()
+-> anyhow::Result<()> {
+    let cluster = TestCluster::start("region-time", &[REGION], 3).await?;
+    let nodes = cluster.nodes_of(REGION);
+    let wrong = &nodes[1];
+    move_clock(&cluster, wrong, HOUR_MS)?;
+    until("the node to find its clock off", SETTLED, || async {
+        let offset_ms = status(&cluster, wrong)
+            .await?
+            .clock_offset_ms
+            .context("it knows none")?;
+        anyhow::ensure!((offset_ms - HOUR_MS).abs() < 2_000, "it finds {offset_ms} ms");
+        Ok(())
+    })
+    .await?;
+    for node in &nodes {
+        let created = cluster
+            .kms(node)?
+            .create_key(within(CreateKeyRequest::default(), CALL))
+            .await?;
+        let metadata = created.into_inner().key_metadata.context("no metadata")?;
+        let date = SystemTime::try_from(metadata.creation_date.context("no date")?)?;
+        let now = SystemTime::now();
+        let off = now.duration_since(date).or_else(|_| date.duration_since(now))?;
+        assert!(off < SAME_TIME, "{node} dates a key {off:?} off");
+    }
+    let shown = cluster.kmsctl(&["--context", REGION, "region", "status"])?;
+    assert!(
+        shown.contains("clock"),
+        "region status does not tell of the clock: {shown}"
+    );
+    move_clock(&cluster, wrong, 0)?;
+    until("the node to find its clock right", SETTLED, || async {
+        let offset_ms = status(&cluster, wrong)
+            .await?
+            .clock_offset_ms
+            .context("it knows none")?;
+        anyhow::ensure!(offset_ms.abs() < 1_000, "it finds {offset_ms} ms");
+        Ok(())
+    })
+    .await?;
+    cluster.passed();
+    Ok(())
+}

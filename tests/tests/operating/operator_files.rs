@@ -1,0 +1,146 @@
+//! Files as editors and shells save them, and callers' text on an operator's terminal.
+
+use crate::recovery::backups::kmsd;
+use crate::support::{SETTLED, kmsctl_json};
+use anyhow::Context;
+use kms_tests::cluster::Cluster;
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use std::fs;
+use std::path::Path;
+
+const REGION: &str = "us-east-1";
+
+/// Encodes text as Notepad's "UTF-8 with BOM" does.
+fn notepad(text: &str) -> Vec<u8> {
+    format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes()
+}
+
+/// Encodes text as `>` does in Windows PowerShell.
+fn powershell(text: &str) -> Vec<u8> {
+    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+/// Rewrites every PEM and TOML file below `folder`, keeping its mode.
+fn save_all(folder: &Path, encode: fn(&str) -> Vec<u8>) -> anyhow::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            save_all(&path, encode)?;
+        } else if path
+            .extension()
+            .is_some_and(|name| name == "pem" || name == "toml")
+        {
+            fs::write(&path, encode(&fs::read_to_string(&path)?))?;
+        }
+    }
+    Ok(())
+}
+
+fn save(cluster: &Cluster, name: &str, bytes: &[u8]) -> anyhow::Result<String> {
+    let path = cluster.folder().join(name);
+    fs::write(&path, bytes)?;
+    Ok(path.display().to_string())
+}
+
+fn create_key(cluster: &Cluster, options: &[&str]) -> anyhow::Result<String> {
+    let created = kmsctl_json(cluster, REGION, &[&["keys", "create"], options].concat())?;
+    Ok(created["KeyMetadata"]["KeyId"]
+        .as_str()
+        .context("a key id")?
+        .to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_and_kmsctl_start_from_files_saved_on_windows() -> anyhow::Result<()> {
+    for encode in [notepad, powershell] {
+        let cluster = TestCluster::start("windows-files", &[REGION], 1).await?;
+        let node = &cluster.nodes()[0];
+        let key = create_key(&cluster, &[])?;
+        cluster.stop(node)?;
+        // The callers' CA comes first in a bundle, where a byte-order mark would hide it.
+        let bundle = cluster.folder().join("bundle.pem");
+        let authorities = [cluster.client_ca(), cluster.admin_ca()].map(fs::read_to_string);
+        fs::write(&bundle, authorities.into_iter().collect::<Result<String, _>>()?)?;
+        fs::rename(&bundle, cluster.client_ca())?;
+        save_all(cluster.folder(), encode)?;
+        let root_key = cluster.folder().join(REGION).join("root.key");
+        fs::write(&root_key, [fs::read(&root_key)?, b"\r\n".to_vec()].concat())?;
+
+        let config = cluster.node(node).config().display().to_string();
+        kmsd(&cluster, &["check-config", "--files", "--config", &config])?;
+        cluster.start(node)?;
+        until("the key to be served", SETTLED, || async {
+            cluster.kmsctl(&["keys", "describe", &key])
+        })
+        .await?;
+        cluster.passed();
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kmsctl_reads_policies_ciphertexts_and_exports_saved_on_windows() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("windows-inputs", &[REGION], 1).await?;
+    let key = create_key(&cluster, &[])?;
+    let policy = cluster.kmsctl(&["policy", "get", &key])?;
+    let plaintext = save(&cluster, "plaintext", &notepad("kept\n"))?;
+    let ciphertext = cluster.kmsctl(&["encrypt", &key, "--in", &plaintext])?;
+    for encode in [notepad, powershell] {
+        let file = save(&cluster, "policy.json", &encode(&policy))?;
+        let other = create_key(&cluster, &["--policy", &file])?;
+        let stored = cluster.kmsctl(&["policy", "get", &other])?;
+        assert!(
+            stored.split_whitespace().eq(policy.split_whitespace()),
+            "{stored}"
+        );
+
+        let file = save(&cluster, "ciphertext.txt", &encode(&ciphertext))?;
+        assert_eq!(
+            cluster.kmsctl(&["decrypt", "--in", &file])?.as_bytes(),
+            notepad("kept\n")
+        );
+    }
+    let file = save(&cluster, "latin-1.json", b"{\n\"Id\": \"M\xfcller\"}")?;
+    let error = create_key(&cluster, &["--policy", &file])
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("line 2 is not UTF-8"), "{error}");
+
+    let export = cluster.folder().join("export.jsonl").display().to_string();
+    cluster.kmsctl(&["audit", "export", "--out", &export])?;
+    let report = cluster.kmsctl(&["audit", "verify", &export])?;
+    let lines = fs::read_to_string(&export)?;
+    fs::write(&export, notepad(&format!("{lines}\n")))?;
+    assert_eq!(cluster.kmsctl(&["audit", "verify", &export])?, report);
+    fs::write(&export, powershell(&lines))?;
+    let error = cluster
+        .kmsctl(&["audit", "verify", &export])
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("the file is UTF-16"), "{error}");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn control_characters_in_callers_text_do_not_reach_the_terminal() -> anyhow::Result<()> {
+    const TEXT: &str = "pay\u{202e}llor\u{9b}2J\u{2066}";
+    let cluster = TestCluster::start("controls", &[REGION], 1).await?;
+    let key = create_key(&cluster, &["--description", TEXT])?;
+    cluster.kmsctl(&["keys", "update-description", &key, TEXT])?;
+    let described = kmsctl_json(&cluster, REGION, &["keys", "describe", &key])?;
+    assert_eq!(described["KeyMetadata"]["Description"], TEXT);
+    let outputs = [
+        cluster.kmsctl(&["keys", "describe", &key])?,
+        cluster.kmsctl(&["keys", "describe", &key, "--output", "json"])?,
+        cluster.kmsctl(&["audit", "search", "--changes", "--output", "json"])?,
+    ];
+    for output in outputs {
+        assert!(output.contains("pay\\u202ellor"), "{output}");
+        assert!(!output.contains(['\u{202e}', '\u{9b}', '\u{2066}']), "{output:?}");
+    }
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! What `scripts/package` makes is installed into empty roots, and a region is made with it there.
+
+use crate::operating::setup::first_region;
+use anyhow::Context;
+use kms_tests::cluster::Binaries;
+use kms_tests::ports::PortBlock;
+use kms_tests::scratch::Scratch;
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::binaries;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+fn run(command: &mut Command) -> anyhow::Result<String> {
+    let output = command
+        .output()
+        .with_context(|| format!("{command:?} does not start"))?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "{command:?}: {text}{errors}");
+    Ok(text)
+}
+
+/// Every command that somebody would type, and the first key.
+async fn makes_a_region(kind: &str, bin: &Path, scratch: &Path) -> anyhow::Result<()> {
+    let programs = Binaries {
+        kmsd: bin.join("kmsd"),
+        kmsctl: bin.join("kmsctl"),
+    };
+    let (ports, folder) = (PortBlock::take()?, scratch.join(format!("region-{kind}")));
+    std::fs::create_dir(&folder)?;
+    let begun = Instant::now();
+    first_region(&programs, &folder, ports.base()).await?;
+    let seconds = begun.elapsed().as_secs_f64();
+    figure(
+        &format!("first key from the {kind}"),
+        &format!("{seconds:.1} s after the installation"),
+    );
+    Ok(())
+}
+
+fn dpkg(root: &Path, what: &[&str]) -> anyhow::Result<String> {
+    let root = format!("--root={}", root.display());
+    let mut command = Command::new("dpkg");
+    run(command
+        .args([&root, "--force-script-chrootless", "--force-depends"])
+        .args(what))
+}
+
+fn mode(path: &Path) -> anyhow::Result<u32> {
+    Ok(std::fs::metadata(path)?.permissions().mode() & 0o7777)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_is_made_with_what_is_installed_from_the_package_and_the_archive() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("packages")?;
+    let built = binaries()?.kmsd;
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
+    let made = run(Command::new(script)
+        .arg("--programs")
+        .arg(built.parent().context("a folder")?)
+        .arg("--out")
+        .arg(scratch.path().join("packages")))?;
+    let made: Vec<PathBuf> = made.lines().map(PathBuf::from).collect();
+
+    let local = scratch.path().join("archive/usr/local");
+    std::fs::create_dir_all(&local)?;
+    run(Command::new("tar").arg("-C").arg(&local).arg("-xf").arg(&made[0]))?;
+    let unit = std::fs::read_to_string(local.join("lib/systemd/system/kmsd.service"))?;
+    assert!(unit.contains("ExecStart=/usr/local/bin/kmsd run"), "{unit}");
+    // Whoever tried the examples has keys there.
+    assert!(
+        !local
+            .join("share/doc/concord-kms/cluster-configs/single-node/state")
+            .exists()
+    );
+    makes_a_region("archive", &local.join("bin"), scratch.path()).await?;
+
+    let is_root = nix::unistd::Uid::effective().is_root();
+    let Some(package) = made.get(1).filter(|_| is_root) else {
+        skipped("the Debian package", "it needs dpkg, and root to install it");
+        scratch.passed();
+        return Ok(());
+    };
+    let package = package.display().to_string();
+    let root = scratch.path().join("debian");
+    for folder in ["etc", "var/lib/dpkg/info", "var/lib/dpkg/updates"] {
+        std::fs::create_dir_all(root.join(folder))?;
+    }
+    for file in ["etc/passwd", "etc/group", "var/lib/dpkg/status"] {
+        std::fs::write(root.join(file), "")?;
+    }
+    dpkg(&root, &["--install", &package])?;
+    let (configuration, data) = (root.join("etc/concord"), root.join("var/lib/concord"));
+    assert_eq!((mode(&configuration)?, mode(&data)?), (0o750, 0o700));
+    let user = std::fs::read_to_string(root.join("etc/passwd"))?;
+    let owner = std::fs::metadata(&data)?.uid();
+    assert!(
+        user.starts_with("kmsd:") && user.contains(&format!(":{owner}:")) && owner != 0,
+        "{user}"
+    );
+    for installed in [
+        "usr/lib/systemd/system/kmsd.service",
+        "usr/share/man/man1/kmsctl-keys-create.1.gz",
+        "usr/share/man/man1/kmsd.1.gz",
+        "usr/share/bash-completion/completions/kmsctl",
+        "usr/share/doc/concord-kms/cluster-configs/single-node/node-1.toml",
+        "usr/share/doc/concord-kms/copyright",
+    ] {
+        assert!(root.join(installed).is_file(), "{installed}");
+    }
+    makes_a_region("Debian package", &root.join("usr/bin"), scratch.path()).await?;
+
+    // An upgrade and a removal leave what is an operator's.
+    let mine = configuration.join("kmsd.toml");
+    std::fs::write(&mine, "mine")?;
+    std::fs::set_permissions(&data, PermissionsExt::from_mode(0o770))?;
+    dpkg(&root, &["--install", &package])?;
+    assert_eq!((std::fs::read(&mine)?, mode(&data)?), (b"mine".to_vec(), 0o770));
+    assert_eq!(std::fs::read_to_string(root.join("etc/passwd"))?, user);
+    let told = dpkg(&root, &["--purge", "concord-kms"])?;
+    assert!(told.contains("may hold the only copy of keys"), "{told}");
+    assert!(mine.is_file() && data.is_dir() && !root.join("usr/bin/kmsd").exists());
+    scratch.passed();
+    Ok(())
+}

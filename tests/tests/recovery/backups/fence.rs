@@ -1,0 +1,94 @@
+//! What a restored region refuses until it has heard what it missed, and what it tells its operators meanwhile.
+
+use super::*;
+use crate::api::key_types::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
+use crate::support::calls::{create, external, key_of, refusal};
+use crate::support::service_model::{ENCRYPT, SYMMETRIC};
+use kms_proto::kms::v1::{DeleteImportedKeyMaterialRequest, GenerateRandomRequest};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fenced_region_does_no_cryptography_destroys_nothing_and_makes_no_backup() -> anyhow::Result<()> {
+    let mut cluster = TestCluster::start("fence", &[LOST], 1).await?;
+    let mut kms = any_kms(&cluster, LOST)?;
+    let mut subjects = Vec::new();
+    for (spec, usage) in REPRESENTATIVES {
+        let key = create(&mut kms, key_of(spec, usage)).await?;
+        subjects.push(Subject::of(&mut kms, key).await?);
+    }
+    let imported = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
+    let (file, _) = back_up(&cluster, LOST, "fence.backup")?;
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let node = restore(&mut cluster, LOST, ["--from", &file]).await?;
+    let folder = keep_backups(&cluster, &node, "")?;
+    cluster.region_ready(LOST).await?;
+
+    let mut kms = any_kms(&cluster, LOST)?;
+    let is_fenced = |what: &str, answer: Result<(), tonic::Status>| {
+        let refused = format!("{:?}", refusal(answer));
+        assert!(
+            refused.contains("KeyUnavailableException") && refused.contains("is fenced"),
+            "{what}: {refused}"
+        );
+    };
+    for operation in Attempt::ALL {
+        let subject = subjects
+            .iter()
+            .find(|subject| subject.key.key_usage == operation.usage());
+        let answer = attempt(&mut kms, *operation, subject.unwrap(), &subjects[0], None).await;
+        is_fenced(&format!("{operation:?}"), answer);
+    }
+    let random = GenerateRandomRequest {
+        number_of_bytes: Some(32),
+        ..Default::default()
+    };
+    is_fenced(
+        "GenerateRandom",
+        kms.generate_random(within(random, CALL)).await.map(drop),
+    );
+    let key_id = subjects[0].id().to_owned();
+    let deletion = ScheduleKeyDeletionRequest {
+        key_id: key_id.clone(),
+        pending_window_in_days: None,
+    };
+    is_fenced(
+        "ScheduleKeyDeletion",
+        kms.schedule_key_deletion(within(deletion, CALL)).await.map(drop),
+    );
+    let bytes = DeleteImportedKeyMaterialRequest {
+        key_id: imported,
+        ..Default::default()
+    };
+    is_fenced(
+        "DeleteImportedKeyMaterial",
+        kms.delete_imported_key_material(within(bytes, CALL))
+            .await
+            .map(drop),
+    );
+
+    // What was disabled since the backup can be disabled again before anybody uses it.
+    let unfence = |more: &str| cluster.kmsctl(&["--context", LOST, "region", "unfence", more]);
+    let told = unfence("--dry-run")?;
+    assert!(
+        told.contains("goes on as of 20") && told.contains("is enabled again: any of 6 keys"),
+        "{told}"
+    );
+    cluster.kmsctl(&["--context", LOST, "keys", "disable", &key_id])?;
+    let asked = unfence("--break-glass").unwrap_err().to_string();
+    assert!(asked.contains("one operator is enough"), "{asked}");
+
+    until(
+        "it to have looked twice whether a backup is due",
+        SETTLED,
+        || async {
+            anyhow::ensure!(gauge(&cluster, &node, "kms_uptime_seconds")? > 6.0, "not yet");
+            Ok(())
+        },
+    )
+    .await?;
+    assert!(!folder.exists());
+    unfence("--yes")?;
+    until("a backup", SETTLED, || async { Ok(folder.read_dir().map(drop)?) }).await?;
+    assert_eq!(describe(&mut kms, &key_id).await?.key_state, "Disabled");
+    cluster.passed();
+    Ok(())
+}

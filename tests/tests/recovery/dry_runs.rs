@@ -1,0 +1,144 @@
+//! Round after round a region is lost in the middle of rotations: each key goes where the dry run has said, and the region follows when it returns.
+
+use crate::recovery::failover::{HEIR, LOST, RETURNED_WITHIN, THIRD, disaster, primary};
+use crate::support::imports::rotate_now;
+use crate::support::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
+use anyhow::Context;
+use kms_tests::cluster::Cluster;
+use kms_tests::ledger::decrypt;
+use kms_tests::summary::figure;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
+use kms_tests::wait::until;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// Of each kind of key, the survivors that can use it; the first is to take it.
+const USABLE_IN: [&[&str]; 4] = [&[HEIR, THIRD], &[HEIR], &[THIRD], &[THIRD]];
+
+/// Rotates by chance, and encrypts, whether that has completed or not.
+async fn use_key(
+    cluster: &Cluster,
+    region: &str,
+    key: &str,
+    random: &mut SmallRng,
+) -> anyhow::Result<Vec<u8>> {
+    if random.random_bool(0.5) {
+        until("a rotation to begin", SETTLED, || async {
+            Ok(rotate_now(&mut any_kms(cluster, region)?, key).await?)
+        })
+        .await?;
+    }
+    encrypt(&mut any_kms(cluster, region)?, key, key.as_bytes()).await
+}
+
+/// Keys of the region that will be lost, each with other copies: everywhere, in one other region, and one that is not to be primary.
+async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
+    let mut keys = Vec::new();
+    for regions in [&[HEIR, THIRD][..], &[HEIR], &[THIRD], &[HEIR, THIRD]] {
+        let key = create_key(&mut any_kms(cluster, LOST)?, true).await?;
+        for region in regions {
+            until("the region to be asked", SETTLED, || {
+                replicate(cluster, LOST, region, &key)
+            })
+            .await?;
+            enabled(cluster, region, &key).await?;
+        }
+        keys.push(key);
+    }
+    let last = keys.last().context("there are keys")?;
+    cluster.kmsctl(&[
+        "--context",
+        HEIR,
+        "keys",
+        "schedule-deletion",
+        last,
+        "--days",
+        "30",
+    ])?;
+    Ok(keys)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("foretold", &THREE_REGIONS, 1).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let (seed, mut slowest) = (u64::from(rand::random::<u32>()), Duration::ZERO);
+    eprintln!("seed {seed}");
+    let mut random = SmallRng::seed_from_u64(seed);
+    for _ in 0..rounds(3, 20) {
+        let keys = keys_of_all_kinds(&cluster).await?;
+        let mut sealed = Vec::new();
+        for (key, regions) in keys.iter().zip(USABLE_IN) {
+            sealed.push((key, regions, use_key(&cluster, LOST, key, &mut random).await?));
+        }
+        cluster.kill_all(&cluster.nodes_of(LOST))?;
+        let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
+        let foretold = disaster(
+            &cluster,
+            HEIR,
+            &[&ask[..], &["--dry-run", "--although-it-answers"]].concat(),
+        )?;
+        let told = foretold["Keys"].as_array().context("a list")?;
+        let mut told: BTreeMap<&str, &str> = told
+            .iter()
+            .filter_map(|key| Some((key["Key"].as_str()?.rsplit('/').next()?, key["Region"].as_str()?)))
+            .collect();
+        disaster(
+            &cluster,
+            HEIR,
+            &[&ask[..], &["--yes", "--although-it-answers"]].concat(),
+        )?;
+        for (key, regions) in keys.iter().zip(USABLE_IN) {
+            let heir = regions[0];
+            assert_eq!(told.remove(key.as_str()), Some(heir), "{foretold}");
+            assert_eq!(primary(&cluster, heir, key).await?, heir);
+            sealed.push((key, regions, use_key(&cluster, heir, key, &mut random).await?));
+        }
+        let began = Instant::now();
+        for node in cluster.nodes_of(LOST) {
+            cluster.start(&node)?;
+        }
+        until(
+            "all copies to follow, and to open everything",
+            RETURNED_WITHIN,
+            || async {
+                for (key, regions, ciphertext) in &sealed {
+                    for region in regions.iter().chain(&[LOST]) {
+                        anyhow::ensure!(
+                            primary(&cluster, region, key).await? == regions[0],
+                            "{key} in {region}"
+                        );
+                        assert_eq!(
+                            decrypt(&mut any_kms(&cluster, region)?, ciphertext).await?,
+                            key.as_bytes()
+                        );
+                    }
+                }
+                Ok(())
+            },
+        )
+        .await?;
+        slowest = slowest.max(began.elapsed());
+        until("the lost region to return", SETTLED, || async {
+            let shown = disaster(&cluster, HEIR, &["status"])?;
+            anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");
+            Ok(())
+        })
+        .await?;
+        until("all keys to be given back", SETTLED, || async {
+            disaster(&cluster, HEIR, &["give-back", LOST, "--yes"])
+        })
+        .await?;
+    }
+    figure(
+        "losses and returns",
+        &format!(
+            "{} rounds of seed {seed}; the slowest return took {slowest:?}",
+            rounds(3, 20)
+        ),
+    );
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,436 @@
+//! A region is lost with all its nodes: others decide for its keys within seconds, as was foretold, and nobody who encrypts there
+//! notices. It returns, and follows.
+
+mod cut_off;
+mod excluded;
+mod glass;
+mod reports;
+mod returning;
+
+pub(crate) use glass::{add_operator, two_operators};
+
+use crate::clients::rust_sdk::client;
+use crate::operating::logging::gauge;
+use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate, with_id};
+use anyhow::Context;
+use aws_sdk_kms::primitives::Blob;
+use kms_proto::kms::v1::{
+    EnableKeyRotationRequest, GetKeyRotationStatusRequest, ReplicateKeyRequest, RotateKeyOnDemandRequest,
+};
+use kms_tests::client::Kms;
+use kms_tests::cluster::{ACCOUNT, Cluster};
+use kms_tests::ledger::{decrypt, within};
+use kms_tests::names::NodeName;
+use kms_tests::region_links::RegionLinks;
+use kms_tests::summary::figure;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
+use kms_tests::wait::until;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+use tonic::Status;
+
+pub(crate) const LOST: &str = "us-east-1";
+pub(crate) const HEIR: &str = "eu-west-1";
+pub(crate) const THIRD: &str = "ap-southeast-1";
+
+/// An account that has its home in the region that is lost.
+const TENANT: &str = "444455556666";
+
+/// Longest time from the command to a primary for every key, with all other tests' load on two processors.
+const PROMOTED_WITHIN: Duration = Duration::from_secs(20);
+
+/// Longest time from the start of the lost region to its following for every key.
+pub(crate) const RETURNED_WITHIN: Duration = Duration::from_secs(30);
+
+pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+    let command = [&["--context", region, "--output", "json", "disaster"], arguments].concat();
+    Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
+}
+
+/// Makes keys in a region, each with a replica in both others, and a ciphertext of each.
+async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
+    let mut making = JoinSet::new();
+    for worker in 0..8 {
+        let share = count / 8 + usize::from(worker < count % 8);
+        let mut kms = any_kms(cluster, LOST)?;
+        making.spawn(async move {
+            let mut made = Vec::new();
+            for _ in 0..share {
+                let key = create_key(&mut kms, true).await?;
+                for region in [HEIR, THIRD] {
+                    let request = ReplicateKeyRequest {
+                        key_id: key.clone(),
+                        replica_region: region.to_owned(),
+                        ..Default::default()
+                    };
+                    kms.replicate_key(within(request, CALL)).await?;
+                }
+                let ciphertext = encrypt(&mut kms, &key, key.as_bytes()).await?;
+                made.push((key, ciphertext));
+            }
+            anyhow::Ok(made)
+        });
+    }
+    let mut keys = BTreeMap::new();
+    while let Some(made) = making.join_next().await {
+        keys.extend(made??);
+    }
+    for region in [HEIR, THIRD] {
+        for key in keys.keys() {
+            enabled(cluster, region, key).await?;
+        }
+    }
+    Ok(keys)
+}
+
+/// The region that decides for a key, as a region knows it.
+pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<String> {
+    let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
+    let set = metadata
+        .multi_region_configuration
+        .context("a multi-Region key")?;
+    Ok(set.primary_key.context("it has a primary")?.region)
+}
+
+/// Ends [`LOST`], and has [`HEIR`] take its place.
+pub(crate) fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let promote = [
+        "promote",
+        "--lost",
+        LOST,
+        "--to",
+        HEIR,
+        "--yes",
+        "--although-it-answers",
+    ];
+    disaster(cluster, HEIR, &promote)
+}
+
+/// What a region says of the one access key of [`TENANT`].
+fn access_key(cluster: &Cluster, region: &str) -> anyhow::Result<Value> {
+    let command = [
+        "--context",
+        region,
+        "--output",
+        "json",
+        "access-keys",
+        "list",
+        "--account",
+        TENANT,
+    ];
+    let listed: Value = serde_json::from_str(&cluster.kmsctl(&command)?)?;
+    let key = listed["AccessKeys"].get(0);
+    Ok(key.with_context(|| format!("{listed}"))?.clone())
+}
+
+/// Encrypts and decrypts in a region until it is told to stop; counts what fails.
+struct Callers {
+    stop: Arc<AtomicBool>,
+    failed: Arc<AtomicU64>,
+    made: Arc<AtomicU64>,
+    tasks: JoinSet<()>,
+}
+
+impl Callers {
+    fn start(cluster: &Cluster, regions: &[&str], key: &str) -> anyhow::Result<Self> {
+        let mut callers = Self {
+            stop: Arc::default(),
+            failed: Arc::default(),
+            made: Arc::default(),
+            tasks: JoinSet::new(),
+        };
+        for region in regions {
+            let mut kms = any_kms(cluster, region)?;
+            let (stop, failed, made) = (
+                Arc::clone(&callers.stop),
+                Arc::clone(&callers.failed),
+                Arc::clone(&callers.made),
+            );
+            let key = key.to_owned();
+            callers.tasks.spawn(async move {
+                while !stop.load(Ordering::Relaxed) {
+                    let call = async {
+                        let ciphertext = encrypt(&mut kms, &key, b"meanwhile").await?;
+                        decrypt(&mut kms, &ciphertext).await.map(drop)
+                    };
+                    if let Err(error) = call.await {
+                        eprintln!("a call failed meanwhile: {error:#}");
+                        failed.fetch_add(1, Ordering::Relaxed);
+                    }
+                    made.fetch_add(1, Ordering::Relaxed);
+                    tokio::time::sleep(Duration::from_millis(2)).await;
+                }
+            });
+        }
+        Ok(callers)
+    }
+
+    async fn end(self) -> (u64, u64) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.tasks.join_all().await;
+        (
+            self.made.load(Ordering::Relaxed),
+            self.failed.load(Ordering::Relaxed),
+        )
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_returns() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("disaster", &THREE_REGIONS, 3).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let keys = keys_everywhere(&cluster, rounds(200, 1_000)).await?;
+    let alone = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
+    replicate(&cluster, LOST, HEIR, &alone).await?;
+    let elsewhere = create_key(&mut any_kms(&cluster, THIRD)?, true).await?;
+    replicate(&cluster, THIRD, HEIR, &elsewhere).await?;
+    enabled(&cluster, HEIR, &elsewhere).await?;
+
+    cluster.kmsctl(&[
+        "--context",
+        LOST,
+        "accounts",
+        "create",
+        TENANT,
+        "--name",
+        "tenant",
+    ])?;
+    cluster.kmsctl(&[
+        "--context",
+        LOST,
+        "access-keys",
+        "create",
+        TENANT,
+        "app",
+        "--secret-out",
+        "-",
+    ])?;
+    for region in [HEIR, THIRD] {
+        until("the access key to arrive", SETTLED, || async {
+            access_key(&cluster, region)
+        })
+        .await?;
+    }
+
+    let aws = client(&cluster, THIRD, &cluster.make_administrator(ACCOUNT).await?)?;
+
+    // A dry run writes nothing. It is repeated if background work, such as a pulse, wrote to the log meanwhile.
+    let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
+    let foretold = until("a dry run that leaves the log unchanged", SETTLED, || async {
+        let before = cluster.same_state_hash(HEIR, SETTLED).await?;
+        let foretold = disaster(
+            &cluster,
+            HEIR,
+            &[&ask[..], &["--dry-run", "--although-it-answers"]].concat(),
+        )
+        .unwrap();
+        let after = cluster.same_state_hash(HEIR, SETTLED).await?;
+        anyhow::ensure!(before == after, "the state went from {before:?} to {after:?}");
+        Ok(foretold)
+    })
+    .await?;
+    assert_eq!(foretold["Successors"][0]["Keys"], keys.len() + 1, "{foretold}");
+    let refused = disaster(&cluster, HEIR, &[&ask[..], &["--yes"]].concat()).unwrap_err();
+    assert!(
+        refused.to_string().contains("us-east-1 answers: move its keys"),
+        "{refused}"
+    );
+
+    let some = keys.keys().next().context("there are keys")?;
+    let callers = Callers::start(&cluster, &[HEIR, THIRD], some)?;
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let began = Instant::now();
+    let seen = foretold["Resolution"].to_string();
+    let go = [
+        "--yes",
+        "--reason",
+        "INC-4211",
+        "--although-it-answers",
+        "--expect",
+        &seen,
+    ];
+    let done = disaster(&cluster, HEIR, &[&ask[..], &go].concat())?;
+    let took = began.elapsed();
+    figure(
+        "promotion after a loss",
+        &format!("{} keys in {took:?}", keys.len()),
+    );
+    assert!(took < PROMOTED_WITHIN, "{took:?}");
+    assert_eq!(
+        (&done["Successors"], &done["Keys"]),
+        (&foretold["Successors"], &foretold["Keys"])
+    );
+    for key in keys.keys().chain([&alone]) {
+        assert_eq!(primary(&cluster, HEIR, key).await?, HEIR);
+    }
+    let (made, failed) = callers.end().await;
+    assert!(made > 20 && failed == 0, "{failed} of {made} calls failed");
+    let opened = aws
+        .decrypt()
+        .ciphertext_blob(Blob::new(keys[some].clone()))
+        .send()
+        .await?;
+    assert_eq!(opened.plaintext, Some(Blob::new(some.as_bytes())));
+    let stale = disaster(&cluster, HEIR, &[&ask[..], &go].concat()).unwrap_err();
+    assert!(stale.to_string().contains("since you looked"), "{stale}");
+    let records = cluster.kmsctl(&[
+        "--context",
+        HEIR,
+        "audit",
+        "search",
+        "--lines",
+        "--event",
+        "PromoteAfterLoss",
+    ])?;
+    let is_it = |line: &str| {
+        line.contains("INC-4211") && line.contains("\"Operator\"") && !line.contains("errorCode")
+    };
+    assert!(records.lines().any(is_it), "{records}");
+    let resolution = gauge(&cluster, &cluster.leader(HEIR).await?, "kms_council_resolution")?;
+    assert_eq!(Some(resolution), done["Resolution"].as_f64());
+    let again = disaster(
+        &cluster,
+        HEIR,
+        &["promote", "--lost", LOST, "--yes", "--although-it-answers"],
+    )
+    .unwrap_err();
+    assert!(again.to_string().contains("nothing is left to do"), "{again}");
+
+    // The new primary does what a primary does.
+    let mut heir = any_kms(&cluster, HEIR)?;
+    replicate(&cluster, HEIR, THIRD, &alone).await?;
+    let request = RotateKeyOnDemandRequest { key_id: some.clone() };
+    let old = encrypt(&mut heir, some, b"x").await?;
+    heir.rotate_key_on_demand(within(request, CALL)).await?;
+    until("the rotation to complete", SETTLED, || async {
+        let shown = cluster.kmsctl(&["--context", HEIR, "--output", "json", "rotation", "list", some])?;
+        anyhow::ensure!(shown.contains("ON_DEMAND"), "{shown}");
+        Ok(())
+    })
+    .await?;
+    let new = encrypt(&mut heir, some, b"y").await?;
+
+    // A key that was never in danger moves as before.
+    cluster.kmsctl(&["--context", THIRD, "promote", &elsewhere, HEIR, "--wait=60s"])?;
+
+    // So are accounts and their access keys, whose home was lost.
+    let id = access_key(&cluster, HEIR)?["AccessKeyId"].clone();
+    let id = id.as_str().context("it has an id")?;
+    until("the access key to have another home", SETTLED, || async {
+        cluster.kmsctl(&["--context", HEIR, "access-keys", "disable", id])
+    })
+    .await?;
+    cluster.kmsctl(&["--context", HEIR, "accounts", "disable", TENANT])?;
+
+    // The lost region returns, and follows.
+    for node in cluster.nodes_of(LOST) {
+        cluster.start(&node)?;
+    }
+    let began = Instant::now();
+    cluster.region_ready(LOST).await?;
+    for key in keys.keys().chain([&alone]) {
+        until("the returned region to follow", RETURNED_WITHIN, || async {
+            let primary = primary(&cluster, LOST, key).await?;
+            anyhow::ensure!(primary == HEIR, "{key} is {primary}'s");
+            Ok(())
+        })
+        .await?;
+    }
+    figure(
+        "return after a loss",
+        &format!("{} keys in {:?}", keys.len(), began.elapsed()),
+    );
+    assert!(began.elapsed() < RETURNED_WITHIN, "{:?}", began.elapsed());
+    until("what was encrypted meanwhile to arrive", SETTLED, || async {
+        let mut kms = any_kms(&cluster, LOST)?;
+        for ciphertext in [&old, &new] {
+            decrypt(&mut kms, ciphertext).await?;
+        }
+        Ok(())
+    })
+    .await?;
+    for (key, ciphertext) in &keys {
+        for region in THREE_REGIONS {
+            let plaintext = decrypt(&mut any_kms(&cluster, region)?, ciphertext).await?;
+            assert_eq!(plaintext, key.as_bytes());
+        }
+    }
+    until(
+        "the returned region to refuse the access key",
+        SETTLED,
+        || async {
+            let key = access_key(&cluster, LOST)?;
+            anyhow::ensure!(key["Status"] == "Inactive", "{key}");
+            Ok(())
+        },
+    )
+    .await?;
+    until("the return to be noted", SETTLED, || async {
+        let shown = disaster(&cluster, HEIR, &["status"])?;
+        let losses = &shown["Losses"];
+        let followed = losses["Waiting"].as_u64().unwrap_or_default() == 0;
+        anyhow::ensure!(losses["Regions"][0]["Returned"] == true && followed, "{shown}");
+        Ok(())
+    })
+    .await?;
+    let node = NodeName::new(LOST, 1);
+    assert!(cluster.node(&node).running().is_some());
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_regions_that_take_over_at_once_agree_although_a_leader_dies_half_way() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("two-heirs", &THREE_REGIONS, 3).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let keys = keys_everywhere(&cluster, 60).await?;
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let leader = cluster.leader(HEIR).await?;
+    std::thread::scope(|scope| {
+        for heir in [HEIR, THIRD] {
+            let cluster = &cluster;
+            scope.spawn(move || {
+                let ask = [
+                    "promote",
+                    "--lost",
+                    LOST,
+                    "--to",
+                    heir,
+                    "--yes",
+                    "--although-it-answers",
+                ];
+                // One of them is told that the other was first, or dies with the leader.
+                if let Err(error) = disaster(cluster, heir, &ask) {
+                    eprintln!("{error:#}");
+                }
+            });
+        }
+        std::thread::sleep(Duration::from_millis(300));
+        cluster.kill(&leader)
+    })?;
+    let mut heirs = BTreeMap::new();
+    for key in keys.keys() {
+        let heir = until("a key to have one primary", SETTLED, || async {
+            let (here, there) = (
+                primary(&cluster, HEIR, key).await?,
+                primary(&cluster, THIRD, key).await?,
+            );
+            anyhow::ensure!(
+                here == there && here != LOST,
+                "{key} is {here}'s here, {there}'s there"
+            );
+            Ok(here)
+        })
+        .await?;
+        *heirs.entry(heir).or_insert(0) += 1;
+    }
+    assert_eq!(heirs.len(), 1, "one order of succession holds for all: {heirs:?}");
+    cluster.start(&leader)?;
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! Two regions, which have no majority without each other: two operators decide.
+
+use super::*;
+use crate::region::clocks::move_clock;
+
+/// Has all further commands of operators come from this one.
+fn become_operator(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
+    let config = std::fs::read_to_string(cluster.kmsctl_config())?;
+    let present = config
+        .lines()
+        .find_map(|line| line.strip_prefix("admin_certificate = "))
+        .context("an operator's certificate")?;
+    let present = std::path::Path::new(present.trim_matches('"')).file_stem();
+    let present = present.and_then(|name| name.to_str()).context("it has a name")?;
+    let config = config
+        .replace(&format!("/{present}.pem"), &format!("/{name}.pem"))
+        .replace(&format!("/{present}-key.pem"), &format!("/{name}-key.pem"));
+    Ok(std::fs::write(cluster.kmsctl_config(), config)?)
+}
+
+/// Makes a second operator, for [`two_operators`].
+pub(crate) fn add_operator(cluster: &Cluster) -> anyhow::Result<()> {
+    let subject = kms_tests::certificates::Subject {
+        dns: "localhost",
+        uri: format!("spiffe://{}/operator/olga", cluster.plan().cluster),
+        valid_for: Duration::from_secs(86_400),
+    };
+    let folder = cluster.folder().join("callers");
+    cluster.authority("admin")?.issue(&folder, "olga", &subject)?;
+    Ok(())
+}
+
+/// Runs a command with --break-glass, which takes two operators.
+pub(crate) fn two_operators(cluster: &Cluster, region: &str, command: &[&str]) -> anyhow::Result<Value> {
+    let run = |glass: &[&str]| -> anyhow::Result<Value> {
+        let all = [
+            &["--context", region, "--output", "json"],
+            command,
+            &["--yes"],
+            glass,
+        ]
+        .concat();
+        Ok(serde_json::from_str(&cluster.kmsctl(&all)?)?)
+    };
+    become_operator(cluster, "operator")?;
+    let asked = run(&["--break-glass"])?;
+    let approval = asked["Approval"].as_str().context("an approval")?;
+    let alone = run(&["--break-glass", approval]).unwrap_err().to_string();
+    assert!(alone.contains("must be another one than operator"), "{alone}");
+    become_operator(cluster, "olga")?;
+    run(&["--break-glass", approval])
+}
+
+/// Names the other of two regions lost, as two operators.
+fn break_glass(cluster: &Cluster, here: &str, lost: &str) -> anyhow::Result<Value> {
+    let promote = ["disaster", "promote", "--lost", lost, "--although-it-answers"];
+    two_operators(cluster, here, &promote)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_opens() -> anyhow::Result<()>
+{
+    let cluster = TestCluster::start("glass", &[LOST, HEIR], 1).await?;
+    let links = RegionLinks::between(&cluster).await?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    add_operator(&cluster)?;
+
+    // One key of each region, with a replica in the other.
+    let mut keys = Vec::new();
+    for (home, other) in [(LOST, HEIR), (HEIR, LOST)] {
+        let key = create_key(&mut any_kms(&cluster, home)?, true).await?;
+        until("the region to be asked", SETTLED, || {
+            replicate(&cluster, home, other, &key)
+        })
+        .await?;
+        enabled(&cluster, other, &key).await?;
+        keys.push(key);
+    }
+    links.cut_off(LOST);
+    let refused = disaster(
+        &cluster,
+        HEIR,
+        &["promote", "--lost", LOST, "--yes", "--although-it-answers"],
+    );
+    let refused = refused.unwrap_err().to_string();
+    assert!(
+        refused.contains("no majority") && refused.contains("--break-glass"),
+        "{refused}"
+    );
+    // Each side takes the other's key, and rotates both.
+    let mut ciphertexts = Vec::new();
+    for (here, there) in [(HEIR, LOST), (LOST, HEIR)] {
+        break_glass(&cluster, here, there)?;
+        let mut kms = any_kms(&cluster, here)?;
+        for key in &keys {
+            assert_eq!(primary(&cluster, here, key).await?, here);
+            let request = RotateKeyOnDemandRequest { key_id: key.clone() };
+            kms.rotate_key_on_demand(within(request, CALL)).await?;
+            until("the rotation to complete", SETTLED, || async {
+                let list = ["--context", here, "--output", "json", "rotation", "list", key];
+                let shown = cluster.kmsctl(&list)?;
+                anyhow::ensure!(shown.contains("ON_DEMAND"), "{shown}");
+                Ok(())
+            })
+            .await?;
+            ciphertexts.push(encrypt(&mut kms, key, b"on one side").await?);
+        }
+    }
+
+    links.mend(LOST);
+    until("the disagreement to be shown", SETTLED, || async {
+        let shown = disaster(&cluster, HEIR, &["status"])?;
+        anyhow::ensure!(
+            shown["Losses"]["Unsettled"] == serde_json::json!([LOST]),
+            "{shown}"
+        );
+        Ok(())
+    })
+    .await?;
+    let give_way = ["settle", "--keep", HEIR, "--yes"];
+    let early = disaster(&cluster, LOST, &give_way).unwrap_err().to_string();
+    assert!(early.contains("has not named us-east-1 lost"), "{early}");
+    break_glass(&cluster, HEIR, LOST)?;
+    disaster(&cluster, LOST, &give_way)?;
+    for region in [LOST, HEIR] {
+        for key in &keys {
+            until("both sides to agree", SETTLED, || async {
+                let primary = primary(&cluster, region, key).await?;
+                anyhow::ensure!(primary == HEIR, "{key} is {primary}'s in {region}");
+                Ok(())
+            })
+            .await?;
+        }
+        for ciphertext in &ciphertexts {
+            until("what was encrypted on either side to open", SETTLED, || async {
+                decrypt(&mut any_kms(&cluster, region)?, ciphertext).await
+            })
+            .await?;
+        }
+    }
+    // One of them is gone for good: the other one can forget it, and have new regions instead.
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    break_glass(&cluster, HEIR, LOST)?;
+    let dismiss = [
+        "--context",
+        HEIR,
+        "--output",
+        "json",
+        "council",
+        "dismiss",
+        LOST,
+        "--break-glass",
+    ];
+    become_operator(&cluster, "operator")?;
+    let asked: Value = serde_json::from_str(&cluster.kmsctl(&dismiss)?)?;
+    let approval = asked["Approval"].as_str().context("an approval")?;
+    become_operator(&cluster, "olga")?;
+    let node = NodeName::new(HEIR, 1);
+    for ahead_ms in [16 * 60_000, 0] {
+        cluster.stop(&node)?;
+        move_clock(&cluster, &node, ahead_ms)?;
+        cluster.start(&node)?;
+        cluster.region_ready(HEIR).await?;
+        if ahead_ms > 0 {
+            let late = cluster.kmsctl(&[&dismiss[..], &[approval]].concat()).unwrap_err();
+            assert!(late.to_string().contains("older than 15 minutes"), "{late}");
+        }
+    }
+    // That it does not answer any more is known after some seconds.
+    let left = until("the lost region to be dismissed", SETTLED, || async {
+        cluster.kmsctl(&[&dismiss[..], &[approval]].concat())
+    })
+    .await?;
+    let left: Value = serde_json::from_str(&left)?;
+    let members = left["Council"]["Members"].as_array().context("a list")?;
+    assert_eq!(members.len(), 1, "{left}");
+    until("the region to be forgotten", SETTLED, || async {
+        cluster.kmsctl(&["--context", HEIR, "region", "unpair", LOST, "--yes"])
+    })
+    .await?;
+    cluster.passed();
+    Ok(())
+}

@@ -1,0 +1,412 @@
+//! Nodes on file systems without space, and disks that fail.
+//!
+//! Each node's data folder is a file system of a set size, which the test fills to the last block, and again whenever a block
+//! becomes free.
+
+mod revocations;
+
+use crate::recovery::backups::{keep_backups, kmsd, plan_first, restore_on};
+use crate::support::{CALL, any_kms, create_key, describe, encrypt, log_lines, same_state_hash};
+use anyhow::Context;
+use kms_proto::kms::v1::{DisableKeyRequest, UpdateKeyDescriptionRequest};
+use kms_tests::block_device::{BlockDevice, Filler, available};
+use kms_tests::client::Kms;
+use kms_tests::cluster::Cluster;
+use kms_tests::ledger::{Writers, count, decrypt, verify, within};
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::{TestCluster, rounds};
+use kms_tests::wait::until;
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+
+const REGION: &str = "us-east-1";
+const PROMISE: &str = "full disks";
+
+/// Room for the reserve, the file system's own notes, log, image and snapshots.
+const DISK_MIB: u64 = 224;
+
+/// How soon everything must go on when there is space.
+const RECOVERED_WITHIN: Duration = Duration::from_secs(10);
+
+/// How long the load may take to use up what a full disk's node has left for changes.
+const REFUSED_WITHIN: Duration = Duration::from_secs(120);
+
+/// Callers that repeat one call each until they are stopped. The first call that fails fails the test.
+struct Callers {
+    stop: Arc<AtomicBool>,
+    tasks: JoinSet<anyhow::Result<u64>>,
+}
+
+impl Callers {
+    fn start<Calling>(clients: Vec<Kms>, call: impl Fn(Kms) -> Calling + Clone + Send + 'static) -> Self
+    where
+        Calling: Future<Output = anyhow::Result<()>> + Send,
+    {
+        let stop = Arc::new(AtomicBool::new(false));
+        let mut tasks = JoinSet::new();
+        for kms in clients {
+            let (stop, call) = (Arc::clone(&stop), call.clone());
+            tasks.spawn(async move {
+                let mut done = 0;
+                while !stop.load(Ordering::Relaxed) {
+                    call(kms.clone()).await?;
+                    done += 1;
+                }
+                Ok(done)
+            });
+        }
+        Self { stop, tasks }
+    }
+
+    /// How many calls there were.
+    async fn end(mut self) -> anyhow::Result<u64> {
+        self.stop.store(true, Ordering::Relaxed);
+        let mut calls = 0;
+        while let Some(done) = self.tasks.join_next().await {
+            calls += done??;
+        }
+        Ok(calls)
+    }
+}
+
+fn clients(cluster: &Cluster) -> anyhow::Result<Vec<Kms>> {
+    let nodes = cluster.nodes_of(REGION);
+    nodes.iter().map(|node| cluster.kms(node)).collect()
+}
+
+/// Writes 32 KiB to the log, which has more room of its own the more often the disk has been full.
+async fn change(kms: &mut Kms, key_id: &str) -> Result<(), tonic::Status> {
+    let request = UpdateKeyDescriptionRequest {
+        key_id: key_id.to_owned(),
+        description: "\u{20000}".repeat(8_192),
+    };
+    kms.update_key_description(within(request, CALL)).await.map(drop)
+}
+
+/// Changes a key until the node says that it is the disk that refuses.
+async fn refused_by_disk(mut kms: Kms, key_id: &str) -> anyhow::Result<String> {
+    let since = Instant::now();
+    loop {
+        match change(&mut kms, key_id).await {
+            Err(status) if status.message().starts_with("disk full: ") => {
+                return Ok(status.message().to_owned());
+            }
+            Err(status) => tracing::info!(%status, "a change without an outcome"),
+            Ok(()) => {}
+        }
+        anyhow::ensure!(since.elapsed() < REFUSED_WITHIN, "changes are never refused");
+    }
+}
+
+async fn disable(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
+    let request = DisableKeyRequest {
+        key_id: key_id.to_owned(),
+    };
+    let disabled = kms.disable_key(within(request, CALL)).await;
+    disabled.context("DisableKey on a full disk")?;
+    let state = describe(kms, key_id).await?.key_state;
+    anyhow::ensure!(state == "Disabled", "the key is {state}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn on_full_disks_decrypt_goes_on_rights_can_be_taken_away_and_all_recovers_by_itself()
+-> anyhow::Result<()> {
+    if !available() {
+        skipped(PROMISE, "they need root and loop devices");
+        return Ok(());
+    }
+    let cluster = TestCluster::make("full-disk", &[REGION], 3, |plan| {
+        // Snapshots fall due on full disks, too.
+        plan.snapshot_every_entries = Some(500);
+    })
+    .await?;
+    let nodes = cluster.nodes_of(REGION);
+    let mut devices = Vec::new();
+    for node in &nodes {
+        let files = cluster.node(node);
+        let image = files.folder.join("disk.ext4");
+        devices.push(BlockDevice::make_of(DISK_MIB, image, files.data())?);
+    }
+    let outcome = fill_repeatedly(&cluster).await;
+    cluster.kill_all(&nodes)?;
+    drop(devices);
+    outcome?;
+    cluster.passed();
+    Ok(())
+}
+
+async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
+    let nodes = cluster.nodes_of(REGION);
+    cluster.bring_up().await?;
+    let processes = || -> Vec<_> { nodes.iter().map(|node| cluster.node(node).running()).collect() };
+    let running = processes();
+    let clients = clients(cluster)?;
+    let mut kms = clients[0].clone();
+    let key_id = create_key(&mut kms, false).await?;
+    let ciphertext = encrypt(&mut kms, &key_id, b"kept").await?;
+    for round in 0..rounds(1, 20) {
+        let doomed = create_key(&mut kms, false).await?;
+        let writers = Writers::start(cluster, REGION, 4).await?;
+        let ciphertext = ciphertext.clone();
+        let decrypters = Callers::start(clients.clone(), move |mut kms| {
+            let ciphertext = ciphertext.clone();
+            async move {
+                let opened = decrypt(&mut kms, &ciphertext)
+                    .await
+                    .context("Decrypt on a full disk")?;
+                anyhow::ensure!(opened == b"kept", "it opened to something else");
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                Ok(())
+            }
+        });
+        let folders = nodes.iter().map(|node| cluster.node(node).data());
+        let fillers = folders.clone().map(|folder| Filler::start(&folder));
+        let fillers: Vec<Filler> = fillers.collect::<anyhow::Result<_>>()?;
+        let mut said = String::new();
+        for kms in &clients {
+            said = refused_by_disk(kms.clone(), &key_id).await?;
+        }
+        let named = folders.filter(|folder| said.contains(&folder.display().to_string()));
+        anyhow::ensure!(named.count() >= 2, "it does not name the disks: {said}");
+        disable(&mut clients[round % 3].clone(), &doomed).await?;
+        // The load goes on while snapshots, images and Pulses fall due.
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        drop(fillers);
+        let since = Instant::now();
+        until("changes to go on", RECOVERED_WITHIN, || async {
+            Ok(change(&mut clients[round % 3].clone(), &key_id).await?)
+        })
+        .await?;
+        let recovered_ms = since.elapsed().as_millis();
+        let promises = writers.stop().await?;
+        let opened = decrypters.end().await?;
+        for node in &nodes {
+            verify(cluster, node, &promises).await?;
+        }
+        same_state_hash(cluster, REGION).await?;
+        anyhow::ensure!(processes() == running, "a node has been started again");
+        let kept = count(&promises);
+        figure(
+            PROMISE,
+            &format!(
+                "filling {round}: {opened} Decrypts without a failure, {kept} promises kept, changes went on after \
+                 {recovered_ms} ms"
+            ),
+        );
+    }
+    Ok(())
+}
+
+/// Names in a folder, but for those that are always there while it is filled.
+fn files_in(folder: &Path) -> anyhow::Result<Vec<String>> {
+    let names = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let names: Vec<String> = names.collect::<std::io::Result<_>>()?;
+    let is_own = |name: &String| name != "lost+found" && name != "somebody-elses-file";
+    Ok(names.into_iter().filter(is_own).collect())
+}
+
+async fn is_full(folder: &Path) -> anyhow::Result<()> {
+    until("the disk to be full", REFUSED_WITHIN, || async {
+        // A file system keeps some blocks to itself: it is full when nobody gets any more.
+        let free = || anyhow::Ok(nix::sys::statvfs::statvfs(folder)?.blocks_free());
+        let before = free()?;
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let left = free()?;
+        anyhow::ensure!(left == before, "{left} of {before} blocks are free");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_and_a_restore_without_room_say_so_leave_nothing_behind_and_work_once_there_is()
+-> anyhow::Result<()> {
+    if !available() {
+        skipped(PROMISE, "they need root and loop devices");
+        return Ok(());
+    }
+    let mut cluster = TestCluster::start("no-room", &[REGION], 1).await?;
+    let folder = cluster.folder().join("backups");
+    let device = BlockDevice::make_of(16, cluster.folder().join("backups.ext4"), folder.clone())?;
+    let ciphertext = back_up_without_room(&cluster, &folder).await;
+    let outcome = match ciphertext {
+        Ok(ciphertext) => restore_without_room(&mut cluster, &folder, &ciphertext).await,
+        Err(error) => Err(error),
+    };
+    cluster.kill_all(&cluster.nodes())?;
+    drop(device);
+    outcome?;
+    cluster.passed();
+    Ok(())
+}
+
+/// By hand and by the region itself. Answers a ciphertext from before the backups.
+async fn back_up_without_room(cluster: &TestCluster, folder: &Path) -> anyhow::Result<Vec<u8>> {
+    let mut kms = any_kms(cluster, REGION)?;
+    let key_id = create_key(&mut kms, false).await?;
+    let ciphertext = encrypt(&mut kms, &key_id, b"kept").await?;
+    // More than a file system keeps to itself when it is full.
+    for _ in 0..16 {
+        let large = create_key(&mut kms, false).await?;
+        change(&mut kms, &large).await?;
+    }
+    let by_hand = folder.join("by-hand").display().to_string();
+    let create = ["--context", REGION, "backup", "create", "--out", &by_hand];
+    let filler = Filler::start(folder)?;
+    is_full(folder).await?;
+    let refused = cluster.kmsctl(&create).err().context("there is room")?;
+    anyhow::ensure!(refused.to_string().contains("No space left"), "{refused}");
+    let node = cluster.nodes_of(REGION)[0].clone();
+    keep_backups(cluster, &node, "every_h = 1\nkeep = 2")?;
+    until(
+        "the region to say that it is not backed up",
+        REFUSED_WITHIN,
+        || async {
+            let said = log_lines(cluster, &node, "the region was not backed up")?;
+            let said = said.first().context("it says nothing")?;
+            anyhow::ensure!(said.contains("No space left"), "{said}");
+            Ok(())
+        },
+    )
+    .await?;
+    let left = files_in(folder)?;
+    anyhow::ensure!(left.is_empty(), "there is {left:?}");
+    drop(filler);
+    cluster.kmsctl(&create)?;
+    until("the region to be backed up by itself", REFUSED_WITHIN, || async {
+        let there = files_in(folder)?;
+        anyhow::ensure!(there.iter().any(|name| name.ends_with(".backup")), "{there:?}");
+        Ok(())
+    })
+    .await?;
+    Ok(ciphertext)
+}
+
+async fn restore_without_room(
+    cluster: &mut TestCluster,
+    folder: &Path,
+    ciphertext: &[u8],
+) -> anyhow::Result<()> {
+    let backup = folder.join("by-hand").display().to_string();
+    cluster.kill_all(&cluster.nodes())?;
+    let first = plan_first(cluster, REGION)?;
+    let files = cluster.node(&first);
+    let (config, data) = (files.config().display().to_string(), files.data());
+    let device = BlockDevice::make_of(DISK_MIB, files.folder.join("disk.ext4"), data.clone())?;
+    let outcome = async {
+        // Beside what is restored there may be nothing in the folder but this one.
+        let filler = Filler::start(&data.join("lost+found"))?;
+        is_full(&data).await?;
+        let refused = kmsd(cluster, &["restore", "--config", &config, "--from", &backup]);
+        let refused = refused.err().context("there is room")?.to_string();
+        anyhow::ensure!(refused.contains("No space left"), "{refused}");
+        drop(filler);
+        restore_on(cluster, REGION, &first, ["--from", &backup]).await?;
+        cluster.kmsctl(&["--context", REGION, "region", "unfence", "--yes"])?;
+        anyhow::ensure!(decrypt(&mut any_kms(cluster, REGION)?, ciphertext).await? == b"kept");
+        Ok(())
+    }
+    .await;
+    cluster.kill_all(&cluster.nodes())?;
+    drop(device);
+    outcome
+}
+
+/// The region goes on, whoever leads it, also when the node has used up what it keeps aside.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_full_disk_of_three_does_not_stop_the_region() -> anyhow::Result<()> {
+    if !available() {
+        skipped(PROMISE, "they need root and loop devices");
+        return Ok(());
+    }
+    let cluster = TestCluster::make("one-full-disk", &[REGION], 3, |_| ()).await?;
+    let nodes = cluster.nodes_of(REGION);
+    let files = cluster.node(&nodes[0]);
+    let device = BlockDevice::make_of(DISK_MIB, files.folder.join("disk.ext4"), files.data())?;
+    let outcome = fill_one(&cluster).await;
+    cluster.kill_all(&nodes)?;
+    drop(device);
+    outcome?;
+    cluster.passed();
+    Ok(())
+}
+
+async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
+    let nodes = cluster.nodes_of(REGION);
+    cluster.bring_up().await?;
+    let full = cluster.node(&nodes[0]);
+    let running = full.running();
+    cluster.kmsctl(&["--context", REGION, "region", "transfer-leader", "--to", "1"])?;
+    let filler = Filler::start(&full.data())?;
+    let mut others = clients(cluster)?.split_off(1);
+    others.extend_from_within(..);
+    let changers = Callers::start(others, |mut kms| async move {
+        let key_id = create_key(&mut kms, false).await?;
+        for _ in 0..50 {
+            // A change of leader leaves some without an outcome.
+            until("a change", Duration::from_secs(10), || async {
+                Ok(change(&mut kms.clone(), &key_id).await?)
+            })
+            .await?;
+        }
+        Ok(())
+    });
+    let reserve = full.data().join("reserve");
+    until("the node to use up its reserve", REFUSED_WITHIN, || async {
+        let left = std::fs::metadata(&reserve)?.len();
+        anyhow::ensure!(left < 4 << 20, "{left} bytes are left");
+        Ok(())
+    })
+    .await?;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let calls = changers.end().await?;
+    anyhow::ensure!(full.running() == running, "the full node has ended");
+    drop(filler);
+    same_state_hash(cluster, REGION).await?;
+    figure(
+        PROMISE,
+        &format!("one of three: {} changes, none failed", calls * 50),
+    );
+    Ok(())
+}
+
+/// The layer below storage fails as a thin volume does whose pool is full. What the disk holds is not known then.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_sync_fails_stops_at_once_and_rejoins_after_a_restart() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("failing-sync", &[REGION], 3).await?;
+    let nodes = cluster.nodes_of(REGION);
+    for node in &nodes {
+        let writers = Writers::start(&cluster, REGION, 3).await?;
+        let files = cluster.node(node);
+        let fault = files.data().join("fault-sync");
+        std::fs::write(&fault, "")?;
+        until("the node to end", Duration::from_secs(10), || async {
+            anyhow::ensure!(files.running().is_none(), "it runs");
+            // What it had open is closed a little later.
+            Ok(File::open(files.data().join("lock"))?.try_lock()?)
+        })
+        .await?;
+        let said = log_lines(
+            &cluster,
+            node,
+            "the log cannot be written; the process ends at once",
+        )?;
+        anyhow::ensure!(said.len() == 1, "its last words: {said:?}");
+        std::fs::remove_file(&fault)?;
+        cluster.start(node)?;
+        cluster.region_ready(REGION).await?;
+        let promises = writers.stop().await?;
+        for node in &nodes {
+            verify(&cluster, node, &promises).await?;
+        }
+        anyhow::ensure!(count(&promises) > 10, "the load was too small to mean anything");
+    }
+    same_state_hash(&cluster, REGION).await?;
+    cluster.passed();
+    Ok(())
+}
