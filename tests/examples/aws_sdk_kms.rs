@@ -1,4 +1,4 @@
-//! Encrypts and decrypts with `alias/app`: the example of docs/CLIENTS.md.
+//! Encrypts and decrypts with `alias/app`: the example of docs/guides/clients.md.
 
 use aws_credential_types::Credentials;
 use aws_sdk_kms::Client;

@@ -170,7 +170,7 @@ def iam(*arguments: str) -> dict:
 
 
 def users_roles_policies_and_grants_are_managed() -> None:
-    """Access keys, inline policies and sessions are in the examples of docs/ACCESS.md, which are run as well."""
+    """Access keys, inline policies and sessions are in the examples of docs/guides/access.md, which are run as well."""
     user = iam("create-user", "--user-name", "cli")["User"]["Arn"]
     trust = policy({"Effect": "Allow", "Principal": {"AWS": user}, "Action": "sts:AssumeRole"})
     role = iam("create-role", "--role-name", "cli", "--assume-role-policy-document", trust)["Role"]

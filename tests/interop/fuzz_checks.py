@@ -1,4 +1,4 @@
-"""Whether an answer is well-formed, and of a code that the service model or docs/HTTP.md has for its operation."""
+"""Whether an answer is well-formed, and of a code that the service model or docs/reference/http.md has for its operation."""
 
 import re
 import uuid
@@ -31,7 +31,7 @@ class Wrong(Exception):
 
 
 def codes_of(operation):
-    """What an operation may answer, by the service model and docs/HTTP.md."""
+    """What an operation may answer, by the service model and docs/reference/http.md."""
     model = MODEL.operation_model(operation)
     beyond = {code for of, code in BEYOND_THE_MODEL if of == operation}
     # A few are not built yet.

@@ -4,7 +4,7 @@ Usage: fuzz_http.py REGION OTHER_REGION --seconds N [--seed S] [--pid PID ...]
 
 Each request is one of: valid, at the bounds of its shapes, with members of wrong types, of broken bytes, with strange
 headers, framed in odd ways, or STS. Most are signed rightly, so that they come past authentication. A finding is: status
-5xx; an answer that is not well-formed; a code that neither the service model nor docs/HTTP.md has for it; no answer and
+5xx; an answer that is not well-formed; a code that neither the service model nor docs/reference/http.md has for it; no answer and
 no end of the connection within 15 s; a connection that ends where an answer was due; a process (--pid) that has ended or
 grown too much; a panic in its log.
 

@@ -510,7 +510,7 @@ async fn an_account_looks_up_its_own_events_through_an_unmodified_client() -> an
 
 /// The first block of a language below "To a SIEM" on the page for auditors.
 fn example(language: &str) -> anyhow::Result<&'static str> {
-    let (_, section) = include_str!("../../docs/AUDIT.md")
+    let (_, section) = include_str!("../../docs/operations/audit.md")
         .split_once("## To a SIEM")
         .context("no such section")?;
     let (_, block) = section

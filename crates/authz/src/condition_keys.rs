@@ -1,6 +1,6 @@
 //! The condition keys that AWS documents for KMS, IAM and STS, and when each is present here.
 //!
-//! `facts.rs` and `parameters.rs` supply the values, and docs/POLICIES.md lists the keys for users. A name
+//! `facts.rs` and `parameters.rs` supply the values, and docs/reference/policies.md lists the keys for users. A name
 //! that ends in `/` or `:` is a prefix.
 
 use crate::parameters::{read_of, read_of_iam, reads_boundary};
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_condition_key() {
-        let manual = include_str!("../../../docs/POLICIES.md").to_lowercase();
+        let manual = include_str!("../../../docs/reference/policies.md").to_lowercase();
         let parameters = Operation::ALL.iter().flat_map(|operation| read_of(*operation));
         let listed = SCOPED
             .iter()

@@ -167,7 +167,7 @@ impl Failure {
             Self::NotYet(_) => Some("`kmsctl replication status` shows what it waits for".to_owned()),
             Self::TrailLost(_) => Some("`kmsctl audit acknowledge-loss NODE --reason TEXT` records that the loss is known".to_owned()),
             Self::Usage(_) => Some("`kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
-            Self::PolicyProblems(_) => Some("docs/POLICIES.md explains each kind of problem".to_owned()),
+            Self::PolicyProblems(_) => Some("docs/reference/policies.md explains each kind of problem".to_owned()),
             Self::NotConfirmed | Self::PartlyDone(_) | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) => None,
         }
     }

@@ -1,5 +1,5 @@
 //! The committing envelope shared by ciphertexts and wrapped keys.
-//! Layout: docs/FORMATS.md, "The envelope".
+//! Layout: docs/reference/formats.md, "The envelope".
 //!
 //! Every message has its own key, because many nodes seal under one key without a shared counter, so the
 //! zero nonce is used once per key (SP 800-38D section 8). AES-GCM alone does not commit to its key; the

@@ -1,6 +1,6 @@
 //! Import tokens: they name the row of their wrapping key, say when they end, and are of no use when altered or given
 //! for another key.
-//! Layout: docs/FORMATS.md, "Tokens". The tag covers cluster, region, account and key beside the token's own bytes.
+//! Layout: docs/reference/formats.md, "Tokens". The tag covers cluster, region, account and key beside the token's own bytes.
 
 use crate::error::CryptoError;
 use crate::fields::Fields;

@@ -1,4 +1,4 @@
-//! Bytes to bytes: generate, seal, open, wrap, sign, commit. Every format is in docs/FORMATS.md.
+//! Bytes to bytes: generate, seal, open, wrap, sign, commit. Every format is in docs/reference/formats.md.
 //!
 //! The crate is pure. Randomness arrives as `&mut dyn CryptoRng`, time arrives as a value, and nothing here
 //! reads a file, a clock or the environment. It knows no key states, no policies and no storage: whoever

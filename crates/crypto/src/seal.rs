@@ -3,7 +3,7 @@
 //! A provider turns a root key into bytes that may be stored, and back. It never derives the key from anything.
 //! Providers are named in the stored bytes, so that several can hold the same root key during a migration. The
 //! file provider is here; reading and writing the file, with mode 0600, is the server's.
-//! Layout: docs/FORMATS.md, "Keys that wrap keys".
+//! Layout: docs/reference/formats.md, "Keys that wrap keys".
 
 use crate::error::CryptoError;
 use crate::wrap::{RootKey, RootKeyId};

@@ -1,5 +1,5 @@
 //! Ciphertexts of SYMMETRIC_DEFAULT keys, format version 1.
-//! Layout: docs/FORMATS.md, "Ciphertexts of symmetric keys".
+//! Layout: docs/reference/formats.md, "Ciphertexts of symmetric keys".
 //!
 //! The key derivation binds partition, account and encryption context beside the header; the region, the ARN and
 //! the wrapping key never enter, because every region that holds the material must open the ciphertext.

@@ -1,6 +1,6 @@
 //! Keys that wrap keys: the root key wraps wrapping keys and a node's own keys, a wrapping key wraps key material.
 //!
-//! Wrapped bytes use the committing envelope of the ciphertexts, with their own kinds and labels (docs/FORMATS.md, "Keys
+//! Wrapped bytes use the committing envelope of the ciphertexts, with their own kinds and labels (docs/reference/formats.md, "Keys
 //! that wrap keys"). Both the derivation and the additional data bind the whole place where the bytes belong, so that wrapped bytes
 //! moved to another row, key, account, region or purpose do not open.
 

@@ -223,7 +223,7 @@ pub struct Import {
 pub struct WrappedMaterial {
     /// The wrapping key that opens it.
     pub wrapping_key: WrappingKeyId,
-    /// The envelope of docs/FORMATS.md.
+    /// The envelope of docs/reference/formats.md.
     pub bytes: Arc<[u8]>,
 }
 

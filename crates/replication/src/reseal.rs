@@ -1,4 +1,4 @@
-//! Sealing to, and opening from, other regions with HPKE (docs/FORMATS.md, "Between regions"). The only place of this
+//! Sealing to, and opening from, other regions with HPKE (docs/reference/formats.md, "Between regions"). The only place of this
 //! crate where key material is open, and only inside `kms-crypto`'s types. Of imported material only the commitment
 //! is ever opened here.
 

@@ -1,5 +1,5 @@
 //! AWS clients as they are: AWS JSON 1.1 for KMS, the query protocol for IAM and for STS GetCallerIdentity, signed with SigV4, over
-//! HTTP/1.1 and HTTP/2. Translates shapes, identities and errors; holds no rules. docs/HTTP.md is what callers see of it.
+//! HTTP/1.1 and HTTP/2. Translates shapes, identities and errors; holds no rules. docs/reference/http.md is what callers see of it.
 //!
 //! ```text
 //! listener ─> connection ─> api ─> request, sigv4::claim      headers only, before anything is read or looked up

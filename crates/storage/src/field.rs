@@ -1,5 +1,5 @@
 //! The unambiguous encoding of byte strings that are bound together: `field(x) = u32be(length) || x`
-//! (docs/FORMATS.md, "Bound strings"). It must not know what the fields mean.
+//! (docs/reference/formats.md, "Bound strings"). It must not know what the fields mean.
 
 /// A byte string made of length-prefixed fields.
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! Sealing of everything a node writes to its own disk, so that metadata is private at rest and an
 //! edited or transplanted record is found instead of obeyed.
 //!
-//! Every record has its own key, derived from the storage key and a random salt (docs/FORMATS.md, "On a node's disk").
+//! Every record has its own key, derived from the storage key and a random salt (docs/reference/formats.md, "On a node's disk").
 //! A bare GCM key with random nonces would have to be replaced after 2^32 records (SP 800-38D
 //! section 8.3), which a log reaches. With 192 bits of salt, two records of one store share a key
 //! with probability below 2^-64 even after 2^64 records.

@@ -35,7 +35,7 @@ use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-const PAGE: &str = include_str!("../../../docs/BACKUP.md");
+const PAGE: &str = include_str!("../../../docs/operations/backups.md");
 
 const LOST: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";

@@ -1,4 +1,4 @@
-//! docs/REGION-LOST.md is read when there is no time to think: its commands work as they are printed, in its order.
+//! docs/runbooks/lost-region.md is read when there is no time to think: its commands work as they are printed, in its order.
 
 use crate::support::documented_commands::run;
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
@@ -11,7 +11,7 @@ use kms_tests::wait::until;
 const LOST: &str = "us-east-1";
 const OTHERS: [&str; 2] = ["eu-west-1", "ap-southeast-1"];
 
-const PAGE: &str = include_str!("../../../docs/REGION-LOST.md");
+const PAGE: &str = include_str!("../../../docs/runbooks/lost-region.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_commands_for_a_lost_region_work_as_they_are_printed() -> anyhow::Result<()> {

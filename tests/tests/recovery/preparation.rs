@@ -46,7 +46,7 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
     ask(THIRD, &["aliases", "create", "alias/orders", &other])?;
     refused(HEIR, &["replication", "link", &key, "--yes"], "this is a replica");
 
-    let page = include_str!("../../../docs/REGION-LOST.md").replace("KEY-ID", &key);
+    let page = include_str!("../../../docs/runbooks/lost-region.md").replace("KEY-ID", &key);
     let linked = documented_commands::run(&cluster, &page, "## Beforehand: linked keys").await?;
     let taken: Vec<&str> = linked
         .lines()

@@ -22,7 +22,7 @@ fn sources(folder: &Path, text: &mut String) -> anyhow::Result<()> {
 #[test]
 fn every_test_that_the_page_on_attacks_names_exists() -> anyhow::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = std::fs::read_to_string(root.join("docs/THREATS.md"))?;
+    let page = std::fs::read_to_string(root.join("docs/internals/threats.md"))?;
     let quoted = page.split('`').skip(1).step_by(2);
     let is_name = |text: &&str| text.len() >= NAME_BYTES_MIN && !text.contains([' ', '/', '.']);
     let named: BTreeSet<&str> = quoted.filter(is_name).collect();

@@ -1,5 +1,5 @@
 //! The secret of an access key on its way to another region. The frame is that of key material; ct seals the secret
-//! alone, and the labels tell it from everything else (docs/FORMATS.md, "Between regions").
+//! alone, and the labels tell it from everything else (docs/reference/formats.md, "Between regions").
 
 use super::hpke_key::suite_id;
 use super::shipment::{Cargo, HpkeRecipient, open_bound, seal_bound};

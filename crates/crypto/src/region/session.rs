@@ -1,5 +1,5 @@
 //! The key to a session of a caller, on its way to another region inside the session's token. The frame is that of key material; ct seals the
-//! key alone, and the labels tell it from everything else (docs/FORMATS.md, "Between regions").
+//! key alone, and the labels tell it from everything else (docs/reference/formats.md, "Between regions").
 
 use super::hpke_key::suite_id;
 use super::shipment::{Cargo, HpkeRecipient, open_bound, seal_bound};

@@ -1,5 +1,5 @@
 //! Key material on its way to another region.
-//! Layout: docs/FORMATS.md, "Between regions".
+//! Layout: docs/reference/formats.md, "Between regions".
 //!
 //! Of imported material only the commitment travels, because each region is given the bytes by their owner. Its frame
 //! differs in three places, so that neither kind opens as the other: ct seals the commitment alone, and the labels are

@@ -1,4 +1,4 @@
-//! The table: operation x state -> verdict. Operations with equal rows stand together. docs/SEMANTICS.md shows it, and a test
+//! The table: operation x state -> verdict. Operations with equal rows stand together. docs/reference/semantics.md shows it, and a test
 //! compares the two.
 
 use super::{KeyState, Operation};

@@ -7,7 +7,7 @@ use crate::multi_region::Handover;
 use crate::vocabulary::{KeyOrigin, KeySpec, Timestamp};
 use crate::{KeyState, KmsError, Operation, UsableKey};
 
-const DOCUMENT: &str = include_str!("../../../../docs/SEMANTICS.md");
+const DOCUMENT: &str = include_str!("../../../../docs/reference/semantics.md");
 
 const COLUMNS: [&[KeyState]; 7] = [
     &[KeyState::Enabled],

@@ -43,7 +43,7 @@ impl EncryptionContext {
         self.0.is_empty()
     }
 
-    /// The canonical bytes that docs/FORMATS.md calls EC: u32be count, then each key and value after its u32be length.
+    /// The canonical bytes that docs/reference/formats.md calls EC: u32be count, then each key and value after its u32be length.
     pub fn canonical_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.encoded_len_bytes());
         bytes.extend_from_slice(&length_u32(self.0.len()));

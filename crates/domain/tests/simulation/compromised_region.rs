@@ -1,4 +1,4 @@
-//! What a compromised region tries (docs/THREATS.md), by name. In the random runs it happens too, amid everything else.
+//! What a compromised region tries (docs/internals/threats.md), by name. In the random runs it happens too, amid everything else.
 
 use super::convergence::comparable;
 use super::model_reseal::Sealed;

@@ -1,5 +1,5 @@
 //! Why a request is refused before or instead of an answer, and what each protocol says of it: the one table of both
-//! protocols. docs/HTTP.md shows it to callers. What operations refuse is in [`crate::errors`]; here it is only told.
+//! protocols. docs/reference/http.md shows it to callers. What operations refuse is in [`crate::errors`]; here it is only told.
 
 use crate::errors::OperationError;
 use http::StatusCode;
@@ -163,7 +163,7 @@ mod tests {
         "why".to_owned()
     }
 
-    /// Both protocols' table, row by row, as docs/HTTP.md has it.
+    /// Both protocols' table, row by row, as docs/reference/http.md has it.
     #[test]
     fn each_protocol_tells_a_refusal_by_its_own_code_and_status() {
         let rows = [
@@ -249,14 +249,14 @@ mod tests {
                 ("InternalFailure", 500),
             ),
         ];
-        let documented = include_str!("../../../../docs/HTTP.md");
+        let documented = include_str!("../../../../docs/reference/http.md");
         for (refusal, json, xml) in rows {
             let (in_json, in_xml) = (refusal.in_json(), refusal.in_xml());
             assert_eq!((in_json.code, in_json.status.as_u16()), json, "{refusal:?}");
             assert_eq!((in_xml.code, in_xml.status.as_u16()), xml, "{refusal:?}");
             assert_eq!(in_json.message, in_xml.message);
             let row = format!("| {} {} | {} {} |", json.0, json.1, xml.0, xml.1);
-            assert!(documented.contains(&row), "docs/HTTP.md lacks {row}");
+            assert!(documented.contains(&row), "docs/reference/http.md lacks {row}");
         }
     }
 

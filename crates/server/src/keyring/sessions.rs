@@ -1,7 +1,7 @@
 //! Session tokens: what a session is, sealed by a key of its own, and that key, sealed to each region in which the session is good. So every
 //! node of those regions opens the token, also while the region that began the session is down, and nobody else does.
 //!
-//! The layout is in docs/FORMATS.md, "Tokens".
+//! The layout is in docs/reference/formats.md, "Tokens".
 
 use super::{Keyring, region_of};
 use crate::errors::OperationError;

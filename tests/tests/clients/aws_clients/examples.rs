@@ -1,4 +1,4 @@
-//! The examples of README.md, docs/CLIENTS.md and docs/ACCESS.md are run as they are printed, but for the ports of their cluster. An
+//! The examples of README.md, docs/guides/clients.md and docs/guides/access.md are run as they are printed, but for the ports of their cluster. An
 //! example in a language that nothing here can run is told; one in an unknown language fails.
 
 use super::REGIONS;
@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use tokio::process::Command;
 
 const README: &str = include_str!("../../../../README.md");
-const CLIENTS: &str = include_str!("../../../../docs/CLIENTS.md");
-const ACCESS: &str = include_str!("../../../../docs/ACCESS.md");
+const CLIENTS: &str = include_str!("../../../../docs/guides/clients.md");
+const ACCESS: &str = include_str!("../../../../docs/guides/access.md");
 const PROMISE: &str = "AWS clients, examples";
 
 /// The example in Rust, which is compiled with the tests.
@@ -38,14 +38,14 @@ enum Plan {
 }
 
 pub(super) async fn run(place: &Workplace<'_>) -> anyhow::Result<()> {
-    // All of them use the key that the first in docs/CLIENTS.md makes, with the AWS CLI.
+    // All of them use the key that the first in docs/guides/clients.md makes, with the AWS CLI.
     if python().is_none() {
         skipped(PROMISE, Runtime::Python.absent());
         return Ok(());
     }
     let readme = examples_of("README.md", README, |heading| heading == "## AWS clients");
-    let clients = examples_of("docs/CLIENTS.md", CLIENTS, |_| true);
-    let access = examples_of("docs/ACCESS.md", ACCESS, |_| true);
+    let clients = examples_of("docs/guides/clients.md", CLIENTS, |_| true);
+    let access = examples_of("docs/guides/access.md", ACCESS, |_| true);
     let texts = [readme, clients, access];
     anyhow::ensure!(
         texts.iter().all(|examples| !examples.is_empty()),

@@ -1,4 +1,4 @@
-//! The drill of docs/BACKUP.md: a region among others loses its disks, and is brought back.
+//! The drill of docs/operations/backups.md: a region among others loses its disks, and is brought back.
 
 use super::*;
 
