@@ -4,10 +4,12 @@
 
 mod encoding;
 mod pem;
+mod plural;
 mod terminal;
 
 pub use encoding::{decode, lines, read};
 pub use pem::{normalize_pem, read_pem};
+pub use plural::{count, plural};
 pub use terminal::escape_for_terminal;
 
 /// The reason why a file cannot be read as text or as PEM. Line numbers start at 1.
