@@ -13,7 +13,7 @@ async fn when_the_leader_dies_the_others_write_again_within_two_seconds_and_keep
         let leader = region.leader().await;
         let survivor = *region.running.keys().find(|id| **id != leader).unwrap();
         write(&region.node(survivor), &create_key(round)).await;
-        region.kill(leader).await;
+        region.kill_without_waiting(leader).await;
         let begun = Instant::now();
         write(&region.node(survivor), &pulse(round)).await;
         let took = begun.elapsed();

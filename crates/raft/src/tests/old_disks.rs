@@ -37,7 +37,7 @@ async fn region_with_an_old_copy() -> (TestRegion, u64, u64) {
     let copied = region.follower().await;
     let (disk, copy) = (region.path(copied), region.folder.path().join("copy"));
     region.kill(copied).await;
-    until("the folder can be copied", || copy_folder(&disk, &copy).ok()).await;
+    copy_folder(&disk, &copy).unwrap();
     let node = region.start(copied).await;
     let begun_at = node.status().boot_count;
     until("the true disk lives on", || {
@@ -49,10 +49,7 @@ async fn region_with_an_old_copy() -> (TestRegion, u64, u64) {
     let reached = node.status().boot_count;
     drop(node);
     region.kill(copied).await;
-    until("the disk can be moved", || {
-        std::fs::rename(&disk, region.folder.path().join("true")).ok()
-    })
-    .await;
+    std::fs::rename(&disk, region.folder.path().join("true")).unwrap();
     std::fs::rename(&copy, &disk).unwrap();
     (region, copied, reached)
 }

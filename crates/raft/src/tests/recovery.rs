@@ -49,13 +49,9 @@ async fn a_node_whose_image_is_gone_or_rubbish_has_the_same_state() {
     for damage in ["gone", "rubbish"] {
         region.kill(1).await;
         let image = region.path(1).join("image");
-        // The node's threads let go of the folder a little after the node has ended, and may wipe it themselves when they
-        // miss its files.
-        until("the image can be removed", || {
-            let removed = std::fs::remove_dir_all(&image);
-            (removed.is_ok() || !image.exists()).then_some(())
-        })
-        .await;
+        if image.exists() {
+            std::fs::remove_dir_all(&image).unwrap();
+        }
         std::fs::create_dir_all(&image).unwrap();
         if damage == "rubbish" {
             std::fs::write(image.join("db"), [0x5a; 10_000]).unwrap();

@@ -172,6 +172,17 @@ fn host_of_its_own() -> Ipv4Addr {
     Ipv4Addr::new(127, second | 0x80, third, REGIONS.fetch_add(1, Ordering::Relaxed))
 }
 
+/// Whether this process has a file in `folder` open. `folder` must be canonical.
+///
+/// Every writer of a data folder holds a file in it for as long as it can write: the log, snapshot and image
+/// writers hold the log's file, and sled's threads hold sled's. The folder's lock is not enough, because
+/// these writers can outlive the `DataFolder` that owns it.
+fn has_open_files(folder: &Path) -> bool {
+    let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+    let mut files = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.path()).ok());
+    files.any(|file| file.starts_with(folder))
+}
+
 /// A region's nodes, running or not.
 pub(super) struct TestRegion {
     pub(super) folder: tempfile::TempDir,
@@ -249,6 +260,8 @@ impl TestRegion {
     pub(super) async fn retire(&mut self, node_id: u64) {
         let leader = self.node(self.leader().await);
         leader.remove_node(node_id, in_seconds(20)).await.unwrap();
+        // This may be a handle of the removed node.
+        drop(leader);
         self.kill(node_id).await;
     }
 
@@ -320,8 +333,20 @@ impl TestRegion {
         Ok(node)
     }
 
-    /// Ends a node without a hand-over: to its peers it is dead at once.
+    /// Stops a node without a leadership transfer, and waits until its storage is closed. The test may then
+    /// remove, copy or edit the node's folder.
+    ///
+    /// A [`Node`] handle keeps the storage open, so the test must drop its handles of this node first.
     pub(super) async fn kill(&mut self, node_id: u64) {
+        self.kill_without_waiting(node_id).await;
+        let folder = self.path(node_id).canonicalize().unwrap();
+        let what = format!("killed node {node_id} closes its files (does the test still hold its `Node`?)");
+        until(&what, || (!has_open_files(&folder)).then_some(())).await;
+    }
+
+    /// Like [`TestRegion::kill`], but background threads may still write to the node's folder afterwards. For
+    /// tests whose timing starts at the moment the node stops responding.
+    pub(super) async fn kill_without_waiting(&mut self, node_id: u64) {
         let running = self.running.remove(&node_id).unwrap();
         running.stop_serving.cancel();
         running.node.abort_for_test().await;

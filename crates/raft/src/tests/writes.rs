@@ -58,7 +58,8 @@ async fn a_leader_without_a_quorum_answers_within_the_deadline_and_leaves_the_ou
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     for other in (1..=3).filter(|id| *id != leader) {
-        region.kill(other).await;
+        // The proposal below must be made before the leader's lease expires.
+        region.kill_without_waiting(other).await;
     }
     let node = region.node(leader);
     let begun = Instant::now();
