@@ -10,7 +10,7 @@ mod board;
 mod catch_up;
 mod connection;
 pub(crate) mod council;
-pub(crate) mod greeting;
+mod greeting;
 mod peer_task;
 mod schedule;
 mod sealing_key;
@@ -28,9 +28,6 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-pub use crate::recovery::claims::Outlook;
-pub(crate) use crate::recovery::claims::{key_of, name_of};
-pub(crate) use crate::recovery::peer_log_positions::Seen;
 pub use board::{Failure, PeerStatus};
 pub(crate) use connection::{answer_within, client};
 pub use council::CouncilError;
@@ -83,7 +80,7 @@ pub(crate) struct Shared {
     pub(crate) limits: Limits,
     witness: Option<Arc<dyn Witness>>,
     board: Board,
-    greetings: Greetings,
+    pub(crate) greetings: Greetings,
     inquiries: Semaphore,
     /// Told when something is dirty for a peer; only of peers that have a task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
@@ -103,7 +100,7 @@ impl Shared {
 /// A running driver. Cheap to clone; all clones are one driver.
 #[derive(Clone)]
 pub struct Handle {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     cancel: CancellationToken,
     supervisor: Arc<Mutex<Option<JoinHandle<()>>>>,
 }
@@ -148,10 +145,6 @@ pub fn start(options: Options) -> Handle {
 }
 
 impl Handle {
-    pub(crate) fn shared(&self) -> &Shared {
-        &self.shared
-    }
-
     /// Something became dirty for `peer` ([`kms_domain::Effect::Ship`]). A hint: what is dirty is found without it,
     /// only later.
     pub fn wake(&self, peer: &RegionName) {

@@ -34,7 +34,7 @@ impl Handle {
         mut request: HandOnRequest,
         repeatable: bool,
     ) -> Result<HandOnResponse, ReplicationError> {
-        let shared = self.shared();
+        let shared = &self.shared;
         let state = shared.region.state();
         let mut last = ReplicationError::Dial("the region is not paired with this one".to_owned());
         let (Some(peer), Some(own)) = (state.peer(region), state.region()) else {

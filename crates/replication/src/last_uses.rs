@@ -28,7 +28,7 @@ impl Handle {
         region: &RegionName,
         uses: &[LastUse],
     ) -> Result<(), ReplicationError> {
-        let shared = self.shared();
+        let shared = &self.shared;
         let state = shared.region.state();
         let mut last_error = ReplicationError::Dial("the region is not paired with this one".to_owned());
         let (Some(peer), Some(own)) = (state.peer(region), state.region()) else {

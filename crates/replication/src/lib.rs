@@ -17,6 +17,7 @@ mod driver;
 mod error;
 mod frame;
 mod hand_on;
+mod key_name;
 mod key_ring;
 mod last_uses;
 mod limits;
@@ -33,7 +34,7 @@ mod tests;
 pub use calling_region::CallingRegion;
 pub use dial::{DialError, DialRegion};
 pub use driver::{
-    Clock, CouncilError, Failure, Greeting, GreetingAnswer, Handle, Options, Outlook, PeerStatus, start,
+    Clock, CouncilError, Failure, Greeting, GreetingAnswer, Handle, Options, PeerStatus, start,
 };
 pub use error::ReplicationError;
 pub use hand_on::AnswerHandedOn;
@@ -41,5 +42,6 @@ pub use key_ring::{KeyRing, KeyRingError};
 pub use limits::{Limits, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, RESPONSE_BYTES_MAX};
 pub use local_region::{Later, LocalRegion, Outcome};
 pub use receiver::{Receiver, ReceiverOptions, receiver};
+pub use recovery::preview::Outlook;
 pub use reseal::{life_of_peer, life_of_region};
 pub use witness::Witness;

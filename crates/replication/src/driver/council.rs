@@ -12,7 +12,7 @@ use kms_domain::council::{
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
-use kms_raft::{decode_council_answer, decode_resolution, encode_motion};
+use kms_raft::{decode_council_answer, decode_resolution, encode_motion, encode_resolution};
 use pb::council_request::{Ask, Poll, Question};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -93,9 +93,7 @@ impl Handle {
             }
         }
     }
-}
 
-impl Handle {
     /// Takes over what another region has decided, instead of what this one has: an operator here has chosen that side.
     ///
     /// # Errors
@@ -113,6 +111,29 @@ impl Handle {
         let resolutions = all.into_iter().skip_while(is_known).collect();
         let command = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));
         propose(shared, command, deadline).await.map(drop)
+    }
+
+    /// Tells the other members what has been decided, so that they need not find out by themselves.
+    pub async fn spread_newest_resolution(&self) {
+        let state = self.shared.region.state();
+        let Some(newest) = state.newest_resolution() else {
+            return;
+        };
+        let mut telling = JoinSet::new();
+        let is_up = |member: &&CouncilMember| !newest.motion.leaves_out(&member.region);
+        for member in newest.motion.members.iter().filter(is_up) {
+            let (shared, member) = (Arc::clone(&self.shared), member.clone());
+            let (state, newest) = (Arc::clone(&state), Arc::clone(newest));
+            telling.spawn(async move { tell(&shared, &state, &member, &newest).await });
+        }
+        telling.join_all().await;
+    }
+}
+
+async fn tell(shared: &Shared, state: &State, member: &CouncilMember, resolution: &Resolution) {
+    let question = Question::Decided(encode_resolution(resolution));
+    if let Err(error) = call(shared, state, member, question).await {
+        tracing::debug!(peer = %member.region, %error, "a region is not told of a resolution");
     }
 }
 
@@ -380,7 +401,7 @@ async fn ask_peer(
 
 /// Asks the pinned endpoints of a member in turn until one answers. A region that was made anew is none: it remembers nothing
 /// of what it has promised.
-pub(super) async fn call(
+pub(crate) async fn call(
     shared: &Shared,
     state: &State,
     member: &CouncilMember,
@@ -409,7 +430,7 @@ pub(super) async fn call(
 }
 
 /// What the state machine answers to one of this region's own commands.
-pub(super) async fn propose(
+pub(crate) async fn propose(
     shared: &Shared,
     command: Command,
     deadline: Instant,

@@ -99,12 +99,12 @@ struct Contact {
 
 /// What is known of all regions that this node greets.
 #[derive(Debug, Default)]
-pub(super) struct Greetings {
+pub(crate) struct Greetings {
     regions: Mutex<BTreeMap<RegionName, Contact>>,
 }
 
 impl Greetings {
-    pub(super) fn of(&self, region: &RegionName) -> Option<Greeting> {
+    pub(crate) fn of(&self, region: &RegionName) -> Option<Greeting> {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         regions.get(region).map(|known| Greeting {
             heard_at: known.heard_at,

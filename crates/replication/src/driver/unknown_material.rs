@@ -9,7 +9,7 @@ use kms_proto::internal::replication::v1 as pb;
 use tokio::task::JoinSet;
 
 use super::Handle;
-use crate::recovery::claims::name_of;
+use crate::key_name::name_of;
 
 /// Such questions of one node at a time: whoever sends damaged ciphertexts must not keep other regions from taking shipments.
 pub(super) const INQUIRIES_AT_ONCE_MAX: usize = 2;

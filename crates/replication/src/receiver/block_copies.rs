@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::{Admitted, Receiver};
 use crate::block_copy::{decode_copy, encode_copy};
-use crate::driver::Seen;
+use crate::recovery::peer_log_positions::Seen;
 use crate::recovery::rollback_detection::Reach;
 
 impl Receiver {

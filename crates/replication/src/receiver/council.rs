@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{Admitted, Receiver};
-use crate::driver::{key_of, name_of};
+use crate::key_name::{key_of, name_of};
 use crate::key_ring::KeyRing;
 
 /// Resolutions in one answer. The longest, of 33 members, has less than 8 KiB.

@@ -11,7 +11,7 @@ use tonic::{Request, Status};
 
 use super::Receiver;
 use crate::calling_region::pinned_region;
-use crate::driver::key_of;
+use crate::key_name::key_of;
 use crate::recovery::rollback_detection::{Reach, note_doubt, witness_of};
 
 impl Receiver {

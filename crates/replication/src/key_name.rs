@@ -1,0 +1,21 @@
+//! Converts key names to and from their form in replication messages.
+
+use kms_domain::key::KeyName;
+use kms_proto::internal::replication::v1 as pb;
+
+/// A key as regions name it to each other.
+pub(crate) fn name_of(key: &KeyName) -> pb::KeyOfAccount {
+    pb::KeyOfAccount {
+        account: key.account.to_string(),
+        key_id: key.key_id.to_string(),
+    }
+}
+
+/// The key that is named, if it is one.
+pub(crate) fn key_of(name: Option<&pb::KeyOfAccount>) -> Option<KeyName> {
+    let name = name?;
+    Some(KeyName {
+        account: name.account.parse().ok()?,
+        key_id: name.key_id.parse().ok()?,
+    })
+}

@@ -1,0 +1,52 @@
+//! Lifts the fence of a restored region once its peers have sent everything that it missed.
+
+use kms_domain::command::LiftFence;
+use kms_domain::vocabulary::RegionName;
+use kms_domain::{Command, State};
+use tokio::time::Instant;
+
+use crate::driver::council::propose;
+use crate::driver::{GreetingAnswer, Handle, Shared};
+
+/// A region that was restored serves again once every other one has told it all.
+pub(super) async fn lift_fence(shared: &Shared, state: &State) {
+    let Some(region) = state.region().filter(|region| region.fenced) else {
+        return;
+    };
+    if state.awaits().is_some() || !silent_about(shared, state).is_empty() {
+        return;
+    }
+    let deadline = Instant::now() + shared.limits.region_timeout;
+    let command = Command::LiftFence(LiftFence { alone: false });
+    match propose(shared, command, deadline).await {
+        Ok(_) => {
+            tracing::info!(region = %region.name, "the region has heard what it missed, and serves again")
+        }
+        Err(error) => tracing::warn!(%error, "the region stays fenced"),
+    }
+}
+
+/// Regions that have not told this one all that they hold.
+fn silent_about(shared: &Shared, state: &State) -> Vec<RegionName> {
+    let newest = state.newest_resolution().map_or(0, |newest| newest.number);
+    let has_told = |region: &RegionName| {
+        let greeting = shared
+            .greetings
+            .of(region)
+            .filter(|greeting| greeting.problem.is_none());
+        let told = greeting.and_then(|greeting| greeting.answer);
+        let is_up_to_date =
+            |told: &GreetingAnswer| told.newest_resolution == newest || !state.is_member(region);
+        told.is_some_and(|told| is_up_to_date(&told) && told.untold == Some(0) && !told.has_former_blocks)
+    };
+    let peers = state.peers().map(|peer| &peer.name);
+    let others = peers.filter(|region| !state.is_away(region) && !has_told(region));
+    others.cloned().collect()
+}
+
+impl Handle {
+    /// Regions that have not told this one, which was restored, all that they hold.
+    pub fn silent_about_the_past(&self) -> Vec<RegionName> {
+        silent_about(&self.shared, &self.shared.region.state())
+    }
+}

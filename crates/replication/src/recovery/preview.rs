@@ -1,0 +1,105 @@
+//! Previews a failover: which region would become the primary of each key if some regions were lost.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kms_domain::State;
+use kms_domain::council::CouncilMember;
+use kms_domain::key::KeyName;
+use kms_domain::vocabulary::RegionName;
+use kms_proto::internal::replication::v1 as pb;
+use pb::council_request::{Question, Survey};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::driver::council::{CouncilError, call};
+use crate::driver::{Handle, Shared};
+use crate::key_name::{key_of, name_of};
+
+/// Who would take the primary role of each key of lost regions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Outlook {
+    /// By key, the regions that have a copy, and whether its state allows it the role.
+    pub copies: BTreeMap<KeyName, BTreeMap<RegionName, bool>>,
+    /// Members that have not answered.
+    pub silent: Vec<RegionName>,
+}
+
+impl Outlook {
+    /// Who takes the role of a key, if somebody does; `order` is that of succession.
+    pub fn successor<'a>(&self, key: &KeyName, order: &'a [RegionName]) -> Option<&'a RegionName> {
+        let copies = self.copies.get(key)?;
+        order.iter().find(|region| copies.get(*region) == Some(&true))
+    }
+}
+
+impl Handle {
+    /// Asks all members that are not lost which copies would have no primary without these regions, and which have none now.
+    ///
+    /// # Errors
+    /// When this region does not answer itself.
+    pub async fn outlook(&self, lost: &[RegionName], deadline: Instant) -> Result<Outlook, CouncilError> {
+        let state = self.shared.region.read(deadline).await;
+        let state = state.map_err(|error| CouncilError::TooFewVotes(error.to_string()))?;
+        let own = state.region().map(|region| region.name.clone());
+        let mut outlook = Outlook::default();
+        let mut asking = JoinSet::new();
+        let is_up =
+            |member: &&CouncilMember| !lost.contains(&member.region) && !state.is_away(&member.region);
+        for member in state.council().iter().filter(is_up).cloned() {
+            if Some(&member.region) == own.as_ref() {
+                for (key, takes) in state.orphans_without(lost, None) {
+                    let copies = outlook.copies.entry(key).or_default();
+                    copies.insert(member.region.clone(), takes);
+                }
+                continue;
+            }
+            let (shared, state, lost) = (Arc::clone(&self.shared), Arc::clone(&state), lost.to_vec());
+            asking.spawn(async move {
+                let copies = survey(&shared, &state, &member, &lost).await;
+                (member.region, copies)
+            });
+        }
+        while let Some(Ok((region, copies))) = asking.join_next().await {
+            match copies {
+                Ok(copies) => {
+                    for (key, takes) in copies {
+                        let copies = outlook.copies.entry(key).or_default();
+                        copies.insert(region.clone(), takes);
+                    }
+                }
+                Err(_) => outlook.silent.push(region),
+            }
+        }
+        outlook.silent.sort();
+        Ok(outlook)
+    }
+}
+
+/// All pages of a member's answer.
+async fn survey(
+    shared: &Shared,
+    state: &State,
+    member: &CouncilMember,
+    lost: &[RegionName],
+) -> Result<Vec<(KeyName, bool)>, String> {
+    let mut copies: Vec<(KeyName, bool)> = Vec::new();
+    loop {
+        let question = Question::Survey(Survey {
+            lost: lost.iter().map(ToString::to_string).collect(),
+            after: copies.last().map(|(key, _)| name_of(key)),
+        });
+        let answer = call(shared, state, member, question).await;
+        let page = answer.map_err(|error| error.to_string())?.copies;
+        if page.is_empty() {
+            return Ok(copies);
+        }
+        for copy in page {
+            let key = key_of(copy.key.as_ref()).ok_or("an answer names no key")?;
+            if copies.last().is_some_and(|(last, _)| *last >= key) {
+                return Err("an answer is not in order".to_owned());
+            }
+            copies.push((key, copy.takes_role));
+        }
+    }
+}
