@@ -1,7 +1,12 @@
 //! The command line: the tree of commands.
 
+mod groups;
+#[cfg(test)]
+mod reference;
+
 use clap::{Parser, Subcommand};
 
+use self::groups::{GROUPS, GroupedHelp};
 use crate::commands::access_keys::AccessKeysCommand;
 use crate::commands::accounts::AccountsCommand;
 use crate::commands::aliases::AliasesCommand;
@@ -45,6 +50,7 @@ use crate::options::Options;
 /// The command line of Concord KMS.
 #[derive(Debug, Parser)]
 #[command(name = "kmsctl", version, about, after_help = exit_code::HELP, max_term_width = 110)]
+#[command(grouped_help = GROUPS)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) options: Options,
@@ -269,6 +275,8 @@ mod tests {
             "disaster promote --lost us-east-1 --lost sa-east-1 --dry-run --keys --to eu-west-1 --expect 6",
             "disaster promote --lost us-east-1 --reason x --although-it-answers --yes",
             "disaster status",
+            "disaster failover --lost us-east-1 --to eu-west-1",
+            "disaster failback us-east-1 --yes",
             "replication status K",
             "keys create --replica eu-west-1 --replica sa-east-1 --description x",
             "blocks add AKIAAAAAAAAAAAAAAAAA --reason x",

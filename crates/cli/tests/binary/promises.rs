@@ -4,7 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
-use kms_proto::admin::v1::{DismissFromCouncilRequest, PromoteAfterLossRequest, SettleUndoneChangesRequest};
+use kms_proto::admin::v1::{
+    DismissFromCouncilRequest, GiveBackKeysRequest, PromoteAfterLossRequest, SettleUndoneChangesRequest,
+};
 use kms_proto::kms::v1::{GetKeyLastUsageRequest, PutKeyPolicyRequest};
 use serde_json::{Value, json};
 use tonic::Code;
@@ -390,6 +392,46 @@ fn a_promotion_after_a_loss_is_asked_for_and_told() {
         status.contains("INC-4211") && status.contains("us-east-1"),
         "{status}"
     );
+}
+
+#[test]
+fn failover_and_failback_are_visible_aliases() {
+    let (regions, node) = one_node(Behaviour::Serve);
+    let run = |line: &str| regions.kmsctl(&line.split(' ').collect::<Vec<_>>(), b"");
+
+    let failover = run("disaster failover --lost us-east-1 --to eu-west-1 --yes");
+    let sent: PromoteAfterLossRequest = node.last_request("promote_after_loss");
+    assert_eq!(sent.lost, ["us-east-1"]);
+    assert_eq!((sent.successor(), sent.readmits), ("eu-west-1", false));
+    assert_eq!(
+        failover,
+        run("disaster promote --lost us-east-1 --to eu-west-1 --yes")
+    );
+
+    let failback = run("disaster failback us-east-1 --yes");
+    let sent: GiveBackKeysRequest = node.last_request("give_back_keys");
+    assert_eq!(sent.region, "us-east-1");
+    assert_eq!(failback, run("disaster give-back us-east-1 --yes"));
+
+    let help = stdout(&run("disaster --help"));
+    assert!(
+        help.contains(": failover]") && help.contains(": failback]"),
+        "{help}"
+    );
+}
+
+#[test]
+fn completions_and_man_pages_cover_the_commands() {
+    let regions = Regions::new();
+    let script = stdout(&regions.kmsctl(&["completions", "bash"], b""));
+    for word in ["access-keys", "give-back", "failover", "failback"] {
+        assert!(script.contains(word), "{word}");
+    }
+    assert_eq!(code(&regions.kmsctl(&["man-pages", "."], b"")), 0);
+    for (page, text) in [("kmsctl.1", "disaster"), ("kmsctl-disaster-promote.1", "lost")] {
+        let content = fs::read_to_string(regions.folder().join(page)).unwrap();
+        assert!(content.contains(text), "{page}");
+    }
 }
 
 #[test]

@@ -28,6 +28,7 @@ pub(crate) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
 #[derive(Debug, Subcommand)]
 pub(crate) enum DisasterCommand {
     /// Give the primary roles of lost regions to others, by a majority of the council
+    #[command(visible_alias = "failover")]
     Promote(Promote),
     /// Take a region back that was restored from a backup, and tell it what it has missed. Pair it anew with every region before
     Readmit(Readmit),
@@ -50,6 +51,7 @@ pub(crate) enum DisasterCommand {
     /// Let undone changes go
     Discard(Discard),
     /// Move the primary roles back that came here when another region was lost
+    #[command(visible_alias = "failback")]
     GiveBack(GiveBack),
     /// Try it while all is well: a real promotion, the return, and the keys given back; says how long each took
     Drill(Drill),
