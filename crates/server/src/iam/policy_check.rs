@@ -67,8 +67,7 @@ pub(super) async fn of_account(iam: &Iam) -> Result<Answer, OperationError> {
                 Holder::Key(key_id) => of_key(&checker, iam, asked, key_id),
             },
         )?;
-        let answer = Answer::one("Findings", findings.concat()).with("IsTruncated", marker.is_some());
-        Ok(answer.with_some("Marker", marker))
+        Ok(Answer::one("Findings", findings.concat()).with_marker(marker))
     };
     iam.service.look(&iam.call, check).await
 }

@@ -3,7 +3,7 @@
 //! Whoever manages providers says which address is asked. So nodes ask only hosts that their configuration names, by TLS, and follow
 //! nobody elsewhere.
 
-use super::key_set::{verification_keys, without_byte_order_mark};
+use super::key_set::{parse_json, verification_keys};
 use crate::config::WebIdentity;
 use bytes::Bytes;
 use http::header::{ACCEPT, HOST, USER_AGENT};
@@ -75,10 +75,9 @@ impl Fetcher {
                 address.trim_end_matches('/')
             );
             let discovered = self.get(&place).await?;
-            let Discovered { issuer, jwks_uri } =
-                serde_json::from_slice(without_byte_order_mark(&discovered)).map_err(|_| {
-                    format!("{place} is not a JSON object with the members issuer and jwks_uri")
-                })?;
+            let Discovered { issuer, jwks_uri } = parse_json(&discovered).ok_or_else(|| {
+                format!("{place} is not a JSON object with the members issuer and jwks_uri")
+            })?;
             // OpenID Connect Discovery 1.0, section 4.3.
             if issuer.strip_prefix("https://") != Some(address) {
                 let issuer: String = issuer.chars().take(256).collect();

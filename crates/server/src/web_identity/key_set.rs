@@ -3,6 +3,7 @@
 use super::TokenRefused;
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, JwkSet, KeyOperations, PublicKeyUse};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Reads a key set that a provider published, and keeps the public keys that can verify a token. The result
@@ -13,7 +14,7 @@ pub(super) fn verification_keys(document: &[u8]) -> Option<JwkSet> {
         keys: Vec<Value>,
     }
     // One key of an unknown type must not hide the others (RFC 7517, section 5).
-    let listed: Listed = serde_json::from_slice(without_byte_order_mark(document)).ok()?;
+    let listed: Listed = parse_json(document)?;
     let keys = listed
         .keys
         .into_iter()
@@ -23,9 +24,10 @@ pub(super) fn verification_keys(document: &[u8]) -> Option<JwkSet> {
     })
 }
 
-/// Editors on Windows add one, and some issuers are static files. RFC 8259 lets a parser ignore it.
-pub(super) fn without_byte_order_mark(document: &[u8]) -> &[u8] {
-    document.strip_prefix("\u{feff}".as_bytes()).unwrap_or(document)
+/// Parses a provider's JSON document. A byte-order mark is ignored, as RFC 8259 permits: some issuers are
+/// static files, and editors on Windows add one.
+pub(super) fn parse_json<T: DeserializeOwned>(document: &[u8]) -> Option<T> {
+    serde_json::from_str(&kms_text::decode(document).ok()?).ok()
 }
 
 fn verifies_signatures(key: &Jwk) -> bool {

@@ -2,6 +2,7 @@
 
 use crate::errors::OperationError;
 use crate::iam::Form;
+use crate::service::validation::{ECHO_CHARS_MAX, constraint, text_within};
 use kms_domain::KmsError;
 
 const ROLE_ARN_CHARS: (usize, usize) = (20, 2_048);
@@ -10,9 +11,6 @@ pub(super) const SOURCE_IDENTITY_CHARS: (usize, usize) = (2, 256);
 
 const MINIMUM_TOKEN_SIZE: &str = "MinimumSessionTokenSize";
 const MINIMUM_TOKEN_SIZE_MAX: usize = 4_096;
-
-/// The most characters of a caller's text that an error message repeats.
-const ECHO_CHARS_MAX: usize = 256;
 
 /// The parameters that an operation reads. `N` stands for the position in a list.
 fn parameters_of(operation: &str) -> &'static [&'static str] {
@@ -84,7 +82,7 @@ pub(crate) fn check_sts_parameters(operation: &str, form: &Form) -> Result<(), O
 /// A validation error if it is missing or malformed.
 pub(crate) fn role_arn(form: &Form) -> Result<&str, OperationError> {
     let arn = form.required("RoleArn")?;
-    check_length("roleArn", arn, ROLE_ARN_CHARS)?;
+    text_within("roleArn", arn, ROLE_ARN_CHARS.0, ROLE_ARN_CHARS.1)?;
     match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
         ["arn", partition, service, _, _, resource] if ![partition, service, resource].contains(&"") => {
             Ok(arn)
@@ -94,18 +92,18 @@ pub(crate) fn role_arn(form: &Form) -> Result<&str, OperationError> {
 }
 
 /// Checks a session name or a source identity.
-pub(super) fn check_name(member: &str, name: &str, chars: (usize, usize)) -> Result<(), KmsError> {
+pub(super) fn check_name(member: &str, name: &str, (min, max): (usize, usize)) -> Result<(), KmsError> {
     if !name
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte))
     {
-        return Err(violation(
+        return Err(constraint(
             member,
             name,
-            r"satisfy regular expression pattern: [\w+=,.@-]*",
+            r"Member must satisfy regular expression pattern: [\w+=,.@-]*",
         ));
     }
-    check_length(member, name, chars)
+    text_within(member, name, min, max)
 }
 
 /// Reads the size, in characters, to which the session token must be padded.
@@ -115,25 +113,9 @@ pub(super) fn minimum_token_size(form: &Form) -> Result<usize, KmsError> {
     };
     let size = text.parse().ok().filter(|size| *size <= MINIMUM_TOKEN_SIZE_MAX);
     size.ok_or_else(|| {
-        let constraint = format!("have value between 0 and {MINIMUM_TOKEN_SIZE_MAX}");
-        violation("minimumSessionTokenSize", text, &constraint)
+        let range = format!("Member must have value between 0 and {MINIMUM_TOKEN_SIZE_MAX}");
+        constraint("minimumSessionTokenSize", text, &range)
     })
-}
-
-fn check_length(member: &str, value: &str, (min, max): (usize, usize)) -> Result<(), KmsError> {
-    let constraint = match value.chars().count() {
-        length if length < min => format!("have length greater than or equal to {min}"),
-        length if length > max => format!("have length less than or equal to {max}"),
-        _ => return Ok(()),
-    };
-    Err(violation(member, value, &constraint))
-}
-
-fn violation(member: &str, value: &str, constraint: &str) -> KmsError {
-    KmsError::Validation(format!(
-        "1 validation error detected: Value '{}' at '{member}' failed to satisfy constraint: Member must {constraint}",
-        echo(value)
-    ))
 }
 
 fn echo(text: &str) -> String {
