@@ -1,0 +1,269 @@
+//! Which signatures are accepted, and the error for each way in which a signature can be wrong.
+
+use super::*;
+
+#[tokio::test]
+async fn what_an_sdk_signs_is_accepted_in_both_protocols() {
+    assert_eq!(told(describe_key().sign().verified().await), "accepted");
+    assert_eq!(told(get_caller_identity().sign().verified().await), "accepted");
+    // As the JavaScript SDK signs: every header, the body's hash among them.
+    let mut all = describe_key();
+    all.set("x-amz-content-sha256", &hex(&Sha256::digest(KMS_BODY)));
+    all.set("amz-sdk-invocation-id", "8e6ba9c9-5b0d-4b23-b0a3-7d7c7a0c2b11");
+    all.signed = vec![
+        "amz-sdk-invocation-id",
+        "content-type",
+        "host",
+        "user-agent",
+        "x-amz-content-sha256",
+        "x-amz-date",
+        "x-amz-target",
+    ];
+    assert_eq!(told(all.sign().verified().await), "accepted");
+}
+
+#[tokio::test]
+async fn over_http_2_the_authority_is_what_was_signed_as_host() {
+    let mut http2 = describe_key().sign();
+    http2.parts.headers.remove("host");
+    http2.parts.uri = Uri::from_static("https://127.0.0.1:7106/");
+    assert_eq!(told(http2.verified().await), "accepted");
+    let mut elsewhere = describe_key().sign();
+    elsewhere.parts.headers.remove("host");
+    elsewhere.parts.uri = Uri::from_static("https://127.0.0.1:7206/");
+    assert_eq!(told(elsewhere.verified().await), MISMATCH);
+}
+
+type Alteration = (&'static str, fn(&mut Arrived), &'static str);
+
+#[tokio::test]
+async fn a_request_altered_after_it_was_signed_is_refused_by_what_is_wrong_with_it() {
+    let alterations: [Alteration; 19] = [
+        (
+            "method",
+            |r| r.parts.method = Method::PUT,
+            "UnknownOperationException: The method is POST.",
+        ),
+        (
+            "path",
+            |r| r.parts.uri = Uri::from_static("/x"),
+            "UnknownOperationException: The path is /.",
+        ),
+        (
+            "query",
+            |r| r.parts.uri = Uri::from_static("/?a=b"),
+            "UnknownOperationException: There is no query.",
+        ),
+        ("body", |r| r.body = Bytes::from_static(b"{}"), MISMATCH),
+        (
+            "target",
+            |r| r.set("x-amz-target", "TrentService.ScheduleKeyDeletion"),
+            MISMATCH,
+        ),
+        ("host", |r| r.set("host", "127.0.0.1:7206"), MISMATCH),
+        ("content type", |r| r.set("content-type", "text/plain"), MISMATCH),
+        ("date", |r| r.set("x-amz-date", "20150830T123601Z"), MISMATCH),
+        (
+            "another day",
+            |r| r.set("x-amz-date", "20150829T123600Z"),
+            "InvalidSignatureException: Signature expired: 20150829T123600Z is now earlier than 20150830T123100Z \
+             (20150830T123600Z - 5 min.)",
+        ),
+        (
+            "no date",
+            |r| drop(r.parts.headers.remove("x-amz-date")),
+            "IncompleteSignatureException: Authorization header requires existence of a 'X-Amz-Date' header.",
+        ),
+        (
+            "two dates",
+            |r| r.add("x-amz-date", "20150830T123600Z"),
+            "IncompleteSignatureException: The request has more than one 'x-amz-date' header.",
+        ),
+        (
+            "two targets",
+            |r| r.add("x-amz-target", "TrentService.DescribeKey"),
+            "IncompleteSignatureException: The request has more than one 'x-amz-target' header.",
+        ),
+        (
+            "two hosts",
+            |r| r.add("host", "127.0.0.1:7106"),
+            "IncompleteSignatureException: The request has more than one 'host' header.",
+        ),
+        (
+            "no host",
+            |r| drop(r.parts.headers.remove("host")),
+            "IncompleteSignatureException: The request has no 'Host' header.",
+        ),
+        (
+            "two authorizations",
+            |r| r.add("authorization", &r.authorization()),
+            "IncompleteSignatureException: The request has more than one 'authorization' header.",
+        ),
+        (
+            "no authorization",
+            |r| drop(r.parts.headers.remove("authorization")),
+            "MissingAuthenticationTokenException: Missing Authentication Token",
+        ),
+        (
+            "no target",
+            |r| drop(r.parts.headers.remove("x-amz-target")),
+            MISMATCH,
+        ),
+        (
+            "an unsigned x-amz header",
+            |r| r.set("x-amz-user-agent", "x"),
+            "InvalidSignatureException: 'x-amz-user-agent' must be a 'SignedHeader' in the AWS Authorization.",
+        ),
+        (
+            "a session token",
+            |r| r.set("x-amz-security-token", "x"),
+            "UnrecognizedClientException: The security token included in the request is invalid.",
+        ),
+    ];
+    for (part, alter, expected) in alterations {
+        let mut request = describe_key().sign();
+        alter(&mut request);
+        assert_eq!(told(request.verified().await), expected, "{part}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_signed_for_another_place_time_or_key_is_refused() {
+    let cases: [(&str, Signing, &str); 8] = [
+        (
+            "another region",
+            describe_key().with(|s| s.region = "eu-west-1"),
+            "InvalidSignatureException: Credential should be scoped to a valid region, not 'eu-west-1'.",
+        ),
+        (
+            "another service",
+            describe_key().with(|s| s.service = "s3"),
+            "InvalidSignatureException: Credential should be scoped to correct service: 'kms'.",
+        ),
+        (
+            "the other protocol's service",
+            get_caller_identity().with(|s| s.service = "kms"),
+            "InvalidSignatureException: Credential should be scoped to correct service: 'sts'.",
+        ),
+        (
+            "another day in the scope",
+            describe_key().with(|s| s.scope_date = "20150829"),
+            "InvalidSignatureException: Date in Credential scope does not match YYYYMMDD from ISO-8601 version of date \
+             from HTTP: '20150829' != '20150830', from '20150830T123600Z'.",
+        ),
+        (
+            "another secret",
+            describe_key().with(|s| s.secret = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEX"),
+            MISMATCH,
+        ),
+        (
+            "an unknown key",
+            describe_key().with(|s| s.access_key = "AKIAIOSFODNN7EXAMPLF"),
+            "UnrecognizedClientException: The security token included in the request is invalid.",
+        ),
+        (
+            "a session's key",
+            describe_key().with(|s| s.access_key = "ASIAIOSFODNN7EXAMPLE"),
+            "UnrecognizedClientException: The security token included in the request is invalid.",
+        ),
+        (
+            "a session token that is signed",
+            describe_key().with(|s| {
+                s.set("x-amz-security-token", "t");
+                s.signed = vec![
+                    "content-type",
+                    "host",
+                    "x-amz-date",
+                    "x-amz-security-token",
+                    "x-amz-target",
+                ];
+            }),
+            "UnrecognizedClientException: The security token included in the request is invalid.",
+        ),
+    ];
+    for (part, signing, expected) in cases {
+        assert_eq!(told(signing.sign().verified().await), expected, "{part}");
+    }
+}
+
+#[tokio::test]
+async fn a_signature_that_leaves_out_what_it_must_cover_is_refused_although_it_is_right() {
+    for (left_out, signed) in [
+        ("x-amz-target", vec!["content-type", "host", "x-amz-date"]),
+        ("x-amz-date", vec!["content-type", "host", "x-amz-target"]),
+        ("content-type", vec!["host", "x-amz-date", "x-amz-target"]),
+    ] {
+        let signing = describe_key().with(|s| s.signed = signed);
+        assert_eq!(
+            told(signing.sign().verified().await),
+            format!(
+                "InvalidSignatureException: '{left_out}' must be a 'SignedHeader' in the AWS Authorization."
+            )
+        );
+    }
+    let signing = describe_key().with(|s| s.signed.retain(|name| *name != "host"));
+    assert_eq!(
+        told(signing.sign().verified().await),
+        "InvalidSignatureException: 'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization."
+    );
+}
+
+#[tokio::test]
+async fn an_unsigned_body_is_refused() {
+    let refused = "InvalidSignatureException: The 'x-amz-content-sha256' header is not the SHA-256 of the request's body.";
+    for payload in ["UNSIGNED-PAYLOAD", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"] {
+        let signing = describe_key().with(|s| {
+            s.set("x-amz-content-sha256", payload);
+            s.payload = Some(payload);
+            s.signed = vec![
+                "content-type",
+                "host",
+                "x-amz-content-sha256",
+                "x-amz-date",
+                "x-amz-target",
+            ];
+        });
+        assert_eq!(told(signing.sign().verified().await), refused);
+    }
+}
+
+#[tokio::test]
+async fn a_signature_is_good_for_five_minutes_either_way_by_the_nodes_clock() {
+    let five = 5 * MINUTE_MS;
+    for (late_ms, early) in [(0, false), (five, false), (five, true)] {
+        let now = if early {
+            VECTORS_AT.0 - late_ms
+        } else {
+            VECTORS_AT.0 + late_ms
+        };
+        let verified = describe_key().sign().verified_at(Timestamp(now)).await;
+        assert_eq!(told(verified), "accepted", "{late_ms} {early}");
+    }
+    let after = |now| describe_key().sign().verified_at(Timestamp(now));
+    assert_eq!(
+        told(after(VECTORS_AT.0 + five + 1_000).await),
+        "InvalidSignatureException: Signature expired: 20150830T123600Z is now earlier than 20150830T123601Z \
+         (20150830T124101Z - 5 min.)"
+    );
+    assert_eq!(
+        told(after(VECTORS_AT.0 - five - 1_000).await),
+        "InvalidSignatureException: Signature not yet current: 20150830T123600Z is still later than 20150830T123559Z \
+         (20150830T123059Z + 5 min.)"
+    );
+    for absurd in [0, u64::MAX] {
+        assert!(told(after(absurd).await).starts_with("InvalidSignatureException"));
+    }
+}
+
+#[test]
+fn each_refusal_is_told_in_each_protocols_own_words() {
+    let mismatch = Refusal::Mismatch("x".to_owned());
+    assert_eq!(mismatch.in_json().code, "InvalidSignatureException");
+    assert_eq!(mismatch.in_xml().code, "SignatureDoesNotMatch");
+}
+
+/// The library tells the signature it expected at trace level; with this, no such call is compiled in.
+#[test]
+fn trace_calls_of_the_log_crate_are_compiled_out() {
+    assert!(log::STATIC_MAX_LEVEL <= log::LevelFilter::Debug);
+}
