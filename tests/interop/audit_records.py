@@ -108,6 +108,97 @@ def iam_and_sts():
     assert newest("CreateRole")["errorCode"] == "EntityAlreadyExistsException"
 
 
+def recorded(name):
+    """Returns the request parameters and the response elements of the newest such call."""
+    record = newest(name)
+    return record["requestParameters"], record["responseElements"]
+
+
+def assert_members(found, **types):
+    for name, kind in types.items():
+        assert type(found.get(name)) is kind, (name, found)
+
+
+def iam_members():
+    """The names and types are those of records captured from AWS."""
+    tags, recorded_tags = [{"Key": "K", "Value": "v"}], [{"key": "K", "value": "v"}]
+    document = policy(allow("kms:ListKeys"))
+    common = {"path": str, "arn": str, "createDate": str}
+
+    IAM.create_user(UserName="shaped", Path="/", Tags=tags)
+    request, response = recorded("CreateUser")
+    assert request == {"userName": "shaped", "path": "/", "tags": recorded_tags}, request
+    assert_members(response["user"], userName=str, userId=str, **common)
+
+    IAM.create_access_key(UserName="shaped")
+    key = recorded("CreateAccessKey")[1]["accessKey"]
+    assert set(key) == {"accessKeyId", "status", "userName", "createDate"}, key
+
+    # A document is plain text in a request, and percent-encoded in a response.
+    IAM.put_user_policy(UserName="shaped", PolicyName="p", PolicyDocument=document)
+    expected = {"userName": "shaped", "policyName": "p", "policyDocument": document}
+    assert recorded("PutUserPolicy") == (expected, None)
+
+    arn = IAM.create_policy(PolicyName="shaped", PolicyDocument=document)["Policy"]["Arn"]
+    request, response = recorded("CreatePolicy")
+    assert request == {"policyName": "shaped", "policyDocument": document}, request
+    assert_members(
+        response["policy"],
+        policyName=str,
+        policyId=str,
+        defaultVersionId=str,
+        attachmentCount=int,
+        permissionsBoundaryUsageCount=int,
+        isAttachable=bool,
+        updateDate=str,
+        **common,
+    )
+
+    IAM.attach_role_policy(RoleName="audited", PolicyArn=arn)
+    assert recorded("AttachRolePolicy") == ({"roleName": "audited", "policyArn": arn}, None)
+
+
+def sts_members():
+    STS.get_caller_identity()
+    assert recorded("GetCallerIdentity") == (None, None)
+
+    STS.get_session_token(DurationSeconds=900)
+    request, response = recorded("GetSessionToken")
+    assert request == {"durationSeconds": 900}, request
+    assert set(response["credentials"]) == {"accessKeyId", "expiration"}, response
+    device = f"arn:aws:iam::{ACCOUNT}:mfa/device"
+    refused("ValidationError", STS.get_session_token, SerialNumber=device, TokenCode="123456")
+    assert recorded("GetSessionToken") == ({"serialNumber": device}, None)
+
+    actions = ["sts:AssumeRole", "sts:TagSession"]
+    trust = policy({"Effect": "Allow", "Action": actions, "Principal": root(ACCOUNT)})
+    role = IAM.create_role(RoleName="chained", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    IAM.put_role_policy(RoleName="chained", PolicyName="p", PolicyDocument=policy(allow(actions)))
+    credentials = STS.assume_role(
+        RoleArn=role,
+        RoleSessionName="first",
+        Tags=[{"Key": "Team", "Value": "shop"}, {"Key": "Stage", "Value": "test"}],
+        TransitiveTagKeys=["Team"],
+    )["Credentials"]
+    request, response = recorded("AssumeRole")
+    assert request["transitiveTagKeys"] == ["Team"], request
+    assert "incomingTransitiveTags" not in request, request
+    assert_members(response["assumedRoleUser"], assumedRoleId=str, arn=str)
+    OWN.client(
+        "sts",
+        config=CLIENT,
+        aws_access_key_id=credentials["AccessKeyId"],
+        aws_secret_access_key=credentials["SecretAccessKey"],
+        aws_session_token=credentials["SessionToken"],
+    ).assume_role(RoleArn=role, RoleSessionName="second")
+    request, _ = recorded("AssumeRole")
+    assert request["incomingTransitiveTags"] == {"Team": "shop"}, request
+
+    absent = f"arn:aws:iam::{ACCOUNT}:role/absent"
+    refused("AccessDenied", STS.assume_role, RoleArn=absent, RoleSessionName="denied")
+    assert newest("AssumeRole")["errorCode"] == "AccessDenied"
+
+
 def deactivated_key():
     IAM.create_user(UserName="leaked")
     key = IAM.create_access_key(UserName="leaked")["AccessKey"]
@@ -160,5 +251,7 @@ def expiring_key():
 key_history()
 cross_account()
 iam_and_sts()
+iam_members()
+sts_members()
 deactivated_key()
 print(expiring_key())

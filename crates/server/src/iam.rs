@@ -35,7 +35,9 @@ mod users;
 pub(crate) use acting::{ACT_FOR_CALLER, make_key as make_service_key};
 pub(crate) use answer::Answer;
 pub(crate) use form::Form;
-pub(crate) use sessions::{WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn, sts_operation};
+pub(crate) use sessions::{
+    SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn, sts_operation,
+};
 
 use crate::errors::OperationError;
 use crate::service::{Call, Service};

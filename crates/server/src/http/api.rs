@@ -12,7 +12,9 @@ use super::refusal::Refusal;
 use super::sigv4::{self, Claim, Replays, Scoped, Signed};
 use super::{json, kms, query, request, sts};
 use crate::errors::OperationError;
-use crate::iam::{Form, Iam, IamOperation, begin_session, check_sts_parameters, sts_operation};
+use crate::iam::{
+    Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, sts_operation,
+};
 use crate::operations::caller_identity::GetCallerIdentity;
 use crate::service::answer::answer;
 use crate::service::call::{CALL_DURATION_MAX, REQUEST_ID_HEADER};
@@ -214,11 +216,16 @@ impl AwsApi {
                 if asked.action != sts::GET_CALLER_IDENTITY {
                     let operation = sts_operation(&asked.action)
                         .ok_or_else(|| query::unknown_action(protocol, asked.action.clone()))?;
+                    let request = SessionRequest::new(
+                        operation.0,
+                        Form::new(asked.parameters),
+                        &arrived.context.caller,
+                    );
                     let call = Ok(arrived.call(operation, None));
-                    let begin =
-                        async |call: Arc<Call<_>>, form| begin_session(&self.service, &call, &form).await;
-                    let begun =
-                        answer(&self.service.audit, call, Ok(Form::new(asked.parameters)), begin).await?;
+                    let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
+                        begin_session(&self.service, &call, &request.form).await
+                    };
+                    let begun = answer(&self.service.audit, call, Ok(request), begin).await?;
                     let xml = query::answer(protocol, &asked.action, &begun, request_id);
                     return Ok(Answered::Here(Bytes::from_owner(Zeroizing::new(
                         xml.into_bytes(),

@@ -65,6 +65,7 @@ const PARAMETERS: &[&str] = &[
     "RoleName",
     "RoleSessionName",
     "Scope",
+    "SerialNumber",
     "ServiceName",
     "SetAsDefault",
     "SignedRequest",

@@ -1,8 +1,10 @@
 //! STS: AssumeRole, AssumeRoleWithWebIdentity and GetSessionToken, which begin sessions.
 
 mod parameters;
+mod request;
 
 pub(crate) use parameters::{check_sts_parameters, role_arn};
+pub(crate) use request::SessionRequest;
 
 use super::acting::{ACT_FOR_CALLER, act_for_caller};
 use super::attached_policies::policy_with_arn;

@@ -7,7 +7,7 @@ use crate::http::query;
 use crate::http::refusal::Refusal;
 use crate::http::request;
 use crate::http::sigv4::Scoped;
-use crate::iam::{Form, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn};
+use crate::iam::{Form, SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn};
 use crate::service::Call;
 use crate::service::answer::answer;
 use crate::service::call::CALL_DURATION_MAX;
@@ -60,13 +60,16 @@ impl AwsApi {
                 .prove(token, account, &role, deadline)
                 .await?;
             let caller = Caller::WebIdentity(Arc::new(identity));
+            let request = SessionRequest::new(WITH_WEB_IDENTITY.0, form, &caller);
             let context = self
                 .service
                 .context(caller, (from, self.is_secure), user_agent(&parts.headers));
             let mut call = Call::new(WITH_WEB_IDENTITY, context, None, deadline);
             call.answer_id = Some(request_id.to_owned());
-            let begin = async |call: Arc<Call<_>>, form| begin_session(&self.service, &call, &form).await;
-            answer(&self.service.audit, Ok(call), Ok(form), begin).await
+            let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
+                begin_session(&self.service, &call, &request.form).await
+            };
+            answer(&self.service.audit, Ok(call), Ok(request), begin).await
         };
         let begun = assume.await;
         if begun.is_err() && !self.failed_tokens.allows_another(from.ip(), Instant::now()) {
