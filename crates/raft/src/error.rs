@@ -9,7 +9,7 @@ use crate::type_config::NodeId;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node does not lead, and the call asked not to be forwarded. Nothing was appended.
-    #[error("this node does not lead; leader: {leader:?}")]
+    #[error("this node is not the leader (known leader: {leader:?})")]
     NotLeader {
         /// The leader, if this node knows one.
         leader: Option<NodeId>,
@@ -53,7 +53,7 @@ pub enum ReadError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// Only the leader changes membership.
-    #[error("this node does not lead; leader: {leader:?}")]
+    #[error("this node is not the leader (known leader: {leader:?})")]
     NotLeader {
         /// The leader, if this node knows one.
         leader: Option<NodeId>,
@@ -79,7 +79,7 @@ pub enum MembershipError {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The settings contradict each other.
-    #[error("settings: {0}")]
+    #[error("invalid Raft settings: {0}")]
     Settings(String),
     /// The disk cannot serve this node any more, or not yet.
     #[error(transparent)]

@@ -272,13 +272,13 @@ impl Node {
         // What was acknowledged is durable already, so a core that hangs must not keep the process alive.
         match tokio::time::timeout(SHUTDOWN_TIMEOUT, self.inner.core.raft.shutdown()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the Raft core did not end cleanly"),
-            Err(_) => tracing::warn!("the Raft core did not end in time"),
+            Ok(Err(error)) => tracing::warn!(%error, "the Raft core did not shut down cleanly"),
+            Err(_) => tracing::warn!("timed out waiting for the Raft core to shut down"),
         }
         match tokio::time::timeout(SHUTDOWN_TIMEOUT, self.inner.disk.log().flush()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the log was not flushed at shutdown"),
-            Err(_) => tracing::warn!("the log was not flushed in time"),
+            Ok(Err(error)) => tracing::warn!(%error, "failed to flush the Raft log at shutdown"),
+            Err(_) => tracing::warn!("timed out flushing the Raft log at shutdown"),
         }
     }
 }

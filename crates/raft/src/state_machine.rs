@@ -165,8 +165,9 @@ impl StateMachine {
         let snapshots = self.snapshots.clone();
         let (info, (state, hash)) = blocking(move || {
             snapshot::keep(&snapshots, snapshot)?;
-            let reader = snapshot::open_current(&snapshots)?
-                .ok_or_else(|| StorageError::Corrupt("the installed snapshot is gone".to_owned()))?;
+            let reader = snapshot::open_current(&snapshots)?.ok_or_else(|| {
+                StorageError::Corrupt("the snapshot that was just installed is missing".to_owned())
+            })?;
             let info = reader.info().clone();
             Ok((info, snapshot::read_state(reader)?))
         })
@@ -174,7 +175,7 @@ impl StateMachine {
         let found = snapshot::meta_of(&info)?;
         if found.last_log_id != meta.last_log_id {
             let text = format!(
-                "snapshot up to {:?} was to be installed, not {:?}",
+                "expected to install a snapshot up to log id {:?}, but it ends at {:?}",
                 meta.last_log_id, found.last_log_id
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));

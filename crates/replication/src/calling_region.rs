@@ -25,5 +25,5 @@ pub(crate) fn pinned_region(state: &State, identity: &CallingRegion) -> Result<A
         .peer(&identity.region)
         .filter(|peer| peer.issuing_ca_spki_sha256 == identity.issuing_ca_spki_sha256)
         .cloned()
-        .ok_or_else(|| Status::permission_denied("this region is not paired with the caller's"))
+        .ok_or_else(|| Status::permission_denied("this region is not paired with the caller's region"))
 }

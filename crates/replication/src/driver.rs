@@ -198,7 +198,7 @@ impl Handle {
         if let Some(supervisor) = supervisor
             && let Err(error) = supervisor.await
         {
-            tracing::error!(%error, "the replication driver did not end cleanly");
+            tracing::error!(%error, "the replication driver did not shut down cleanly");
         }
     }
 }
@@ -265,7 +265,7 @@ async fn stop_all(shared: &Shared, running: &mut BTreeMap<RegionName, Running>) 
     }
     for (region, peer) in std::mem::take(running) {
         if let Err(error) = peer.task.await {
-            tracing::error!(%region, %error, "shipping to a region did not end cleanly");
+            tracing::error!(%region, %error, "a region's replication task did not shut down cleanly");
         }
     }
     shared

@@ -7,30 +7,30 @@ pub enum ReplicationError {
     #[error("a key of this region is not available: {0}")]
     KeyRing(String),
     /// There is no channel to the peer region.
-    #[error("no channel: {0}")]
+    #[error("cannot connect: {0}")]
     Dial(String),
     /// The peer region could not be called, or answered with an error of its own.
     #[error("the peer region did not answer: {0}")]
     Call(String),
     /// The peer region answered something that is no answer to what was sent.
-    #[error("the peer region's answer does not fit: {0}")]
+    #[error("invalid response from the peer region: {0}")]
     Answer(&'static str),
     /// What the peer region acknowledges would be gone when its newest disks are put back.
-    #[error("the peer region runs on old copies of its disks: nothing is shipped to it")]
+    #[error("the peer region was rolled back to old copies of its disks, so replication to it is paused")]
     OldCopy,
     /// This region did not read or write in time.
-    #[error("this region did not answer in time: {0}")]
+    #[error("a read or write in this region failed: {0}")]
     Region(String),
     /// A batch of shipments is malformed or over its limits.
     #[error("malformed batch: {0}")]
     Batch(&'static str),
     /// A shipment's signature is not the pinned region's over this shipment between these lives of these regions.
-    #[error("the shipment is not signed by the pinned region for this one")]
+    #[error("the shipment's signature is not valid for the paired source region and this region")]
     Signature,
     /// A peer's new HPKE key is malformed, out of its validity, or not signed by the pinned signing key.
-    #[error("the peer region's new HPKE key is not taken: {0}")]
+    #[error("rejected the peer region's new HPKE key: {0}")]
     SealingKey(String),
     /// A shipment does not decode.
-    #[error("the shipment does not decode: {0}")]
+    #[error("cannot decode the shipment: {0}")]
     Shipment(String),
 }

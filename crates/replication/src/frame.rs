@@ -43,7 +43,7 @@ impl Route {
         key: &RegionSigningKey,
     ) -> Result<(), CryptoError> {
         let length = u32::try_from(shipment.len())
-            .map_err(|_| CryptoError::Library("a shipment is shorter than 4 GiB"))?;
+            .map_err(|_| CryptoError::Library("a shipment must be shorter than 4 GiB"))?;
         let signature = key.sign(&self.signed_fields(shipment))?;
         batch.extend_from_slice(&length.to_be_bytes());
         batch.extend_from_slice(shipment);
@@ -148,11 +148,11 @@ pub(crate) fn split_batch(
     mut batch: &[u8],
     shipments_max: usize,
 ) -> Result<Vec<SignedShipment<'_>>, ReplicationError> {
-    const CUT: ReplicationError = ReplicationError::Batch("it ends within a shipment");
+    const CUT: ReplicationError = ReplicationError::Batch("a shipment is truncated");
     let mut shipments = Vec::new();
     while !batch.is_empty() {
         if shipments.len() == shipments_max {
-            return Err(ReplicationError::Batch("it holds too many shipments"));
+            return Err(ReplicationError::Batch("too many shipments"));
         }
         let (length, rest) = batch.split_first_chunk::<LENGTH_BYTES>().ok_or(CUT)?;
         let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| CUT)?;

@@ -78,8 +78,8 @@ pub(crate) fn proposal(
         })
     });
     let uses = uses.collect::<Option<_>>();
-    let uses =
-        uses.ok_or_else(|| Status::invalid_argument("a use names neither an access key nor a role"))?;
+    let uses = uses
+        .ok_or_else(|| Status::invalid_argument("a reported use names neither an access key nor a role"))?;
     Ok(Proposal {
         time: now,
         principal: None,

@@ -117,7 +117,7 @@ impl Receiver {
         let (cluster, from, to) = named(request.get_ref());
         if !route.is_named_by(cluster, from, to) {
             return Err(Status::failed_precondition(
-                "the request is not between the present lives of these two regions; pair them again",
+                "the request does not match the current incarnations of the two regions; pair them again",
             ));
         }
         if self
@@ -126,7 +126,7 @@ impl Receiver {
             .is_some_and(|driver| driver.is_old_copy(&peer))
         {
             let text = format!(
-                "{} runs on old copies of its disks: it has to be restored",
+                "{} was rolled back to old copies of its disks and must be restored",
                 peer.name
             );
             return Err(Status::failed_precondition(text));
@@ -136,7 +136,7 @@ impl Receiver {
 
     fn identity<T>(request: &Request<T>) -> Result<&CallingRegion, Status> {
         let identity = request.extensions().get::<CallingRegion>();
-        identity.ok_or_else(|| Status::unauthenticated("no identity was shown"))
+        identity.ok_or_else(|| Status::unauthenticated("the caller presented no region certificate"))
     }
 
     async fn confirmed_state(&self, deadline: Instant) -> Result<Arc<State>, Status> {
@@ -156,7 +156,7 @@ impl Receiver {
 
 fn place_in(places: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
     let place = places.try_acquire();
-    place.map_err(|_| Status::resource_exhausted("too many requests at once"))
+    place.map_err(|_| Status::resource_exhausted("too many concurrent replication requests"))
 }
 
 /// A request of an authenticated, pinned region that is meant for this one.
@@ -242,7 +242,8 @@ impl ReplicationInternal for Receiver {
         });
         admitted.await?;
         let handed_on = self.handed_on.as_ref();
-        let handed_on = handed_on.ok_or_else(|| Status::unimplemented("no AWS clients are served here"))?;
+        let handed_on =
+            handed_on.ok_or_else(|| Status::unimplemented("this node does not serve the AWS API"))?;
         Ok(Response::new(handed_on.answer(request.into_inner()).await))
     }
 

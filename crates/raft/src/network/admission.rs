@@ -96,7 +96,9 @@ impl Admission {
         caller: MustBe,
     ) -> Result<(), Status> {
         if self.local.is_superseded() {
-            return Err(Status::unavailable("this node's data folder is an old copy"));
+            return Err(Status::unavailable(
+                "this node has stopped because its data folder is an old copy",
+            ));
         }
         match message.header() {
             Some(header) => self.check(identity, header, caller).await,
@@ -110,7 +112,10 @@ impl Admission {
         let knows_members = membership.nodes().next().is_some();
         let is_member = membership.get_node(&identity.node_id).is_some();
         if identity.region != self.local.region() {
-            return denied(format!("region {:?} is not this region", identity.region));
+            return denied(format!(
+                "the caller is from a different region, {:?}",
+                identity.region
+            ));
         }
         if caller == MustBe::Member && knows_members && !is_member {
             return denied(format!(
@@ -128,10 +133,16 @@ impl Admission {
         caller: MustBe,
     ) -> Result<(), Status> {
         if identity.region != self.local.region() {
-            return Err(denied(format!("region {:?} is not this region", identity.region)));
+            return Err(denied(format!(
+                "the caller is from a different region, {:?}",
+                identity.region
+            )));
         }
         if identity.node_id != header.node_id {
-            return Err(denied(format!("the certificate names node {}", identity.node_id)));
+            return Err(denied(format!(
+                "the call is from node {}, but its certificate names node {}",
+                header.node_id, identity.node_id
+            )));
         }
         self.local
             .check_place(header, self.local.node_id())
@@ -145,7 +156,7 @@ impl Admission {
         }
         let checked = self.local.check_life(header, expected).await;
         checked.map(|_| ()).map_err(|error| {
-            tracing::warn!(peer = header.node_id, %error, "a peer is refused");
+            tracing::warn!(peer = header.node_id, %error, "rejected a call from a peer");
             match error.seen_boot_count {
                 Some(seen) => {
                     let details = self.local.life_refused(header, seen).encode_to_vec();
@@ -177,7 +188,7 @@ impl Admission {
         match stranger {
             Stranger::Member(store_id) => Ok(store_id),
             Stranger::Removed => {
-                let text = format!("node {node_id} is not a member any more: it was removed for good");
+                let text = format!("node {node_id} is not a member any more: it was permanently removed");
                 Err(self.refuse(Reason::Removed, text))
             }
             Stranger::Unknown => Err(self.refuse(Reason::Unknown, format!("node {node_id} is not a member"))),
@@ -194,7 +205,9 @@ impl Admission {
     pub(crate) async fn introduce(&self, request: Request<pb::IntroduceRequest>) -> Result<bool, Status> {
         let (node_id, message) = self.admit(request, MustBe::RegionNode).await?;
         let (Some(header), Some(brought)) = (&message.header, &message.membership) else {
-            return Err(Status::invalid_argument("the caller brings no membership"));
+            return Err(Status::invalid_argument(
+                "the introduction contains no membership",
+            ));
         };
         let brought = stored_membership_from_pb(brought);
         let brought = brought.map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -221,7 +234,7 @@ impl Admission {
             store_id_from_pb(store_id).map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.local.hear_of_other_disk(Some(meant));
         Err(denied(format!(
-            "the call is for store {meant}, but this node's is {}",
+            "the call is for store {meant}, but this node has store {}",
             self.local.store_id()
         )))
     }
@@ -234,7 +247,7 @@ fn store_id_of(header: &pb::CallHeader) -> Result<StoreId, Status> {
 /// Who the peer is by its certificate.
 pub(crate) fn identity_of<Asked>(request: &Request<Asked>) -> Result<CallingNode, Status> {
     let identity = request.extensions().get::<CallingNode>().cloned();
-    identity.ok_or_else(|| Status::unauthenticated("the peer has no identity"))
+    identity.ok_or_else(|| Status::unauthenticated("the caller presented no node certificate"))
 }
 
 fn denied(text: String) -> Status {

@@ -16,7 +16,7 @@ use crate::type_config::{Member, NodeId, StoredMembership};
 
 /// Why there is no channel to a peer, for example an address that does not parse.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("no channel: {0}")]
+#[error("cannot connect: {0}")]
 pub struct DialError(pub String);
 
 /// Makes channels to the raft listeners of peers.

@@ -18,8 +18,9 @@ const WORD_COUNTS_FOR: Duration = Duration::from_secs(10);
 pub enum Exclusion {
     /// It was removed for good.
     #[error(
-        "node {node_id} was removed from the region, and neither its id nor its disk can come back; to use the machine \
-         again, give it a new node id, certificates of that name and an empty data folder, and add it"
+        "node {node_id} was removed from the region, and neither its id nor its disk can be reused. To \
+         reuse the machine, give it a new node id, matching certificates and an empty data folder, then run \
+         `kmsctl region add-node`"
     )]
     Removed {
         /// This node.
@@ -27,9 +28,9 @@ pub enum Exclusion {
     },
     /// Its disk was emptied or exchanged.
     #[error(
-        "the region knows node {node_id} with {}, but its data folder is store {found}: the disk was emptied or \
-         exchanged; put the right one back, or, if it is lost, remove node {node_id} from the region and add the \
-         machine with a new node id, certificates of that name and an empty data folder",
+        "the region expects node {node_id} to have {}, but its data folder is store {found}: the disk was \
+         emptied or replaced. Put the original disk back. If it is lost, remove node {node_id} from the \
+         region, then add the machine with a new node id, matching certificates and an empty data folder",
         disk(expected)
     )]
     OtherDisk {

@@ -123,13 +123,13 @@ impl LocalNode {
         let identity = self.disk.identity();
         if header.cluster_id != identity.cluster {
             return Err(Refused::plain(format!(
-                "cluster {:?} is not this cluster",
+                "the peer is from a different cluster, {:?}",
                 header.cluster_id
             )));
         }
         if header.region != identity.region {
             return Err(Refused::plain(format!(
-                "region {:?} is not this region",
+                "the peer is from a different region, {:?}",
                 header.region
             )));
         }
@@ -234,19 +234,19 @@ impl LocalNode {
         {
             tracing::debug!(
                 peer = from,
-                "a refusal that does not concern this life is ignored"
+                "ignoring a stale-disk rejection that is outdated or cannot be verified"
             );
             return;
         }
         let seen = refusal.seen_boot_count;
         let reason = format!("it has seen boot count {seen}, this disk is at {}", boot.count);
-        tracing::error!(peer = from, %reason, "this data folder is an old copy; the node stops");
+        tracing::error!(peer = from, %reason, "stopping the node because its data folder is an old copy");
         if let Err(error) = self.disk.mark_superseded(from, reason.clone()).await {
             // The log is poisoned then, which ends the node by itself.
-            tracing::error!(%error, "the data folder could not be marked as an old copy");
+            tracing::error!(%error, "failed to mark the data folder as an old copy");
         }
         self.superseded.send_replace(Some(format!(
-            "its data folder is an old copy, as node {from} said: {reason}"
+            "its data folder is an old copy, according to node {from}: {reason}"
         )));
     }
 

@@ -23,16 +23,16 @@ pub(crate) enum CallError {
     #[error("node {0} is not reachable: {1}")]
     NotSent(NodeId, String),
     /// The peer looked at the caller and refused it, so the call had no effect.
-    #[error("node {0} refuses this node: {1}")]
+    #[error("node {0} rejected this node: {1}")]
     RefusedByPeer(NodeId, String),
     /// It may have been carried out.
-    #[error("no answer from node {0}: {1}")]
+    #[error("no response from node {0}: {1}")]
     NoAnswer(NodeId, String),
     /// The answer came from something that is not the peer.
-    #[error("answer in the name of node {0} refused: {1}")]
+    #[error("rejected a response that claims to be from node {0}: {1}")]
     AnswerRefused(NodeId, String),
     /// The peer is of a version that does not know the call.
-    #[error("node {0} does not know this call")]
+    #[error("node {0} runs a version that does not support this call")]
     NotKnown(NodeId),
 }
 
@@ -131,7 +131,7 @@ impl Peer {
         Calling: Future<Output = Result<Response<Reply>, Status>>,
     {
         let failed =
-            |error: &CallError| tracing::warn!(peer = self.node_id, %error, "a member does not answer");
+            |error: &CallError| tracing::warn!(peer = self.node_id, %error, "a member is not responding");
         let (reply, header) = self.exchange(message, timeout, rpc).await.inspect_err(failed)?;
         self.check_disk(&header).await?;
         Ok(reply)
@@ -177,7 +177,7 @@ impl Peer {
     }
 
     pub(super) fn no_answer_within(&self, timeout: Duration) -> CallError {
-        CallError::NoAnswer(self.node_id, format!("nothing within {timeout:?}"))
+        CallError::NoAnswer(self.node_id, format!("timed out after {timeout:?}"))
     }
 
     /// Whether both mean the same node, disk and address.

@@ -145,7 +145,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
                 let vote = vote_from_pb(Some(&vote)).map_err(|error| malformed(&error))?;
                 Ok(AppendEntriesResponse::HigherVote(vote))
             }
-            None => Err(malformed(&Malformed("append answer"))),
+            None => Err(malformed(&Malformed("AppendEntries response"))),
         }
     }
 
@@ -206,7 +206,7 @@ fn transfer_outcome(
     outcome: Option<pb::transfer_leader_response::Outcome>,
 ) -> Result<TransferLeaderResponse<TypeConfig>, Malformed> {
     use pb::transfer_leader_response::Outcome;
-    Ok(match outcome.ok_or(Malformed("transfer answer"))? {
+    Ok(match outcome.ok_or(Malformed("TransferLeader response"))? {
         Outcome::Accepted(_) => Ok(()),
         Outcome::VoteChanged(changed) => Err(TransferLeaderError::VoteChanged {
             expected: vote_from_pb(changed.expected.as_ref())?,

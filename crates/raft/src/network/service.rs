@@ -61,7 +61,9 @@ impl RaftService {
         let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
         let vote = vote_from_pb(message.vote.as_ref()).map_err(malformed)?;
         if vote.leader_id.voted_for != caller {
-            return Err(Status::permission_denied("a node asks for votes for itself only"));
+            return Err(Status::permission_denied(
+                "a node may request votes only for itself",
+            ));
         }
         let mut rpc = VoteRequest::new(vote, message.last_log_id.as_ref().map(log_id_from_pb));
         rpc.leadership_transfer = message.leadership_transfer;
@@ -87,7 +89,7 @@ impl Inner {
         let admitted = self.admission.admit_message(asker, &question, MustBe::Member);
         admitted.await?;
         let vote = self.core.vote_now();
-        let vote = vote.ok_or_else(|| Status::unavailable("the node has no vote to tell"))?;
+        let vote = vote.ok_or_else(|| Status::unavailable("this node has not voted yet"))?;
         Ok(pb::ReadVoteResponse {
             header: Some(self.core.local.header(0)),
             vote: Some(vote_to_pb(&vote)),
@@ -110,7 +112,7 @@ fn must_lead(caller: NodeId, vote: &Vote) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(
-        "only a leader asks for this, and in its own name",
+        "this call requires the caller's own committed vote as leader",
     ))
 }
 
@@ -203,7 +205,7 @@ impl RaftInternal for RaftService {
     ) -> Result<Response<pb::SnapshotProgress>, Status> {
         let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
         let next_chunk = self.node.inbox.accept(caller, message).await.map_err(|error| {
-            tracing::warn!(%error, "a part of a snapshot is refused");
+            tracing::warn!(%error, "rejected a snapshot chunk");
             Status::data_loss(error.to_string())
         })?;
         Ok(Response::new(pb::SnapshotProgress {
@@ -222,14 +224,14 @@ impl RaftInternal for RaftService {
         let membership = message
             .membership
             .as_ref()
-            .ok_or_else(|| malformed("no membership"))?;
+            .ok_or_else(|| malformed("the snapshot has no membership"))?;
         let meta = SnapshotMeta {
             last_log_id: message.last_log_id.as_ref().map(log_id_from_pb),
             last_membership: stored_membership_from_pb(membership).map_err(malformed)?,
         };
         let receiver = self.node.inbox.take(caller, &message.snapshot_name).await;
-        let receiver =
-            receiver.ok_or_else(|| Status::failed_precondition("parts of the snapshot are missing"))?;
+        let receiver = receiver
+            .ok_or_else(|| Status::failed_precondition("the snapshot is incomplete: chunks are missing"))?;
         let snapshot = RaftSnapshot {
             meta,
             snapshot: SnapshotData::Received(receiver),

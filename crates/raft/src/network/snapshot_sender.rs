@@ -65,7 +65,7 @@ pub(super) async fn send(
                 return Err(broken_transfer(error));
             }
             Err(error) => {
-                tracing::debug!(%error, "a part of a snapshot did not arrive");
+                tracing::debug!(%error, "failed to send a snapshot chunk; retrying");
                 failures += 1;
                 tokio::time::sleep(PAUSE).await;
                 // Ask again what has arrived.

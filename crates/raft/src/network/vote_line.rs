@@ -93,7 +93,7 @@ impl OpenLine {
                 Ok(answer)
             }
             Ok(None) => {
-                let reason = "the stream of its votes has ended".to_owned();
+                let reason = "the ReadVotes stream was closed".to_owned();
                 Err(CallError::NoAnswer(self.peer.node_id(), reason))
             }
             Err(status) => Err(self.peer.failed(&status).await),

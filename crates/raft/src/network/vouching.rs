@@ -200,7 +200,7 @@ impl Vouching {
         tracing::info!(
             peer = node_id,
             membership = index,
-            "a member that joined since is known now"
+            "accepted a member that is not in this node's log yet"
         );
         let mut place = lock(&self.brought);
         if place.as_ref().is_none_or(|known| index_of(known) < index) {

@@ -27,7 +27,7 @@ impl Node {
         let own_id = self.node_id();
         if !members.iter().any(|member| member.node_id == own_id) {
             return Err(BootstrapError::Refused(format!(
-                "node {own_id} is not among the members"
+                "the member list must include node {own_id}, which received the request"
             )));
         }
         // An emptied disk of a region's member knows of no region; a second one must not be made of it.
@@ -66,12 +66,13 @@ impl Node {
             }
             if found.feature_level < core.feature_level {
                 return Err(format!(
-                    "node {} runs an older version than this node: a region begins with one version",
+                    "node {} runs an older version than this node: upgrade it before you bootstrap the \
+                     region",
                     new.node_id
                 ));
             }
             if found.initialized {
-                return Err(format!("node {} belongs to a group already", new.node_id));
+                return Err(format!("node {} already belongs to a Raft group", new.node_id));
             }
             new.must_have(found.member.store_id)?;
             voters.insert(new.node_id, found.member);

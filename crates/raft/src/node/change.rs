@@ -117,7 +117,11 @@ impl Core {
             };
             let changing = self.raft.change_membership_if(change, false, [unchanged]);
             let error = match tokio::time::timeout_at(deadline, changing).await {
-                Err(_) => return Err(MembershipError::Unknown("not committed in time".to_owned())),
+                Err(_) => {
+                    return Err(MembershipError::Unknown(
+                        "the membership change was not committed in time".to_owned(),
+                    ));
+                }
                 Ok(Ok(written)) if !is_joint => return Ok(written.log_id.index),
                 Ok(Ok(_)) => continue,
                 Ok(Err(error)) => error,
@@ -201,8 +205,8 @@ async fn finish(core: &Core) {
         return;
     }
     match core.change(&Goal::Settled, Instant::now() + FINISH_TIMEOUT).await {
-        Ok(_) => tracing::info!("a change of the members that had been left half done is finished"),
-        Err(error) => tracing::warn!(%error, "a change of the members is half done"),
+        Ok(_) => tracing::info!("completed an interrupted membership change"),
+        Err(error) => tracing::warn!(%error, "failed to complete an interrupted membership change"),
     }
 }
 

@@ -59,7 +59,11 @@ impl Node {
             }
         }
         if voters.is_empty() || readings.len() < majority {
-            let text = format!("{} of {} clocks could be read", readings.len(), voters.len());
+            let text = format!(
+                "no quorum of clock readings: got {} of {}",
+                readings.len(),
+                voters.len()
+            );
             return Err(ReadError::Unavailable(text));
         }
         readings.sort_unstable();

@@ -58,7 +58,7 @@ async fn introduce(core: &Core, node_id: NodeId) -> bool {
     match answer {
         Ok(answer) => answer.believed,
         Err(error) => {
-            tracing::debug!(%error, "a member that does not know this node was not told");
+            tracing::debug!(%error, "failed to introduce this node to a member");
             false
         }
     }

@@ -77,7 +77,7 @@ impl Node {
             }
             if Instant::now() >= deadline {
                 let has = matched.unwrap_or(0);
-                let reason = format!("it has the log up to entry {has} of {last} and goes on receiving it");
+                let reason = format!("it is at log entry {has} of {last} and still replicating");
                 return Err(stays_learner(node_id, &reason));
             }
             tokio::time::sleep(POLL).await;
@@ -124,7 +124,7 @@ impl Node {
             let told = patience.judge(self.applied_index_of(node_id).await);
             let told = told.map_err(|error| {
                 MembershipError::Unreachable(format!(
-                    "node {node_id} is a voter now, but cannot be asked how far it is: {error}"
+                    "node {node_id} is now a voter, but its progress cannot be queried: {error}"
                 ))
             })?;
             // A version that does not tell has at least received it.
@@ -135,8 +135,8 @@ impl Node {
             if Instant::now() >= deadline {
                 let applied = applied.unwrap_or(0);
                 return Err(MembershipError::Unreachable(format!(
-                    "node {node_id} is a voter now, but has applied the log only up to entry {applied} of {index}; \
-                     `kmsctl region status` shows how it goes on"
+                    "node {node_id} is now a voter, but has applied the log only up to entry {applied} of \
+                     {index}; follow its progress with `kmsctl region status`"
                 )));
             }
             tokio::time::sleep(POLL).await;
@@ -153,7 +153,7 @@ impl Node {
 
 fn stays_learner(node_id: NodeId, reason: &str) -> MembershipError {
     MembershipError::Unreachable(format!(
-        "node {node_id} has not caught up: {reason}. It stays a learner, which has no vote: repeat the command, or remove \
-         node {node_id}"
+        "node {node_id} has not caught up: {reason}. It remains a non-voting learner: repeat the command, \
+         or remove node {node_id}"
     ))
 }

@@ -55,7 +55,7 @@ impl Node {
             .await
             .unwrap_or_else(|_| {
                 Err(MembershipError::Unreachable(format!(
-                    "node {to} did not take the lead in time"
+                    "node {to} did not become the leader in time"
                 )))
             })
     }
@@ -65,7 +65,7 @@ impl Node {
         if let Some(to) = self.successor()
             && let Err(error) = self.transfer_leader(to, deadline).await
         {
-            tracing::info!(%error, "the lead was not handed over");
+            tracing::info!(%error, "failed to transfer leadership");
         }
     }
 
@@ -101,8 +101,9 @@ impl Node {
         let (voters, alive) = (self.voters(), self.alive());
         let silent: BTreeSet<NodeId> = voters.difference(&alive).copied().collect();
         format!(
-            "node {} has led the region, but no majority of the voters {} confirms that it still does (silent: node {}), \
-             so nothing was changed; ask the node that leads now, and if there is none, bring the silent ones back",
+            "node {} was the leader, but no majority of the voters ({}) confirms that it still is (not \
+             responding: {}), so nothing was changed. Send the request to the current leader; if there is \
+             none, restore quorum by bringing the unresponsive nodes back",
             self.node_id(),
             listed(&voters),
             listed(&silent)

@@ -31,8 +31,8 @@ pub struct MemberLevel {
 pub(crate) fn must_be_known(state: &State, feature_level: u32) -> Result<(), String> {
     match state.region() {
         Some(region) if region.feature_level > feature_level => Err(format!(
-            "the region has feature level {}, and this program knows {feature_level}: start this node with the newer \
-             version that the other nodes run",
+            "the region has feature level {}, but this binary supports only level {feature_level}: upgrade \
+             this node to the version that the other nodes run",
             region.feature_level
         )),
         _ => Ok(()),
@@ -46,8 +46,9 @@ impl Core {
         let view = Arc::clone(&self.views.borrow());
         match view.state.region() {
             Some(region) if region.feature_level < needed => Err(ProposeError::TooNew(format!(
-                "this needs feature level {needed}, and the region has {}: it takes the new one by itself a day after all \
-                 of its nodes run the new version, or by `kmsctl region raise-feature-level`",
+                "this operation needs feature level {needed}, but the region is at level {}. Upgrade all \
+                 nodes, then run `kmsctl region raise-feature-level` or wait for the level to be raised \
+                 automatically (by default after a day)",
                 region.feature_level
             ))),
             _ => Ok(()),
@@ -95,7 +96,7 @@ impl Node {
         while let Some(answer) = asking.join_next().await {
             let (node_id, answer) = answer.map_err(|error| error.to_string())?;
             let answer = answer.map_err(|error| {
-                format!("node {node_id} does not say what its version knows: {error}; start it, or remove it")
+                format!("node {node_id} did not report its feature level: {error}; start it, or remove it")
             })?;
             levels.insert(node_id, MemberLevel::told_by(&answer));
         }

@@ -82,8 +82,9 @@ impl Node {
         let removed = removed_from(membership.membership());
         if let (None, Some(store_id)) = (known, removed.get(&node_id)) {
             return Err(MembershipError::Refused(format!(
-                "node {node_id}, with store {store_id}, was removed from the region, and neither its id nor its disk can \
-                 come back: give the machine a new node id, certificates of that name and an empty data folder"
+                "node {node_id}, with store {store_id}, was removed from the region, and neither its id nor \
+                 its disk can be reused: give the machine a new node id, matching certificates and an empty \
+                 data folder"
             )));
         }
         let found = core.identify(node_id, &new.address, deadline).await;
@@ -100,7 +101,8 @@ impl Node {
         }
         if let Some((gone, _)) = removed.iter().find(|(_, store_id)| **store_id == member.store_id) {
             return Err(MembershipError::Refused(format!(
-                "store {} was removed from the region with node {gone}: give node {node_id} an empty data folder",
+                "store {} was removed from the region with node {gone}: give node {node_id} an empty data \
+                 folder",
                 member.store_id
             )));
         }
@@ -117,12 +119,16 @@ impl Node {
         found: &Member,
     ) -> Result<Member, MembershipError> {
         if known.store_id != found.store_id {
-            let text = format!("node {node_id} is a member with store {}", known.store_id);
+            let text = format!(
+                "node {node_id} is already a member with a different store, {}",
+                known.store_id
+            );
             return Err(MembershipError::Refused(text));
         }
         if known.address != found.address {
             let text = format!(
-                "node {node_id} is a member already, at {}; `kmsctl region set-address` tells the region where it is now",
+                "node {node_id} is already a member at {}; to change its address, run `kmsctl region \
+                 set-address`",
                 known.address
             );
             return Err(MembershipError::Refused(text));
@@ -172,7 +178,7 @@ impl Node {
         let found = found.map_err(MembershipError::Refused)?.member;
         if found.store_id != known.store_id {
             return Err(MembershipError::Refused(format!(
-                "at {} node {node_id} has store {}, but the region knows it with {}",
+                "at {} node {node_id} has store {}, but the region expects store {}",
                 moved.address, found.store_id, known.store_id
             )));
         }
@@ -237,8 +243,8 @@ fn lacks_majority(voters: &BTreeSet<NodeId>, alive: &BTreeSet<NodeId>) -> Option
     let heard = voters.len() - silent.len();
     (heard < voters.len() / 2 + 1).then(|| {
         format!(
-            "the change could never be committed: of the voters {} only {heard} can be heard; silent: node {}. Bring them \
-             back, or remove a silent node first",
+            "the change would lose quorum: the voters ({}) have no responding majority (not responding: \
+             {}). Bring those nodes back, or remove an unresponsive node first",
             listed(voters),
             listed(&silent)
         )

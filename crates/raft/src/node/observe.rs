@@ -76,13 +76,13 @@ pub(crate) fn observe(
                 if superseded_by.is_some()
                     && let Err(error) = raft.shutdown().await
                 {
-                    tracing::warn!(%error, "the Raft core did not end cleanly");
+                    tracing::warn!(%error, "the Raft core did not shut down cleanly");
                 }
                 return;
             }
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() {
-                    stopped.send_replace(Some("the Raft core has ended".to_owned()));
+                    stopped.send_replace(Some("the Raft core has stopped".to_owned()));
                     return;
                 },
                 _ = superseded.wait_for(Option::is_some) => {}

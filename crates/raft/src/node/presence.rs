@@ -59,7 +59,7 @@ async fn live(core: &Core, disk: &DataFolder) {
         }
         if let Err(error) = disk.raise_boot_count().await {
             // The log is poisoned then, which ends the node by itself.
-            tracing::error!(%error, "the boot count could not be raised");
+            tracing::error!(%error, "failed to raise the boot count");
         }
     }
 }

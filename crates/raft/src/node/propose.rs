@@ -124,7 +124,7 @@ impl Core {
     ) -> Result<(SemaphorePermit<'_>, SemaphorePermit<'_>), ProposeError> {
         let bytes_max = self.settings.proposal_bytes_max;
         if bytes > bytes_max {
-            let text = format!("the proposal has {bytes} bytes, at most {bytes_max} are allowed");
+            let text = format!("the proposal is {bytes} bytes long, but the limit is {bytes_max}");
             return Err(ProposeError::Unavailable(text));
         }
         let full = |_| ProposeError::Overloaded("too many proposals are waiting".to_owned());
@@ -147,11 +147,11 @@ impl Core {
         let written = tokio::select! {
             written = writing => written,
             () = self.lead_lost(|seen| !seen.leads) => {
-                return Err(Attempt::Unknown("this node lost the lead before it was applied".to_owned()));
+                return Err(Attempt::Unknown("this node lost leadership before the change was applied".to_owned()));
             }
         };
         let Ok(written) = written else {
-            return Err(Attempt::Unknown("not applied in time".to_owned()));
+            return Err(Attempt::Unknown("the change was not applied in time".to_owned()));
         };
         match written {
             Ok(response) => {
@@ -162,7 +162,7 @@ impl Core {
                 }
             }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Err(Attempt::NotSent(
-                format!("this node does not lead: {:?}", forward.reason),
+                format!("this node is not the leader: {:?}", forward.reason),
             )),
             Err(RaftError::APIError(error)) => Err(Attempt::Unknown(error.to_string())),
             // The core stopped while the entry was on its way.
@@ -187,7 +187,7 @@ impl Core {
         let answer: Result<pb::ForwardProposalResponse, CallError> = tokio::select! {
             answer = calling => answer,
             () = self.lead_lost(|seen| seen.leader.is_some_and(|now| now != leader)) => {
-                return Err(Attempt::Unknown(format!("node {leader} lost the lead before it answered")));
+                return Err(Attempt::Unknown(format!("node {leader} lost leadership before it responded")));
             }
         };
         match answer {
@@ -217,17 +217,25 @@ fn forwarded(answer: pb::ForwardProposalResponse) -> Result<Applied, Attempt> {
                 log_index: applied.log_index,
                 reply,
             }),
-            Some(Err(error)) => Err(Attempt::Unknown(format!("the reply does not decode: {error}"))),
-            None => Err(Attempt::Unknown("the reply is missing".to_owned())),
+            Some(Err(error)) => Err(Attempt::Unknown(format!(
+                "cannot decode the leader's reply: {error}"
+            ))),
+            None => Err(Attempt::Unknown(
+                "the leader's response contains no reply".to_owned(),
+            )),
         },
-        Some(Outcome::NotLeader(_)) => Err(Attempt::NotSent("the node asked does not lead".to_owned())),
+        Some(Outcome::NotLeader(_)) => Err(Attempt::NotSent(
+            "the change was forwarded to a node that is no longer the leader".to_owned(),
+        )),
         Some(Outcome::Unavailable(reason) | Outcome::Fatal(reason)) => Err(Attempt::NotSent(reason)),
         Some(Outcome::Full(reason)) if is_disk_full(answer.disk_full, &reason) => {
             Err(Attempt::DiskFull(reason))
         }
         Some(Outcome::Full(reason)) => Err(Attempt::Full(reason)),
         Some(Outcome::Unknown(reason)) => Err(Attempt::Unknown(reason)),
-        None => Err(Attempt::Unknown("the answer says nothing".to_owned())),
+        None => Err(Attempt::Unknown(
+            "the leader's response has no outcome".to_owned(),
+        )),
     }
 }
 

@@ -74,7 +74,7 @@ impl Core {
         };
         let other_root_key = self.other_root_key(node_id, &answer.root_key_id);
         let refused = |error: Refused| {
-            format!("{error}: a node id is never used again with another disk; give the new disk a new id")
+            format!("{error}: a node id cannot be reused with a different disk; give the node a new id")
         };
         let store_id = if node_id == self.local.node_id() {
             self.local.store_id()
@@ -98,8 +98,9 @@ impl Core {
         let own = &self.root_key_id;
         (found != own).then(|| {
             format!(
-                "node {node_id} holds root key {}, this node {}: make the root key once, copy its file to every node \
-                 of the region, and empty the data folder of a node that was started with another one",
+                "node {node_id} holds root key {}, but this node holds {}: generate the root key once, copy \
+                 its file to every node of the region, and empty the data folder of any node that was \
+                 started with a different key",
                 hex(found),
                 hex(own)
             )
@@ -145,14 +146,14 @@ async fn ask_to_reach(asker: &Peer, node_id: NodeId, member: &Member) -> Result<
     let answer: pb::ReachResponse = match asked.await {
         Ok((answer, _)) => answer,
         Err(error) => {
-            tracing::debug!(%error, "a node was not asked whether it reaches another");
+            tracing::debug!(%error, "skipping a member that could not be asked to verify an address");
             return Ok(());
         }
     };
     let asker_id = asker.node_id();
     if !answer.problem.is_empty() {
         return Err(format!(
-            "node {asker_id} does not find node {node_id} at {}: {}; {WHICH_ADDRESS}",
+            "node {asker_id} cannot reach node {node_id} at {}: {}; {WHICH_ADDRESS}",
             member.address, answer.problem
         ));
     }
@@ -167,12 +168,12 @@ async fn ask_to_reach(asker: &Peer, node_id: NodeId, member: &Member) -> Result<
     Ok(())
 }
 
-const WHICH_ADDRESS: &str = "it must be the address of its raft listener, as the other nodes reach it";
+const WHICH_ADDRESS: &str = "use the address at which the other nodes reach its raft listener";
 
 fn not_there(error: &CallError, node_id: NodeId, address: &str) -> String {
     match error {
         CallError::NotSent(_, reason) => {
-            format!("node {node_id} is not found at {address}: {reason}; {WHICH_ADDRESS}")
+            format!("cannot reach node {node_id} at {address}: {reason}; {WHICH_ADDRESS}")
         }
         error => format!("at {address}: {error}; {WHICH_ADDRESS}"),
     }

@@ -86,7 +86,7 @@ impl Core {
         match tokio::time::timeout_at(deadline, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.stopped_reading()),
-            Err(_) => Err(ReadError::Unavailable("no quorum answered in time".to_owned())),
+            Err(_) => Err(ReadError::Unavailable("no quorum responded in time".to_owned())),
         }
     }
 
@@ -136,7 +136,7 @@ impl Core {
         match tokio::time::timeout_at(deadline, asking).await {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Ok(Err(error)) => Err(NoIndex::Again(error.to_string())),
-            Err(_) => Err(NoIndex::Again("no quorum answered in time".to_owned())),
+            Err(_) => Err(NoIndex::Again("no quorum responded in time".to_owned())),
         }
     }
 
@@ -160,17 +160,17 @@ impl Core {
             answer = calling => answer.map_err(|error| NoIndex::Again(error.to_string()))?,
             // Whoever leads now can be asked at once.
             _ = leadership.wait_for(|seen| seen.leader.is_some_and(|now| now != leader)) => {
-                return Err(NoIndex::Again(format!("node {leader} lost the lead before it answered")));
+                return Err(NoIndex::Again(format!("node {leader} lost leadership before it responded")));
             }
         };
         match answer.outcome {
             Some(pb::read_index_response::Outcome::LogIndex(index)) => Ok(index),
             Some(pb::read_index_response::Outcome::NotLeader(_)) => {
-                Err(NoIndex::Again(format!("node {leader} does not lead")))
+                Err(NoIndex::Again(format!("node {leader} is not the leader")))
             }
             Some(pb::read_index_response::Outcome::Unavailable(reason)) => Err(NoIndex::Again(reason)),
             Some(pb::read_index_response::Outcome::Full(reason)) => Err(NoIndex::Full(reason)),
-            None => Err(NoIndex::Again("the answer says nothing".to_owned())),
+            None => Err(NoIndex::Again("the leader's response has no outcome".to_owned())),
         }
     }
 

@@ -135,6 +135,6 @@ mod tests {
         assert_eq!(queue.join(waiter().0), Err(NoPlace::Full));
         queue.close();
         assert_eq!(queue.join(waiter().0), Err(NoPlace::Closed));
-        assert!(answered.await.is_err(), "who waited is sent away");
+        assert!(answered.await.is_err(), "closing drops the waiters");
     }
 }

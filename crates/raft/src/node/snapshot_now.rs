@@ -18,11 +18,13 @@ impl Node {
     /// when both are durable. The log stays if a follower is being fed from it for longer than a few seconds.
     ///
     /// # Errors
-    /// [`MembershipError::Refused`] if nothing is applied yet; [`MembershipError::Unreachable`] if it
+    /// [`MembershipError::Refused`] if cannot take a snapshot: no log entry has been applied yet; [`MembershipError::Unreachable`] if it
     /// is not done by `deadline`.
     pub async fn trigger_snapshot(&self, deadline: Instant) -> Result<(), MembershipError> {
         let applied = self.view().applied_index();
-        let applied = applied.ok_or_else(|| MembershipError::Refused("nothing is applied yet".to_owned()))?;
+        let applied = applied.ok_or_else(|| {
+            MembershipError::Refused("cannot take a snapshot: no log entry has been applied yet".to_owned())
+        })?;
         let raft = &self.inner.core.raft;
         let mut asked_at: Option<Instant> = None;
         loop {
@@ -38,7 +40,7 @@ impl Node {
             }
             if Instant::now() >= deadline {
                 return Err(MembershipError::Unreachable(
-                    "the snapshot was not done in time".to_owned(),
+                    "the snapshot did not finish in time".to_owned(),
                 ));
             }
             // One that was being built when this was called may lack the newest entries.

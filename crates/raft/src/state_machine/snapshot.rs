@@ -45,7 +45,7 @@ pub(crate) fn encode_meta(membership: &StoredMembership) -> Bytes {
 
 pub(crate) fn decode_membership(meta: &[u8]) -> Result<StoredMembership, wire::Malformed> {
     let stored = kms_proto::internal::raft::v1::StoredMembership::decode(meta);
-    wire::stored_membership_from_pb(&stored.map_err(|_| wire::Malformed("snapshot meta"))?)
+    wire::stored_membership_from_pb(&stored.map_err(|_| wire::Malformed("snapshot metadata"))?)
 }
 
 pub(crate) fn meta_of(info: &SnapshotInfo) -> Result<SnapshotMeta, wire::Malformed> {
@@ -79,7 +79,7 @@ pub(crate) fn open_current(store: &SnapshotStore) -> Result<Option<SnapshotReade
     loop {
         match store.read_current() {
             Err(error) if error.passes() && Instant::now() < give_up => {
-                tracing::warn!(%error, "the snapshot cannot be opened at the moment");
+                tracing::warn!(%error, "cannot open the snapshot; retrying");
                 std::thread::sleep(OPENING_PAUSE);
             }
             opened => return opened,
@@ -104,7 +104,7 @@ pub(crate) async fn current(store: &SnapshotStore) -> io::Result<Option<RaftSnap
 pub(crate) fn keep(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(), StorageError> {
     match snapshot {
         SnapshotData::Nothing => Err(StorageError::Corrupt(
-            "a snapshot of nothing cannot be installed".to_owned(),
+            "cannot install an empty snapshot".to_owned(),
         )),
         SnapshotData::Received(receiver) => receiver.finish().map(drop),
         SnapshotData::Stored(reader) if store.current().as_ref() == Some(reader.info()) => Ok(()),
@@ -133,7 +133,7 @@ pub(crate) fn read_state(reader: SnapshotReader) -> Result<(State, StateHash), S
 /// A row that this version cannot read stops the node: a state without it would be another state.
 pub(crate) fn decode_row(value: &[u8]) -> Result<Row, StorageError> {
     kms_encoding::decode_row(value)
-        .map_err(|error| StorageError::Corrupt(format!("a row does not decode: {error}")))
+        .map_err(|error| StorageError::Corrupt(format!("cannot decode a row: {error}")))
 }
 
 /// Writes a snapshot of a copy of the state, off the apply path.
@@ -162,13 +162,13 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 // A snapshot that is put off costs log space and nothing else.
                 Err(error @ StorageError::Io { .. }) => {
                     if !put_off {
-                        tracing::warn!(%error, "the snapshot is put off until it can be written");
+                        tracing::warn!(%error, "cannot write the snapshot; retrying until it succeeds");
                     }
                     put_off = true;
                     tokio::time::sleep(NO_ROOM_PAUSE).await;
                 }
                 Err(error @ StorageError::TooLarge { .. }) => {
-                    tracing::error!(%error, "no snapshot can be made, so the log grows");
+                    tracing::error!(%error, "the state is too large for a snapshot, so the log cannot be purged");
                     tokio::time::sleep(TOO_LARGE_PAUSE).await;
                     break;
                 }

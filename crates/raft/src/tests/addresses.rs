@@ -60,7 +60,7 @@ async fn an_address_at_which_others_do_not_find_a_node_is_refused() {
         .bootstrap(&members, &bootstrap_proposal(), in_seconds(20))
         .await;
     assert!(
-        matches!(&refused, Err(BootstrapError::Refused(text)) if text.contains("node 3 does not find node 1")),
+        matches!(&refused, Err(BootstrapError::Refused(text)) if text.contains("node 3 cannot reach node 1")),
         "{refused:?}"
     );
 }

@@ -55,8 +55,8 @@ async fn a_call_is_refused_unless_certificate_cluster_region_target_and_store_ar
         ("another node than the certificate's", |h| h.node_id = 3),
         ("a call for another node", |h| h.target_node_id = 3),
         ("another store", |h| h.store_id = vec![1; 16].into()),
-        ("an older life", |h| h.boot_count -= 1),
-        ("another nonce in the same life", |h| {
+        ("an older boot count", |h| h.boot_count -= 1),
+        ("another nonce with the same boot count", |h| {
             h.boot_nonce = vec![1; 16].into()
         }),
     ];

@@ -5,7 +5,7 @@ use crate::{BootstrapError, Exclusion, MembershipError, Node, ReadError};
 
 /// Waits until the node has heard why it is not wanted, and has callers told the same.
 async fn hears(node: &Node) -> Exclusion {
-    let why = until("the node hears why it is not wanted", || node.exclusion()).await;
+    let why = until("the node learns why it is excluded", || node.exclusion()).await;
     let read = node.read(in_seconds(5)).await;
     assert!(
         matches!(&read, Err(ReadError::Unavailable(text)) if *text == why.to_string()),

@@ -105,7 +105,10 @@ async fn a_node_knows_when_the_region_has_lost_its_quorum_and_when_it_has_it_aga
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         region.kill(goes).await;
-        until("the quorum is missed", || (!node.hears_quorum()).then_some(())).await;
+        until("the loss of quorum is detected", || {
+            (!node.hears_quorum()).then_some(())
+        })
+        .await;
         region.start(goes).await;
         until("the quorum is back", || node.hears_quorum().then_some(())).await;
     }

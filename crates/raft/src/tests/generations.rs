@@ -119,7 +119,7 @@ async fn the_first_nodes_on_their_old_disks_do_not_come_between_their_successors
         let node = region.node(old);
         assert!(
             node.view().applied_index() < Some(applied.log_index),
-            "{old} was fed"
+            "removed node {old} received entries"
         );
         assert!(node.propose(&create_key(9), in_seconds(2)).await.is_err());
     }

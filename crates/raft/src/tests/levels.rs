@@ -74,7 +74,7 @@ async fn a_program_that_is_too_old_for_its_region_is_kept_out_and_says_why() {
     region.kill(1).await;
     let refused = region.try_start(1).await.err().unwrap().to_string();
     assert!(
-        refused.contains("feature level 2, and this program knows 1"),
+        refused.contains("feature level 2, but this binary supports only level 1"),
         "{refused}"
     );
     region.feature_level = 2;
@@ -90,7 +90,7 @@ async fn a_member_that_does_not_say_what_it_knows_is_named() {
     region.kill(silent).await;
     let refused = region.node(leader).feature_levels().await.unwrap_err();
     assert!(
-        refused.contains(&format!("node {silent} does not say")),
+        refused.contains(&format!("node {silent} did not report")),
         "{refused}"
     );
 }

@@ -197,7 +197,7 @@ async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
 /// Waits until the leader has not heard `dead` for longer than its lease.
 async fn until_silent(region: &TestRegion, leader: u64, dead: u64) {
     let lease_ms = region.settings.election_ms_max;
-    until("the leader misses the dead node", || {
+    until("the leader notices the dead node", || {
         let status = region.node(leader).status();
         let member = status.members.into_iter().find(|m| m.node_id == dead)?;
         member.last_heard_ms.is_none_or(|ms| ms > lease_ms).then_some(())
@@ -218,7 +218,7 @@ async fn a_voter_is_not_removed_where_the_rest_would_have_no_majority() {
     let Err(MembershipError::Refused(text)) = refused else {
         panic!("{refused:?}");
     };
-    assert!(text.contains(&format!("silent: node {dead}")), "{text}");
+    assert!(text.contains(&format!("not responding: {dead}")), "{text}");
     // Nothing was changed, and the region goes on; the dead node itself can be removed.
     write(&node, &create_key(1)).await;
     node.remove_node(dead, in_seconds(10)).await.unwrap();
@@ -230,7 +230,7 @@ async fn a_voter_is_not_removed_where_the_rest_would_have_no_majority() {
     until_silent(&region, leader, healthy).await;
     let refused = node.remove_node(healthy, in_seconds(5)).await;
     assert!(
-        matches!(&refused, Err(MembershipError::Unconfirmed(text)) if text.contains(&format!("silent: node {healthy}"))),
+        matches!(&refused, Err(MembershipError::Unconfirmed(text)) if text.contains(&format!("not responding: {healthy}"))),
         "{refused:?}"
     );
 }

@@ -40,7 +40,7 @@ async fn region_with_an_old_copy() -> (TestRegion, u64, u64) {
     copy_folder(&disk, &copy).unwrap();
     let node = region.start(copied).await;
     let begun_at = node.status().boot_count;
-    until("the true disk lives on", || {
+    until("the original disk's boot count rises", || {
         (node.status().boot_count >= begun_at + 3).then_some(())
     })
     .await;
@@ -59,10 +59,13 @@ async fn an_old_copy_of_a_disk_that_is_left_running_stops_and_never_starts_again
     let (mut region, copied, reached) = region_with_an_old_copy().await;
     let node = region.start(copied).await;
     let reason = tokio::time::timeout(Duration::from_secs(20), node.stopped()).await;
-    let reason = reason.expect("the old copy stops by itself");
+    let reason = reason.expect("the node on the old copy stops");
     assert!(reason.contains("old copy"), "{reason}");
     assert_eq!(node.status().role, Role::Stopped);
-    assert!(node.status().boot_count < reached, "it passed the true disk");
+    assert!(
+        node.status().boot_count < reached,
+        "the copy overtook the original's boot count"
+    );
     assert!(node.read(in_seconds(1)).await.is_err());
     assert!(node.propose(&create_key(2), in_seconds(1)).await.is_err());
     drop(node);

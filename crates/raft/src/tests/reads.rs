@@ -109,10 +109,10 @@ async fn a_question_nobody_waits_for_takes_its_stream_along_and_the_next_has_one
         line.ask(&peer, Duration::from_secs(5)).await.unwrap();
         assert!(line.is_open_for_test());
         let dropped = line.ask(&peer, Duration::from_secs(5)).now_or_never();
-        assert!(dropped.is_none(), "an answer without waiting for it");
+        assert!(dropped.is_none(), "the response arrived within one poll");
         assert!(
             !line.is_open_for_test(),
-            "the next question could get this one's answer"
+            "the next request could get this one's response"
         );
     }
 }
@@ -161,7 +161,7 @@ async fn a_stream_for_votes_ends_by_itself_and_the_next_question_is_answered_all
     must_end(asked_once(&region).await).await;
     assert!(
         core.vote_line.is_open_for_test(),
-        "the leader's end of it is kept"
+        "the leader still caches the stream"
     );
     core.vote_line.ask(&peer, Duration::from_secs(5)).await.unwrap();
 }

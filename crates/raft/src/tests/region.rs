@@ -127,7 +127,7 @@ pub(super) fn log_options() -> LogOptions {
 
 pub(super) async fn open_disk(path: &Path, node_id: u64) -> Arc<DataFolder> {
     let opened = try_open_disk(path, node_id).await;
-    opened.unwrap_or_else(|error| panic!("the disk does not open: {error}"))
+    opened.unwrap_or_else(|error| panic!("cannot open the data folder: {error}"))
 }
 
 /// Opens a node's disk, once the node that had it open has ended.
@@ -445,7 +445,7 @@ pub(super) async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T
         if let Some(value) = condition() {
             return value;
         }
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -150,7 +150,7 @@ async fn a_full_queue_on_the_leader_is_said_at_once_and_nobody_knocks_again() {
         assert!(matches!(refused, Err(ProposeError::Overloaded(_))), "{refused:?}");
         let refused = node.read(begun + patience).await;
         assert!(matches!(refused, Err(ReadError::Overloaded(_))), "{refused:?}");
-        assert!(begun.elapsed() < patience / 4, "it was tried again and again");
+        assert!(begun.elapsed() < patience / 4, "the rejected call was retried");
     }
     leading.inner_for_test().admit_reads_for_test();
     follower.read(in_seconds(10)).await.unwrap();

@@ -125,7 +125,7 @@ async fn synchronize_all(
         tasks.spawn(async move {
             let outcome = tokio::time::timeout(patience, synchronize(&shared, &peer)).await;
             if let Ok(Err(error)) = &outcome {
-                tracing::debug!(peer = %peer.name, %error, "the peer's copy of the blocks was not updated");
+                tracing::debug!(peer = %peer.name, %error, "failed to update the peer's copy of the deny list");
             }
             (peer, matches!(outcome, Ok(Ok(()))))
         });
@@ -163,7 +163,9 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
         (request.reach, request.store, request.discard) = (Some(reach), store, discard);
         held = answer_within(shared.limits.call_timeout, client.copy_blocks(request.clone())).await?;
     }
-    Err(ReplicationError::Answer("its copy of the blocks still differs"))
+    Err(ReplicationError::Answer(
+        "its copy of the deny list still differs",
+    ))
 }
 
 /// This region and its key for tags. A region that was rolled back has none, because its list is out of date.
@@ -188,7 +190,7 @@ async fn list_copies(
     peer: &PeerRegion,
     request: &pb::CopyBlocksRequest,
 ) -> Result<(ReplicationInternalClient<Channel>, pb::CopyBlocksResponse), ReplicationError> {
-    let mut last = ReplicationError::Dial("the region is pinned without endpoints".to_owned());
+    let mut last = ReplicationError::Dial("the paired region has no endpoints".to_owned());
     let mut known = shared.greetings.client_of(&peer.name);
     let mut endpoints = peer.endpoints.iter();
     loop {
@@ -224,14 +226,14 @@ async fn restore(
         key.verify(&owner, &sent.row, &copy.tag).then_some(copy.block)
     };
     if former.len() > BLOCKS_PER_COMMAND_MAX {
-        return Err(ReplicationError::Answer("too many blocks"));
+        return Err(ReplicationError::Answer("too many deny list entries"));
     }
     let mut blocks: Vec<Block> = former.iter().filter_map(authentic).collect();
     if blocks.len() < former.len() {
         let count = former.len() - blocks.len();
         tracing::warn!(
             count,
-            "ignoring returned blocks that were not made with this region's keys"
+            "ignoring returned deny list entries that this region's keys do not authenticate"
         );
     }
     let state = shared.region.state();
@@ -243,7 +245,7 @@ async fn restore(
     let command = Command::RestoreBlocks(RestoreBlocks { blocks });
     let restored = propose(shared, command, Instant::now() + shared.limits.region_timeout).await;
     restored.map_err(|error| ReplicationError::Region(error.to_string()))?;
-    tracing::warn!(count, "blocks from before the restore are in force again");
+    tracing::warn!(count, "recovered deny list entries from before the restore");
     Ok(())
 }
 

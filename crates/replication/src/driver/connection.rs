@@ -61,7 +61,7 @@ impl Connections {
         let endpoint = peer
             .endpoints
             .get(turn)
-            .ok_or_else(|| ReplicationError::Dial("the region is pinned without endpoints".to_owned()))?;
+            .ok_or_else(|| ReplicationError::Dial("the paired region has no endpoints".to_owned()))?;
         Ok(Connection {
             number: self.made,
             endpoint: endpoint.clone(),
@@ -90,7 +90,7 @@ pub(crate) async fn answer_within<T>(
 ) -> Result<T, ReplicationError> {
     tokio::time::timeout(timeout, call)
         .await
-        .map_err(|_| ReplicationError::Call(format!("no answer within {} ms", timeout.as_millis())))?
+        .map_err(|_| ReplicationError::Call(format!("timed out after {} ms", timeout.as_millis())))?
         .map(Response::into_inner)
         .map_err(|status| ReplicationError::Call(format!("{:?}: {}", status.code(), status.message())))
 }

@@ -80,7 +80,8 @@ impl Handle {
                 }
                 Attempt::Overtaken(_) if Instant::now() >= deadline => {
                     return Err(CouncilError::TooFewVotes(
-                        "another region wants a resolution, too, and neither got it in time: try again"
+                        "another region proposed a resolution at the same time, and neither was decided \
+                         before the deadline: try again"
                             .into(),
                     ));
                 }
@@ -133,7 +134,7 @@ impl Handle {
 async fn tell(shared: &Shared, state: &State, member: &CouncilMember, resolution: &Resolution) {
     let question = Question::Decided(encode_resolution(resolution));
     if let Err(error) = call(shared, state, member, question).await {
-        tracing::debug!(peer = %member.region, %error, "a region is not told of a resolution");
+        tracing::debug!(peer = %member.region, %error, "failed to send a resolution to a region");
     }
 }
 
@@ -169,7 +170,7 @@ fn pinned_member(state: &State, name: &RegionName) -> Result<CouncilMember, Stri
 }
 
 fn too_few(error: impl std::fmt::Display) -> CouncilError {
-    CouncilError::TooFewVotes(format!("there are no votes in time: {error}"))
+    CouncilError::TooFewVotes(format!("the council vote did not complete: {error}"))
 }
 
 /// The signatures of those whom a motion admits to a council that exists. They are asked before anybody votes, so that a
@@ -189,7 +190,10 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
             motion: encode_motion(motion),
         });
         let refused = |problem: &str| {
-            let text = format!("{} does not agree to be a member: {problem}", member.region);
+            let text = format!(
+                "{} did not consent to joining the council: {problem}",
+                member.region
+            );
             CouncilError::Refused(text)
         };
         let answer = match member.region == region.name {
@@ -210,7 +214,7 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
         let signature = signature.filter(|signature| is_signed_by(Some(member), &fields, signature));
         consents.push(Vote {
             region: member.region.clone(),
-            signature: signature.ok_or_else(|| refused("its answer is not signed with its key"))?,
+            signature: signature.ok_or_else(|| refused("its consent has an invalid signature"))?,
         });
     }
     Ok(consents)
@@ -262,7 +266,7 @@ async fn stand(
                     overtaken = overtaken.max(Some(round));
                 }
                 Ok((CouncilAnswer::Newest(newest), _)) => {
-                    problems.push(format!("{from}: it holds resolution {newest} only"));
+                    problems.push(format!("{from}: it is behind, at resolution {newest}"));
                 }
                 Ok((answer, signature)) => {
                     if candidacy.note(&from, &answer) {
@@ -325,7 +329,7 @@ async fn ask(
 ) -> Result<(CouncilAnswer, Option<[u8; 64]>), String> {
     let mut electorate = candidacy.motion().electorate(state.council()).iter();
     let member = electorate.find(|member| member.region == *region);
-    let member = member.ok_or("it is no member")?;
+    let member = member.ok_or("it is not a council member")?;
     let own = state.region().filter(|own| own.name == *region);
     let (answer, signature) = match own {
         Some(_) => ask_own(shared, state, candidacy, votes, deadline).await?,
@@ -341,7 +345,7 @@ async fn ask(
     let signature = signature.filter(|signature| is_signed_by(Some(member), &fields, signature));
     match signature {
         Some(signature) => Ok((answer, Some(signature))),
-        None => Err("its vote is not signed with the key that is known of it".into()),
+        None => Err("its vote is not signed with its registered key".into()),
     }
 }
 
@@ -407,7 +411,7 @@ pub(crate) async fn call(
     member: &CouncilMember,
     question: Question,
 ) -> Result<pb::CouncilResponse, ReplicationError> {
-    let not_paired = "the region is not paired with this one in the life in which it is a member";
+    let not_paired = "the incarnation of the region that is a council member is not paired with this region";
     let mut last = ReplicationError::Dial(not_paired.to_owned());
     let peer = state.peer(&member.region).filter(|_| is_known_as(state, member));
     let (Some(peer), Some(own)) = (peer, state.region()) else {
@@ -479,7 +483,7 @@ async fn follow_others(shared: &Shared) {
             Ok(()) if newest(&shared.region.state()) > held => return,
             Ok(()) => {}
             Err(problem) => {
-                tracing::debug!(peer = %peer.name, %problem, "resolutions of the council are not taken over");
+                tracing::debug!(peer = %peer.name, %problem, "failed to fetch council resolutions");
             }
         }
     }
@@ -507,7 +511,10 @@ async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), 
         for bytes in page {
             let resolution = decode_resolution(&bytes).map_err(|error| error.to_string())?;
             if resolution.motion.previous != previous {
-                return Err(format!("resolution {} does not follow", resolution.number));
+                return Err(format!(
+                    "resolution {} does not extend this region's chain of resolutions",
+                    resolution.number
+                ));
             }
             verify(&region.cluster, &before, &resolution)?;
             if let Some(reason) = state.disbelieves(&resolution) {

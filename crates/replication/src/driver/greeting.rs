@@ -293,14 +293,14 @@ impl Greeter {
                     self.known.told = answer.map(|answer| told(&answer, now));
                 }
                 if std::mem::take(&mut self.known.silent) {
-                    tracing::info!(peer = %self.region, silent_s, "the region answers again");
+                    tracing::info!(peer = %self.region, silent_s, "the peer region is reachable again");
                 }
             }
             Err(error) => {
                 let silent_for = self.known.since.elapsed();
                 if leads && !self.known.silent && silent_for >= SILENT_AFTER {
                     self.known.silent = true;
-                    tracing::warn!(peer = %self.region, %error, "the region is silent");
+                    tracing::warn!(peer = %self.region, %error, "the peer region is unreachable");
                 }
                 self.known.problem = Some(error.to_string());
             }
@@ -340,13 +340,13 @@ fn problem_with(answer: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> 
     let incarnation = answer.life.as_ref().map(|life| life.incarnation.as_slice());
     if incarnation != Some(&peer.incarnation.0) {
         return Some(format!(
-            "{} was made anew since it was paired with this region: pair them again",
+            "{} was restored or re-created after it was paired with this region: pair them again",
             peer.name
         ));
     }
     (answer.caller_incarnation != own.incarnation.0).then(|| {
         format!(
-            "{} is paired with an earlier life of this region: pair them again",
+            "{} is paired with an earlier incarnation of this region: pair them again",
             peer.name
         )
     })

@@ -156,7 +156,7 @@ impl PeerTask {
         let mut keys = self.keys_of_batches.remove(&id).unwrap_or_default();
         let Some(done) = done else {
             // Only a defect ends a batch like this; its keys are due again all the same.
-            let reason = "shipping ended unexpectedly";
+            let reason = "the replication task ended unexpectedly";
             tracing::error!(peer = %self.region, reason);
             for key in keys {
                 self.note_record(key, RecordResult::Failed(reason.to_owned()), now, at);
@@ -198,7 +198,7 @@ impl PeerTask {
     /// Waits, and takes the next endpoint then.
     fn call_failed(&mut self, error: &ReplicationError) {
         let wait = self.back_off.next(chance());
-        tracing::debug!(peer = %self.region, %error, wait_ms = wait.as_millis(), "shipping failed");
+        tracing::debug!(peer = %self.region, %error, wait_ms = wait.as_millis(), "replication request failed");
         Measures::of(&self.region).failed();
         self.connections.give_up();
         self.not_before = Instant::now() + wait;

@@ -34,7 +34,7 @@ pub(super) async fn keep_fresh(shared: Arc<Shared>, region: RegionName) {
         let wait = match refresh(&shared, &region).await {
             Ok(()) => interval,
             Err(error) => {
-                tracing::debug!(peer = %region, %error, "the peer's HPKE key was not asked for");
+                tracing::debug!(peer = %region, %error, "failed to refresh the peer's HPKE key");
                 RETRY_INTERVAL.min(interval)
             }
         };
@@ -48,7 +48,7 @@ async fn refresh(shared: &Shared, region: &RegionName) -> Result<(), Replication
     let Some(peer) = state.peer(region) else {
         return Ok(());
     };
-    let mut last = ReplicationError::Dial("the region is pinned without endpoints".to_owned());
+    let mut last = ReplicationError::Dial("the paired region has no endpoints".to_owned());
     for endpoint in &peer.endpoints {
         match ask(shared, &state, peer, endpoint).await {
             Ok(answer) => return take(shared, &state, peer, &answer).await,

@@ -70,7 +70,11 @@ pub(crate) async fn send_batch(
     let batch = match tokio::task::spawn_blocking(making).await {
         Ok(Ok(batch)) => batch,
         Ok(Err(error)) => return failed(error),
-        Err(_) => return failed(ReplicationError::Region("a batch was not made".to_owned())),
+        Err(_) => {
+            return failed(ReplicationError::Region(
+                "the task that builds a batch failed".to_owned(),
+            ));
+        }
     };
     let Batch {
         request,
@@ -121,7 +125,9 @@ async fn call(
     if answers.len() == shipments {
         Ok(answers)
     } else {
-        Err(ReplicationError::Answer("not one answer for each shipment"))
+        Err(ReplicationError::Answer(
+            "the number of responses differs from the number of shipments",
+        ))
     }
 }
 
@@ -168,17 +174,17 @@ fn receipt_of(
         Some(pb::shipment_answer::Answer::Unanswered(reason)) => {
             return Err(ReplicationError::Call(reason.chars().take(256).collect()));
         }
-        None => return Err(ReplicationError::Answer("an answer is empty")),
+        None => return Err(ReplicationError::Answer("a shipment's response is empty")),
     };
-    let receipt = decode_receipt(bytes).map_err(|_| ReplicationError::Answer("a receipt does not decode"))?;
+    let receipt = decode_receipt(bytes).map_err(|_| ReplicationError::Answer("cannot decode a receipt"))?;
     if !shipped.is_answered_by(&receipt, peer) {
-        return Err(ReplicationError::Answer(
-            "a receipt is for something that was not shipped",
-        ));
+        return Err(ReplicationError::Answer("a receipt does not match its shipment"));
     }
     match receipt.is_signed(state, peer, reseal) {
         true => Ok(receipt),
-        false => Err(ReplicationError::Answer("a role was yielded without a signature")),
+        false => Err(ReplicationError::Answer(
+            "a vote for a primary claim has no valid signature",
+        )),
     }
 }
 

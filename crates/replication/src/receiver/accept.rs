@@ -26,7 +26,7 @@ use crate::reseal::HpkeReseal;
 /// How often a shipment is opened again because the wrapping key changed meanwhile.
 const OPENINGS_MAX: usize = 3;
 
-const SOMETHING_ELSE: ReplicationError = ReplicationError::Answer("the state machine said something else");
+const SOMETHING_ELSE: ReplicationError = ReplicationError::Answer("unexpected reply from the state machine");
 
 type SealedShipment = AnyShipment<Arc<[u8]>>;
 
@@ -57,7 +57,7 @@ impl Call {
         };
         let opened = tokio::task::spawn_blocking(opening)
             .await
-            .map_err(|_| Status::internal("a batch was not opened"))?
+            .map_err(|_| Status::internal("the task that decrypts a batch failed"))?
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
 
         let mut answers = vec![None; opened.len()];
@@ -67,7 +67,8 @@ impl Call {
             settling.spawn(async move { (place, call.settle(state, opened).await) });
         }
         while let Some(settled) = settling.join_next().await {
-            let (place, answer) = settled.map_err(|_| Status::internal("a shipment was not settled"))?;
+            let (place, answer) =
+                settled.map_err(|_| Status::internal("the task that applies a shipment failed"))?;
             answers[place] = Some(answer);
         }
         let unanswered = || pb::ShipmentAnswer { answer: None };
@@ -118,7 +119,7 @@ impl Call {
         let answer = match answer {
             Ok(receipt) => Answer::Receipt(receipt),
             Err(error) => {
-                tracing::debug!(peer = %self.peer.name, %error, "a shipment is not answered");
+                tracing::debug!(peer = %self.peer.name, %error, "failed to process a shipment");
                 Measures::of(&self.peer.name).received("unanswered");
                 Answer::Unanswered(error.to_string())
             }
@@ -149,9 +150,9 @@ impl Call {
                 let (call, state, shipment) = (Arc::clone(&self), state.clone(), shipment.clone());
                 move || call.judge(&state, &shipment)
             };
-            judged = tokio::task::spawn_blocking(opening)
-                .await
-                .map_err(|_| ReplicationError::Region("a shipment was not opened".to_owned()))?;
+            judged = tokio::task::spawn_blocking(opening).await.map_err(|_| {
+                ReplicationError::Region("the task that decrypts a shipment failed".to_owned())
+            })?;
         };
         Measures::of(&self.peer.name).received(outcome_name(&outcome));
         let receipt = any_receipt(&state, &shipment, outcome).ok_or(SOMETHING_ELSE)?;

@@ -23,11 +23,11 @@ impl Receiver {
         deadline: Instant,
     ) -> Result<pb::CopyBlocksResponse, Status> {
         if !state.has_level(PEER_BLOCKS_LEVEL) {
-            let text = format!("storing blocks needs feature level {PEER_BLOCKS_LEVEL}");
+            let text = format!("storing a peer's deny list needs feature level {PEER_BLOCKS_LEVEL}");
             return Err(Status::failed_precondition(text));
         }
         let mut update = decode_update(&peer, request)
-            .ok_or_else(|| Status::invalid_argument("the blocks are malformed, or too many"))?;
+            .ok_or_else(|| Status::invalid_argument("the deny list entries are malformed or too numerous"))?;
         // A region that was rolled back lacks its newest blocks, and would discard exactly those.
         if !update.discard.is_empty() && self.is_rolled_back(&peer, request) {
             update.discard.clear();

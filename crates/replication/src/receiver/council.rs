@@ -45,7 +45,7 @@ impl Receiver {
             Some(Question::Survey(survey)) => {
                 if !state.is_member(&peer.name) {
                     return Err(Status::permission_denied(
-                        "only members of the council ask for copies",
+                        "only council members may list key copies",
                     ));
                 }
                 return survey_copies(&state, &survey);
@@ -56,7 +56,9 @@ impl Receiver {
                 let motion = motion_of(&ask)?;
                 let cluster = &Self::bootstrapped(&state)?.cluster;
                 if !all_have_consented(cluster, ask.number, &motion, state.council()) {
-                    return Ok(refusal("a consent in the motion is not signed by whom it names"));
+                    return Ok(refusal(
+                        "a consent in the proposed resolution has an invalid signature",
+                    ));
                 }
                 Command::VoteForMotion(Box::new(VoteForMotion {
                     number: ask.number,
@@ -64,7 +66,7 @@ impl Receiver {
                     motion,
                 }))
             }
-            None => return Err(Status::invalid_argument("the question is missing")),
+            None => return Err(Status::invalid_argument("the council request is empty")),
         };
         let proposal = Proposal {
             time: (self.clock)(),
@@ -91,7 +93,7 @@ impl Receiver {
                     ..Default::default()
                 })
             }
-            Ok(_) => Err(Status::internal("the state machine said something else")),
+            Ok(_) => Err(Status::internal("unexpected reply from the state machine")),
             Err(refused) => Ok(refusal(&refused.to_string())),
         }
     }
@@ -212,10 +214,12 @@ pub(crate) fn verify(cluster: &str, before: &[CouncilMember], resolution: &Resol
     let number = resolution.number;
     let digest = motion_digest(cluster, number, &resolution.motion);
     if digest != resolution.digest {
-        return Err(format!("resolution {number} has another digest than it says"));
+        return Err(format!("resolution {number} does not match its digest"));
     }
     if !all_have_consented(cluster, number, &resolution.motion, before) {
-        return Err(format!("resolution {number} admits somebody who has not agreed"));
+        return Err(format!(
+            "resolution {number} admits a region without its signed consent"
+        ));
     }
     let voters = resolution.motion.electorate(before);
     let fields = vote_fields(cluster, &digest, &resolution.ballot);

@@ -12,5 +12,5 @@ pub(super) fn signed_hpke_key(state: &State) -> Result<SignedHpkeKey, Status> {
         .ok_or_else(|| Status::failed_precondition("this region has no HPKE key"))?;
     let validity = SignedHpkeKey::validity_until(row.valid_until);
     SignedHpkeKey::from_parts(row.id, &row.public, validity, &row.signature)
-        .map_err(|error| Status::internal(format!("the HPKE key's row does not decode: {error}")))
+        .map_err(|error| Status::internal(format!("cannot decode the stored HPKE key: {error}")))
 }

@@ -121,7 +121,7 @@ async fn propose_all(shared: &Shared, commands: Vec<Command>) -> bool {
     for command in commands {
         let deadline = Instant::now() + shared.limits.region_timeout;
         if let Err(error) = propose(shared, command, deadline).await {
-            tracing::warn!(%error, "what a lost region has left is not settled yet");
+            tracing::warn!(%error, "a failover step failed and will be retried");
             return false;
         }
     }
@@ -145,8 +145,10 @@ async fn note_returns(shared: &Shared, state: &State) {
         let deadline = Instant::now() + shared.limits.region_timeout;
         let command = Command::NoteReturn(loss.region.clone());
         match propose(shared, command, deadline).await {
-            Ok(_) => tracing::info!(peer = %loss.region, "a region that was lost has returned"),
-            Err(error) => tracing::debug!(peer = %loss.region, %error, "a return is not noted yet"),
+            Ok(_) => tracing::info!(peer = %loss.region, "a lost region has returned"),
+            Err(error) => {
+                tracing::debug!(peer = %loss.region, %error, "failed to record a lost region's return; retrying")
+            }
         }
     }
 }

@@ -20,9 +20,9 @@ pub(super) async fn lift_fence(shared: &Shared, state: &State) {
     let command = Command::LiftFence(LiftFence { alone: false });
     match propose(shared, command, deadline).await {
         Ok(_) => {
-            tracing::info!(region = %region.name, "the region has heard what it missed, and serves again")
+            tracing::info!(region = %region.name, "the region has caught up with its peers and is no longer fenced")
         }
-        Err(error) => tracing::warn!(%error, "the region stays fenced"),
+        Err(error) => tracing::warn!(%error, "failed to lift the fence; the region stays fenced"),
     }
 }
 

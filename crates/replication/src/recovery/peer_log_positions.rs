@@ -20,7 +20,7 @@ impl Seen {
             pb::SeenLog::decode(noted.unwrap_or_default().as_slice()).map_err(|error| error.to_string())
         });
         Self(seen.unwrap_or_else(|error| {
-            tracing::warn!(peer = %region, error, "the node has forgotten how far that region's log goes");
+            tracing::warn!(peer = %region, error, "cannot read the peer region's saved log position");
             pb::SeenLog::default()
         }))
     }
@@ -49,11 +49,11 @@ impl Seen {
         let doubt = match before.filter(|before| Reach::from(&shown).is_of_an_old_copy(before)) {
             Some(before) if shown.log_index < before.log_index => {
                 format!(
-                    "shows a log of {} entries, and had {}",
+                    "reports log index {}, but reported {} before",
                     shown.log_index, before.log_index
                 )
             }
-            Some(_) => "shows another log than it had".to_owned(),
+            Some(_) => "reports a log that conflicts with its earlier log".to_owned(),
             None if answer.is_old_copy => {
                 // What this node has seen may be of the copy, too: the newest disks would look old beside that.
                 self.note(here, peer, None).await;
@@ -65,7 +65,7 @@ impl Seen {
             }
         };
         Err(format!(
-            "{} {doubt}: it runs on old copies of its disks",
+            "{} {doubt}: it was rolled back to old copies of its disks",
             peer.name
         ))
     }
@@ -77,7 +77,7 @@ impl Seen {
         let life = peer.incarnation.0.to_vec();
         self.0 = pb::SeenLog { life, reach };
         if let Err(error) = here.note_seen(&peer.name, self.0.encode_to_vec()).await {
-            tracing::warn!(peer = %peer.name, %error, "the node will not remember how far that region's log goes");
+            tracing::warn!(peer = %peer.name, %error, "failed to save the peer region's log position");
         }
     }
 }

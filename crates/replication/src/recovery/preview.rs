@@ -95,9 +95,9 @@ async fn survey(
             return Ok(copies);
         }
         for copy in page {
-            let key = key_of(copy.key.as_ref()).ok_or("an answer names no key")?;
+            let key = key_of(copy.key.as_ref()).ok_or("a listed copy has no valid key name")?;
             if copies.last().is_some_and(|(last, _)| *last >= key) {
-                return Err("an answer is not in order".to_owned());
+                return Err("the listed copies are out of order".to_owned());
             }
             copies.push((key, copy.takes_role));
         }

@@ -128,7 +128,8 @@ pub(crate) async fn note_doubt(region: &dyn LocalRegion, clock: &Clock, state: &
     if is_known || !state.has_level(NEW_LIFE_LEVEL) {
         return;
     }
-    tracing::error!(peer = %by, "another region has seen this one further on, or in a newer life");
+    tracing::error!(peer = %by, "this region may have been rolled back: a peer has seen a later log position or a newer incarnation \
+         of it");
     let proposal = Proposal {
         time: clock(),
         principal: None,
@@ -137,7 +138,7 @@ pub(crate) async fn note_doubt(region: &dyn LocalRegion, clock: &Clock, state: &
         command: Command::NoteDoubt(by.clone()),
     };
     if let Err(error) = region.propose(proposal, Instant::now() + PATIENCE).await {
-        tracing::warn!(%error, "that is not noted yet");
+        tracing::warn!(%error, "failed to record the rollback report; retrying");
     }
 }
 

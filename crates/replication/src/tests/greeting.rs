@@ -32,7 +32,7 @@ fn greeting(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
 /// Waits for a greeting that is as it should be.
 async fn greeted(handle: &Handle, peer: &TestRegion, expected: impl Fn(&Greeting) -> bool) -> Greeting {
     let name = peer.row().name.clone();
-    eventually("a greeting has this outcome", || {
+    eventually("a heartbeat has the expected outcome", || {
         handle.greeting(&name).is_some_and(|greeting| expected(&greeting))
     })
     .await;
@@ -93,13 +93,16 @@ async fn a_region_that_was_made_anew_or_runs_on_old_disks_is_found_out() {
 
     peer.run_on(TestRegion::new("eu-west-1").disks());
     peer.pin(&source, &["https://us"]);
-    greeted(&handle, &peer, |greeting| says(greeting, "was made anew")).await;
+    greeted(&handle, &peer, |greeting| {
+        says(greeting, "was restored or re-created")
+    })
+    .await;
     source.pin(&peer, &[LIVE]);
     greeted(&handle, &peer, |greeting| greeting.problem.is_none()).await;
     source.run_on(TestRegion::new("us-east-1").disks());
     source.pin(&peer, &[LIVE]);
     greeted(&handle, &peer, |greeting| {
-        says(greeting, "an earlier life of this region")
+        says(greeting, "an earlier incarnation of this region")
     })
     .await;
     handle.shutdown().await;
@@ -139,9 +142,9 @@ async fn one_peer_that_was_restarted_has_a_region_on_old_disks_fence_itself_and_
     (0..10).for_each(|_| drop(old.apply(Command::MarkAllDirty(witness.row().name.clone()))));
     greeted(&handle, &old, |greeting| says(greeting, "has fenced itself")).await;
     witness.create_account(3);
-    eventually("shipping is given up", || {
+    eventually("replication is paused", || {
         let failure = handle.peer(&old.row().name).and_then(|peer| peer.last_failure);
-        failure.is_some_and(|failure| failure.reason.contains("nothing is shipped to it"))
+        failure.is_some_and(|failure| failure.reason.contains("replication to it is paused"))
     })
     .await;
     assert_eq!(old.state().accounts().count(), 0);

@@ -133,9 +133,15 @@ fn a_failure_is_shown_until_the_key_settles() {
     let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());
     let key = key_name(0);
     let mut schedule = Schedule::new(BACK_OFF);
-    schedule.note(key, RecordResult::Failed("no seal".to_owned()), now, NOW, 1.0);
+    schedule.note(
+        key,
+        RecordResult::Failed("cannot encrypt".to_owned()),
+        now,
+        NOW,
+        1.0,
+    );
     let shown: Vec<_> = schedule.failures().collect();
-    assert!(shown.len() == 1 && *shown[0].0 == key && shown[0].1.reason == "no seal");
+    assert!(shown.len() == 1 && *shown[0].0 == key && shown[0].1.reason == "cannot encrypt");
     assert!(schedule.take(&state, &peer, now, 1).is_empty());
     schedule.note(key, RecordResult::Settled, now, NOW, 1.0);
     assert_eq!(schedule.failures().count(), 0);
@@ -150,7 +156,7 @@ fn what_is_not_due_any_more_is_not_remembered() {
     for number in 0..3 {
         schedule.note(
             key_name(number),
-            RecordResult::Failed("no seal".to_owned()),
+            RecordResult::Failed("cannot encrypt".to_owned()),
             now,
             NOW,
             1.0,

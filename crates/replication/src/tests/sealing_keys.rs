@@ -61,7 +61,7 @@ async fn a_sealing_key_that_the_pinned_signing_key_does_not_vouch_for_is_not_tak
     destination.renew_hpke_key(&stranger);
     // A genuine key behind it is taken, so the forged one was asked for and passed over.
     let asked = destination.sealing_keys_told();
-    eventually("the forged key was told several times", || {
+    eventually("the forged key was served several times", || {
         destination.sealing_keys_told() > asked + 3
     })
     .await;

@@ -128,7 +128,7 @@ async fn of_an_imported_key_the_commitment_travels_and_the_replica_says_which_by
     assert!(arrived.unwrap().ct_eq(&sent.unwrap()));
     world.destination.import(1, &material);
     let told = || world.destination.state().outbox_len() == 0;
-    eventually("the primary was told", told).await;
+    eventually("the primary is notified", told).await;
     let state = world.source.state();
     let imported = state.material(&key_name(1), &id).unwrap().imported.clone();
     assert!(imported.unwrap().imported_in.contains(&region_name("eu-west-1")));
@@ -189,7 +189,7 @@ async fn a_region_that_is_paired_later_is_told_of_every_account_and_access_key()
         clock: clock(),
         limits: Limits::default(),
     });
-    eventually("all are told", || source.state().outbox_len() == 0).await;
+    eventually("the outbox is empty", || source.state().outbox_len() == 0).await;
     for number in 1..=3 {
         let account = destination.state().account(account_id(number)).cloned();
         assert_eq!(account.unwrap().home, region_name("us-east-1"));
@@ -249,7 +249,7 @@ async fn endpoints_are_tried_in_turn() {
 async fn only_a_leader_ships() {
     let world = World::new(&["https://live"]);
     world.source.lead(false);
-    eventually("the driver rests", || world.handle.peers().is_empty()).await;
+    eventually("the driver is idle", || world.handle.peers().is_empty()).await;
     world.serve().await;
     world.replicate(1);
     // Twice as long as a leader takes to look by itself.
@@ -287,7 +287,7 @@ async fn a_silent_peer_is_sent_a_bounded_number_of_records_however_many_wait() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     world.dial.set("https://silent", silent.local_addr().unwrap());
     world.source.lead(false);
-    eventually("the driver rests", || world.handle.peers().is_empty()).await;
+    eventually("the driver is idle", || world.handle.peers().is_empty()).await;
     for number in 0..1_000 {
         world.replicate(number);
     }
@@ -300,7 +300,7 @@ async fn a_silent_peer_is_sent_a_bounded_number_of_records_however_many_wait() {
         assert!(sent <= most, "{sent}");
         sent == most
     };
-    eventually("as many are on their way as may be", full).await;
+    eventually("the in-flight limit is reached", full).await;
     world.handle.shutdown().await;
 }
 

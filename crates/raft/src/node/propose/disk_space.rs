@@ -64,7 +64,7 @@ impl Core {
             if own < Writable::KeptAside {
                 let full = names_of_full(&disks);
                 return Err(Attempt::LeaderDiskFull(disk_full(&format!(
-                    "{full}; another node is to lead"
+                    "{full}; transferring leadership to another node"
                 ))));
             }
         }
@@ -78,7 +78,7 @@ impl Core {
         };
         let full = names_of_full(&disks);
         Err(Attempt::DiskFull(disk_full(&format!(
-            "{full}; until there is space {accepted}"
+            "{full}; until space is freed, {accepted}"
         ))))
     }
 
@@ -101,11 +101,11 @@ impl Core {
         if !self.peers.disks.is_hand_over_due() {
             return;
         }
-        tracing::warn!(to, "this node's disk is full: another node is to lead");
+        tracing::warn!(to, "this node's disk is full; transferring leadership");
         let raft = self.raft.clone();
         tokio::spawn(async move {
             if let Err(error) = raft.trigger().transfer_leader(to).await {
-                tracing::info!(%error, "the lead was not handed over");
+                tracing::info!(%error, "failed to transfer leadership");
             }
         });
     }

@@ -64,7 +64,7 @@ async fn a_snapshot_that_finds_no_room_is_put_off_until_there_is() {
     };
     let building = tokio::spawn(async move { builder.build_snapshot().await });
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert!(!building.is_finished(), "a full disk must not end the node");
+    assert!(!building.is_finished(), "a full disk must not stop the node");
     assert_eq!(store.current(), None);
     disk.free_bytes.store(1 << 30, Ordering::Relaxed);
     let built = tokio::time::timeout(Duration::from_secs(10), building).await;
