@@ -179,8 +179,10 @@ impl WebIdentities {
         let deadline = Instant::now() + KEEPING_PATIENCE;
         match self.node.propose(&proposal, deadline).await {
             Ok(applied) if applied.reply.is_ok() => {}
-            Ok(refused) => tracing::debug!(refusal = ?refused.reply, "keys of a provider were refused"),
-            Err(error) => tracing::debug!(%error, "keys of a provider are not kept yet"),
+            Ok(refused) => {
+                tracing::debug!(refusal = ?refused.reply, "the region rejected a provider's key set")
+            }
+            Err(error) => tracing::debug!(%error, "cannot store a provider's key set yet"),
         }
     }
 }

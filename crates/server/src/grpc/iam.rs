@@ -29,7 +29,9 @@ impl IamService {
         let name = &request.get_ref().action;
         let operation = IamOperation::named(name).ok_or_else(|| {
             let name: String = name.chars().take(64).collect();
-            KmsError::UnsupportedOperation(format!("{name:?} is no operation of IAM that this service has."))
+            KmsError::UnsupportedOperation(format!(
+                "{name:?} is not an IAM operation that this service supports."
+            ))
         })?;
         let caller = Caller::Administrator(peer.identity.clone());
         let context = self

@@ -40,7 +40,7 @@ pub(crate) fn request_id(metadata: &MetadataMap) -> Result<Option<RequestId>, Op
 pub(super) fn peer_of<T>(request: &Request<T>) -> Result<&Peer<Principal>, OperationError> {
     request.extensions().get::<Peer<Principal>>().ok_or_else(|| {
         OperationError::from(KmsError::AccessDenied(
-            "the caller has no certificate of an account".into(),
+            "the caller has no client certificate that identifies an account".into(),
         ))
     })
 }

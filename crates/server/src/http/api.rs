@@ -100,7 +100,7 @@ impl AwsApi {
         B: Body<Data = Bytes>,
     {
         if request::is_grpc(request.headers()) {
-            let text = "this is the listener for AWS clients; those of the gRPC API have another port";
+            let text = "this is the listener for AWS clients; connect gRPC clients to the node's gRPC port";
             return Answer {
                 response: tonic::Status::unimplemented(text).into_http(),
                 to_known: false,
@@ -424,7 +424,7 @@ fn refused(refusal: &Refusal, protocol: Scoped, request_id: &str) -> Response<Fu
             (told, body)
         }
     };
-    tracing::debug!(code = told.code, request_id, "a request is refused");
+    tracing::debug!(code = told.code, request_id, "rejected a request");
     response(told.status, protocol, request_id, body.into())
 }
 

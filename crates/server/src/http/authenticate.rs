@@ -168,7 +168,7 @@ impl Authenticator {
 impl From<NoSecret> for OperationError {
     fn from(_: NoSecret) -> Self {
         tracing::error!("the secret of an access key is not 40 ASCII characters");
-        KmsError::Internal("stored key material cannot be opened".to_owned()).into()
+        KmsError::Internal("the stored secret of the access key is damaged".to_owned()).into()
     }
 }
 

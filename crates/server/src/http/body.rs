@@ -69,7 +69,7 @@ impl BodyLimits {
             return Err(Refusal::TooLarge);
         }
         let place = self.memory.enter(announced.max(BODY_BYTES_MIN)).ok_or_else(|| {
-            let text = "the bodies of other requests take all the memory for them; try again";
+            let text = "the node's memory for request bodies is full; try again";
             OperationError::Throttled(text.to_owned())
         })?;
         tokio::select! {
@@ -90,7 +90,7 @@ where
     let mut bytes = Zeroizing::new(Vec::with_capacity(announced));
     let mut body = pin!(body);
     while let Some(frame) = body.frame().await {
-        let broken = |_| Refusal::Serialization("The request body broke off.".to_owned());
+        let broken = |_| Refusal::Serialization("The request body is incomplete.".to_owned());
         // What is no data is a trailer, which nothing here reads.
         let Ok(data) = frame.map_err(broken)?.into_data() else {
             continue;

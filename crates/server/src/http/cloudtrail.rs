@@ -95,7 +95,7 @@ impl AwsApi {
             return Err(Refusal::UnknownOperation);
         }
         let wanted: Wanted = serde_json::from_slice(&signed.body).map_err(|_| {
-            Refusal::Serialization("The request body is no request of LookupEvents.".to_owned())
+            Refusal::Serialization("The request body is not a valid LookupEvents request.".to_owned())
         })?;
         let carry_out =
             async |call: Arc<Call<LookupEvents>>, ()| self.events(&call, wanted).await.map(Untold);
@@ -140,12 +140,15 @@ fn refused(exception: &'static str, text: &str) -> OperationError {
 
 fn filter_of(wanted: &Wanted, account: AccountId) -> Result<AuditFilter, OperationError> {
     if !(1..=EVENTS_MAX).contains(&wanted.max_results.unwrap_or(EVENTS_MAX)) {
-        return Err(refused("InvalidMaxResultsException", "MaxResults is 1 to 50."));
+        return Err(refused(
+            "InvalidMaxResultsException",
+            "MaxResults must be between 1 and 50.",
+        ));
     }
     if wanted.event_category.is_some() {
         return Err(refused(
             "InvalidEventCategoryException",
-            "There are no Insights events.",
+            "Insights events are not supported. Omit EventCategory.",
         ));
     }
     if wanted
@@ -155,7 +158,7 @@ fn filter_of(wanted: &Wanted, account: AccountId) -> Result<AuditFilter, Operati
     {
         return Err(refused(
             "InvalidTimeRangeException",
-            "StartTime is behind EndTime.",
+            "StartTime must not be later than EndTime.",
         ));
     }
     let mut filter = AuditFilter {
@@ -169,7 +172,7 @@ fn filter_of(wanted: &Wanted, account: AccountId) -> Result<AuditFilter, Operati
     let attribute = match wanted.lookup_attributes.as_slice() {
         [] => return Ok(filter),
         [one] => one,
-        _ => return Err(invalid("There is one lookup attribute at most.")),
+        _ => return Err(invalid("Specify at most one lookup attribute.")),
     };
     let value = Some(attribute.attribute_value.clone());
     match attribute.attribute_key.as_str() {
@@ -178,14 +181,21 @@ fn filter_of(wanted: &Wanted, account: AccountId) -> Result<AuditFilter, Operati
         "ReadOnly" => match attribute.attribute_value.as_str() {
             "true" => filter.read_only = Some(true),
             "false" => filter.read_only = Some(false),
-            _ => return Err(invalid("ReadOnly is true or false.")),
+            _ => return Err(invalid("ReadOnly must be true or false.")),
         },
         "Username" => filter.user_name = value,
         "ResourceType" => filter.resource_type = value,
         "ResourceName" => filter.resource = value,
         "EventSource" => filter.event_source = value,
         "AccessKeyId" => filter.access_key_id = value,
-        _ => return Err(KmsError::Validation("No events have such an attribute.".to_owned()).into()),
+        _ => {
+            return Err(KmsError::Validation(
+                "AttributeKey must be one of EventId, EventName, ReadOnly, Username, \
+                 ResourceType, ResourceName, EventSource, AccessKeyId."
+                    .to_owned(),
+            )
+            .into());
+        }
     }
     Ok(filter)
 }

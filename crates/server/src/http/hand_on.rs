@@ -85,12 +85,12 @@ impl OtherRegions {
         let operation = request::operation(&signed.parts.headers)?;
         if stays_in_its_region(operation) {
             return Err(Refusal::Mismatch(format!(
-                "Credential should be scoped to a valid region, not '{region}': {operation} is answered by that region's \
-                 own endpoint only."
+                "Credential should be scoped to a valid region, not '{region}': {operation} must be sent to that \
+                 region's own endpoint."
             )));
         }
         let _place = to.places.try_acquire().map_err(|_| {
-            OperationError::Throttled(format!("too many requests wait for {region}; try again"))
+            OperationError::Throttled(format!("too many requests are waiting for {region}; try again"))
         })?;
         let headers = signed.parts.headers.iter().map(|(name, value)| HttpHeader {
             name: name.to_string(),
@@ -108,7 +108,7 @@ impl OtherRegions {
         let answered = self.replication.hand_on(region, request, repeatable).await;
         let answered = answered.map_err(|error| {
             OperationError::Timeout(format!(
-                "the request is signed for {region}, which does not answer: {error}"
+                "the request is signed for {region}, which did not respond: {error}"
             ))
         })?;
         let mut response = Response::new(Full::new(Bytes::from(answered.body)));

@@ -86,7 +86,7 @@ impl<A: Answers> Listening<A> {
             Ok(Ok(stream)) => self.protocols.serve((stream, address), api, open, stop).await,
             _ => {
                 refused("handshake");
-                tracing::debug!(listener = NAME, peer = %address, "a TLS handshake did not succeed");
+                tracing::debug!(listener = NAME, peer = %address, "TLS handshake failed");
             }
         }
     }

@@ -36,9 +36,10 @@ pub(crate) fn read(service: Scoped, form: &[u8]) -> Result<Asked, Refusal> {
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let decoded = decode(name).zip(decode(value));
-        let (name, value) = decoded.ok_or_else(|| malformed("The request body is not a form."))?;
+        let (name, value) = decoded
+            .ok_or_else(|| malformed("The request has a parameter that is not correctly URL-encoded."))?;
         if parameters.insert(name.into_owned(), value.into_owned()).is_some() {
-            return Err(malformed("The request body has a parameter twice."));
+            return Err(malformed("The request has a duplicate parameter."));
         }
     }
     let (version, _) = versions(service);
@@ -197,13 +198,13 @@ mod tests {
         for malformed in ["Action=%", "Action=%4", "Action=%zz", "Action=%ff", "%+1=x"] {
             assert_eq!(
                 asked(malformed),
-                serialization("The request body is not a form."),
+                serialization("The request has a parameter that is not correctly URL-encoded."),
                 "{malformed}"
             );
         }
         assert_eq!(
             asked("Action=GetCallerIdentity&Action=GetCallerIdentity"),
-            serialization("The request body has a parameter twice.")
+            serialization("The request has a duplicate parameter.")
         );
         let not_text = read(Scoped::Sts, b"Action=\xff").map(|_| (String::new(), 0));
         assert_eq!(not_text, serialization("The request body is not valid UTF-8."));

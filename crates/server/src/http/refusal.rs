@@ -126,7 +126,7 @@ impl Refusal {
             Self::Operation(OperationError::Kms(KmsError::InvalidMarker)) if code == "InvalidInput" => {
                 Some("Invalid Marker.".to_owned())
             }
-            Self::NoOperation => Some("The request names no operation.".to_owned()),
+            Self::NoOperation => Some("The request does not specify an operation.".to_owned()),
             Self::TooLarge => Some("The request is larger than this service accepts.".to_owned()),
             Self::TooSlow => Some("The request's body did not arrive in time.".to_owned()),
             Self::Unsigned => Some("Missing Authentication Token".to_owned()),

@@ -57,10 +57,10 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 pub(crate) fn refuse_other_places(parts: &Parts, protocol: Scoped) -> Result<(), Refusal> {
     let has_parameters = !protocol.is_json() && parts.uri.query().is_some();
     if parts.method != Method::POST && !(parts.method == Method::GET && has_parameters) {
-        return Err(Refusal::NotHere("The method is POST."));
+        return Err(Refusal::NotHere("The HTTP method must be POST."));
     }
     if parts.uri.path() != "/" {
-        return Err(Refusal::NotHere("The path is /."));
+        return Err(Refusal::NotHere("The request path must be /."));
     }
     match parts.uri.query() {
         None => Ok(()),
@@ -68,7 +68,7 @@ pub(crate) fn refuse_other_places(parts: &Parts, protocol: Scoped) -> Result<(),
             "A signature in the query is not accepted; sign the headers.".to_owned(),
         )),
         Some(_) if has_parameters => Ok(()),
-        Some(_) => Err(Refusal::NotHere("There is no query.")),
+        Some(_) => Err(Refusal::NotHere("The request must not have a query string.")),
     }
 }
 
@@ -97,8 +97,9 @@ pub(crate) fn name_the_host(parts: &mut Parts) -> Result<(), Refusal> {
             "The 'Host' header and the request's authority differ.".to_owned(),
         )),
         None => {
-            let host = HeaderValue::from_str(authority.as_str())
-                .map_err(|_| Refusal::Incomplete("The request's authority is no host.".to_owned()))?;
+            let host = HeaderValue::from_str(authority.as_str()).map_err(|_| {
+                Refusal::Incomplete("The request's authority is not a valid host.".to_owned())
+            })?;
             parts.headers.insert(HOST, host);
             Ok(())
         }
@@ -150,14 +151,26 @@ mod tests {
     fn anything_but_post_to_the_root_is_refused_by_what_differs() {
         let refused = |method, uri| refuse_other_places(&parts(method, uri, &[]), Scoped::Kms);
         assert_eq!(refused("POST", "/"), Ok(()));
-        assert_eq!(refused("GET", "/"), Err(Refusal::NotHere("The method is POST.")));
-        assert_eq!(refused("POST", "/x"), Err(Refusal::NotHere("The path is /.")));
-        assert_eq!(refused("POST", "//"), Err(Refusal::NotHere("The path is /.")));
+        assert_eq!(
+            refused("GET", "/"),
+            Err(Refusal::NotHere("The HTTP method must be POST."))
+        );
+        assert_eq!(
+            refused("POST", "/x"),
+            Err(Refusal::NotHere("The request path must be /."))
+        );
+        assert_eq!(
+            refused("POST", "//"),
+            Err(Refusal::NotHere("The request path must be /."))
+        );
         assert_eq!(
             refused("POST", "/?a=b"),
-            Err(Refusal::NotHere("There is no query."))
+            Err(Refusal::NotHere("The request must not have a query string."))
         );
-        assert_eq!(refused("POST", "/?"), Err(Refusal::NotHere("There is no query.")));
+        assert_eq!(
+            refused("POST", "/?"),
+            Err(Refusal::NotHere("The request must not have a query string."))
+        );
         let presigned = "/?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Signature=00";
         assert!(matches!(refused("POST", presigned), Err(Refusal::Incomplete(_))));
     }

@@ -39,7 +39,7 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         let principal = format!("arn:aws:iam::{}:user/{}", user.account, user.name);
         let principal = principal
             .parse()
-            .map_err(|_| KmsError::Internal("a user's name is no part of an ARN".into()))?;
+            .map_err(|_| KmsError::Internal("cannot build an ARN from the user's name".into()))?;
         let secret = making.secret_for(&iam.service.keyring, found.allowed.state(), user.account)?;
         let wrapping_key = secret.wrapping_key;
         let command = CreateAccessKey {
@@ -84,7 +84,7 @@ pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
     let enabled = match iam.form.required("Status")? {
         "Active" => true,
         "Inactive" => false,
-        _ => return Err(KmsError::Validation("Status is Active or Inactive".into()).into()),
+        _ => return Err(KmsError::Validation("Status must be Active or Inactive".into()).into()),
     };
     iam.change_key(|id| Command::SetAccessKeyStatus(SetAccessKeyStatus { id, enabled }))
         .await

@@ -44,11 +44,11 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         .as_ref()
         .is_some_and(|arn| arn.len() > SOURCE_ARN_BYTES_MAX || !arn.starts_with("arn:"))
     {
-        return Err(KmsError::Validation("SourceArn is an ARN".into()).into());
+        return Err(KmsError::Validation("SourceArn must be an ARN of at most 2048 bytes".into()).into());
     }
     let source_account = form.get("SourceAccount");
     if source_account.is_some_and(|account| account.parse::<AccountId>().is_err()) {
-        return Err(KmsError::Validation("SourceAccount has 12 digits".into()).into());
+        return Err(KmsError::Validation("SourceAccount must have 12 digits".into()).into());
     }
     let begin = |asked: &Asked<'_, A>| {
         let allowed = asked.caller()?;
@@ -105,7 +105,8 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
 
 /// One refusal for whatever is wrong with it.
 fn unproven() -> OperationError {
-    let text = "The SignedRequest does not prove that a caller has asked this service for something within the last 15 minutes.";
+    let text = "SignedRequest must be a request that an active caller signed for this service and region \
+                within the last 15 minutes.";
     KmsError::AccessDenied(text.into()).into()
 }
 
@@ -123,7 +124,8 @@ fn service_named(service: &Service, caller: &Caller, state: &State) -> Result<St
         .iter()
         .find(|(_, known)| Some(*known) == arn.as_ref());
     named.map(|(name, _)| name.clone()).ok_or_else(|| {
-        let text = "Only services act for callers: those that the nodes' configuration names.";
+        let text =
+            "Only a service listed under [services] in the nodes' configuration can call ActForCaller.";
         KmsError::AccessDenied(text.into()).into()
     })
 }
@@ -179,7 +181,7 @@ pub(crate) async fn make_key<A: Copy + Into<Action>>(
 ) -> Result<(), OperationError> {
     let alias: AliasName = format!("alias/aws/{name}")
         .parse()
-        .map_err(|_| KmsError::Internal("a service's name is no alias".into()))?;
+        .map_err(|_| KmsError::Internal("cannot build an alias from the service's name".into()))?;
     let is_there = |asked: &Asked<'_, A>| Ok(asked.caller()?.state().alias(account, &alias).is_some());
     if service.look(call, is_there).await? {
         return Ok(());

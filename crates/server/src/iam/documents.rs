@@ -47,7 +47,7 @@ impl Iam {
         let kept =
             policy_kept(state, text, &document, self.service.keeps_sessions_by_id()).map_err(|_| {
                 KmsError::MalformedPolicyDocument(
-                    "Invalid principal in policy: it names a user or role that is not there".into(),
+                    "Invalid principal in policy: it names a user or role that does not exist".into(),
                 )
             })?;
         Ok(kept.into())

@@ -128,7 +128,7 @@ impl Form {
         let unknown = self.0.keys().find(|name| !is_known(name));
         unknown.map_or(Ok(()), |name| {
             let name: String = name.chars().take(64).collect();
-            Err(KmsError::Validation(format!("{name} is no parameter of IAM")).into())
+            Err(KmsError::Validation(format!("{name} is not an IAM parameter")).into())
         })
     }
 
@@ -163,7 +163,8 @@ impl Form {
                 .all(is_read)
             {
                 let text = format!(
-                    "{list} is a list: {list}.member.1{within}, {list}.member.2{within}, at most {MEMBERS_MAX}"
+                    "{list} must be a list of at most {MEMBERS_MAX} members, written as \
+                     {list}.member.1{within}, {list}.member.2{within} and so on"
                 );
                 return Err(KmsError::Validation(text).into());
             }
@@ -225,7 +226,9 @@ impl Form {
         };
         let (min, max) = bounds;
         let number = text.parse().ok().filter(|number| (min..=max).contains(number));
-        number.ok_or_else(|| KmsError::Validation(format!("{name} is a number from {min} to {max}")).into())
+        number.ok_or_else(|| {
+            KmsError::Validation(format!("{name} must be a number from {min} to {max}")).into()
+        })
     }
 
     /// A parameter that has one of a few values, or is left out.
@@ -240,7 +243,7 @@ impl Form {
         let found = known.iter().find(|known| **known == text).copied();
         found
             .map(Some)
-            .ok_or_else(|| KmsError::Validation(format!("{name} is one of {}", known.join(", "))).into())
+            .ok_or_else(|| KmsError::Validation(format!("{name} must be one of {}", known.join(", "))).into())
     }
 
     /// A boolean; false where it is left out.
@@ -248,7 +251,7 @@ impl Form {
         let given = self
             .get(name)
             .map_or(Ok(false), |text| text.to_lowercase().parse());
-        given.map_err(|_| KmsError::Validation(format!("{name} is true or false")).into())
+        given.map_err(|_| KmsError::Validation(format!("{name} must be true or false")).into())
     }
 
     /// The texts of a list.
@@ -478,7 +481,7 @@ mod tests {
         let refused = form(&[("PermissionBoundary", "x")]).check_names();
         assert_eq!(
             refused.unwrap_err().to_string(),
-            "PermissionBoundary is no parameter of IAM"
+            "PermissionBoundary is not an IAM parameter"
         );
     }
 
@@ -488,7 +491,7 @@ mod tests {
         let text = form.required("UserName").unwrap_err().to_string();
         assert!(text.contains("Value null at 'userName'"), "{text}");
         let text = form.number("MaxItems", (1, 10), 5).unwrap_err().to_string();
-        assert_eq!(text, "MaxItems is a number from 1 to 10");
+        assert_eq!(text, "MaxItems must be a number from 1 to 10");
         assert_eq!(form.number("DurationSeconds", (1, 10), 5), Ok(5));
     }
 }

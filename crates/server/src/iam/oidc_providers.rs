@@ -30,7 +30,7 @@ fn texts(texts: Vec<&str>) -> impl Iterator<Item = String> {
 pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let url = iam.form.required("Url")?;
     let address = url.strip_prefix("https://").ok_or_else(|| {
-        KmsError::Validation("Invalid Open ID Connect Provider URL: it begins with https://".into())
+        KmsError::Validation("Invalid Open ID Connect Provider URL: it must begin with https://".into())
     })?;
     let provider = Provider {
         client_ids: texts(iam.form.list("ClientIDList")).collect(),
@@ -110,7 +110,8 @@ pub(super) async fn update_keys(iam: &Iam) -> Result<Answer, OperationError> {
         "" => String::new(),
         given => usable_keys(given).ok_or_else(|| {
             KmsError::Validation(
-                "KeySet is a JSON Web Key Set with an RSA or EC public key that signs, or empty".into(),
+                "KeySet must be empty, or a JSON Web Key Set with an RSA or EC public key for signatures"
+                    .into(),
             )
         })?,
     };

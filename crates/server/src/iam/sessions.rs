@@ -134,7 +134,7 @@ async fn assume_role(
         }
         let state = allowed.state();
         let role = principal_named(state, arn).filter(|row| row.kind() == IamKind::Role);
-        let role = role.ok_or_else(|| KmsError::AccessDenied("There is no such role.".into()))?;
+        let role = role.ok_or_else(|| KmsError::AccessDenied("The role does not exist.".into()))?;
         if chained.is_some() && seconds > ROLE_SECONDS.1 {
             let text = "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.";
             return Err(KmsError::Validation(text.into()).into());
@@ -150,7 +150,7 @@ async fn assume_role(
             id,
             principal: principal
                 .parse()
-                .map_err(|_| KmsError::Internal("a session has no ARN".into()))?,
+                .map_err(|_| KmsError::Internal("cannot build the session's ARN".into()))?,
             of: role.id,
             name: name.to_owned(),
             policies: own_policy.iter().cloned().collect(),
@@ -207,9 +207,10 @@ fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<La
     if let Some(given) = form.get("SourceIdentity") {
         check_name("sourceIdentity", given, SOURCE_IDENTITY_CHARS)?;
         if lasting.source_identity.get_or_insert_with(|| given.to_owned()) != given {
-            return Err(
-                KmsError::Validation("The calling session has another source identity.".into()).into(),
-            );
+            return Err(KmsError::Validation(
+                "SourceIdentity must match the source identity of the calling session.".into(),
+            )
+            .into());
         }
     }
     Ok(lasting)

@@ -45,12 +45,12 @@ impl Iam {
         }
         if let Some(other) = actions.iter().find(|action| !action.contains(':')) {
             let other: String = other.chars().take(64).collect();
-            let text = format!("Invalid Action Name: {other} is not written service:Name");
+            let text = format!("Invalid Action Name: {other} must have the form service:Name");
             return Err(invalid_input(text));
         }
         if actions.len() * resources.len() > QUESTIONS_MAX {
             let text =
-                format!("at most {QUESTIONS_MAX} pairs of an action and a resource are simulated at once");
+                format!("at most {QUESTIONS_MAX} pairs of an action and a resource can be simulated at once");
             return Err(KmsError::Validation(text).into());
         }
         let mut boundaries = self.documents("PermissionsBoundaryPolicyInputList")?;

@@ -48,7 +48,7 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
     let actions = form.list("ActionNames");
     if actions.len().max(form.structures("ContextEntries").count()) > LISTED_MAX {
         return Err(invalid(format!(
-            "at most {LISTED_MAX} actions and context entries are simulated on a key"
+            "at most {LISTED_MAX} actions and context entries can be simulated on a key"
         )));
     }
     let actions: Vec<Action> = actions.into_iter().map(action_named).collect::<Result<_, _>>()?;
@@ -60,7 +60,7 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
     };
     if let Some(action) = actions.iter().find(is_about_grant) {
         return Err(invalid(format!(
-            "{action} depends on the grant: make the call with DryRun"
+            "{action} cannot be simulated because it depends on the grant; call it with DryRun instead"
         )));
     }
     let reference = key_reference("keyId", key, KeyForms::Any)?;
@@ -81,7 +81,9 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
     }
     iam.look_at_principal(|asked, state, principal| {
         if principal.kind() == IamKind::Group {
-            return Err(invalid("a group makes no calls: with KeyId, name a user or role"));
+            return Err(invalid(
+                "with KeyId, PolicySourceArn must name a user or role, because a group cannot make calls",
+            ));
         }
         let key = asked.key_to_explain(&reference)?;
         let context = Context {
@@ -139,7 +141,7 @@ fn action_named(name: &str) -> Result<Action, OperationError> {
     all.find(|action| action.to_string().eq_ignore_ascii_case(name))
         .ok_or_else(|| {
             invalid(format!(
-                "{name:.64} is no action on a key, such as kms:Decrypt or kms:ReEncryptFrom"
+                "{name:.64} is not an action on a key; use one such as kms:Decrypt or kms:ReEncryptFrom"
             ))
         })
 }
@@ -159,7 +161,9 @@ fn circumstances(iam: &Iam) -> Result<(Parameters, EncryptionContext), Operation
             .filter(|(start, _)| start.eq_ignore_ascii_case(PAIR));
         match (pair, <[String; 1]>::try_from(values)) {
             (Some((_, pair)), Ok([value])) => drop(pairs.insert(pair.to_owned(), value)),
-            (Some(_), Err(_)) => return Err(invalid("a pair of an encryption context has one value")),
+            (Some(_), Err(_)) => {
+                return Err(invalid("each encryption context key must have exactly one value"));
+            }
             (None, Ok([value])) => parameters.add(name.to_lowercase(), Parameter::One(value.into())),
             (None, Err(values)) => parameters.add(name.to_lowercase(), Parameter::Many(values)),
         }

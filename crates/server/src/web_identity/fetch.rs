@@ -90,12 +90,14 @@ impl Fetcher {
             serde_json::to_string(&keys).map_err(|error| error.to_string())
         };
         let told = tokio::time::timeout(FETCH_TIME, asking).await;
-        told.unwrap_or_else(|_| Err(format!("no answer within {} s", FETCH_TIME.as_secs())))
+        told.unwrap_or_else(|_| Err(format!("no response within {} s", FETCH_TIME.as_secs())))
     }
 
     /// What an address answers to a GET.
     async fn get(&self, place: &str) -> Result<Bytes, String> {
-        let uri: Uri = place.parse().map_err(|_| format!("{place:?} is no address"))?;
+        let uri: Uri = place
+            .parse()
+            .map_err(|_| format!("{place:?} is not a valid URL"))?;
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"));
         let authority = authority.ok_or_else(|| format!("{place:?} does not begin with https://"))?;
         let tls = self
@@ -103,7 +105,9 @@ impl Fetcher {
             .as_ref()
             .filter(|_| self.hosts.iter().any(|host| is_same_server(host, authority)));
         let tls = tls.ok_or_else(|| {
-            format!("this node may not ask {authority}: [web_identity] in its configuration does not name it")
+            format!(
+                "this node may not contact {authority}; add it to web_identity.hosts in the configuration"
+            )
         })?;
         let failed = |error: &dyn std::fmt::Display| format!("{authority}: {error}");
         let socket = connect(authority.host(), authority.port_u16().unwrap_or(HTTPS_PORT)).await?;
@@ -157,19 +161,21 @@ fn authorities(file: Option<&Path>) -> Result<RootCertStore, String> {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(certificates);
     match store.is_empty() {
-        true => Err("there is no certificate of an authority that could vouch for a provider".to_owned()),
+        true => Err("found no CA certificate for verifying providers; set web_identity.ca".to_owned()),
         false => Ok(store),
     }
 }
 
 async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
     let found = tokio::net::lookup_host((bare(host), port)).await;
-    let addresses = found.map_err(|error| format!("{host} cannot be found: {error}"))?;
-    let mut outcome = Err(format!("{host} has no address that is asked"));
+    let addresses = found.map_err(|error| format!("cannot resolve {host}: {error}"))?;
+    let mut outcome = Err(format!(
+        "{host} resolves only to link-local or unspecified addresses"
+    ));
     for address in addresses.filter(is_asked) {
         match TcpStream::connect(address).await {
             Ok(socket) => return Ok(socket),
-            Err(error) => outcome = Err(format!("{host} cannot be reached: {error}")),
+            Err(error) => outcome = Err(format!("cannot connect to {host}: {error}")),
         }
     }
     outcome
@@ -196,7 +202,7 @@ mod tests {
     async fn a_node_asks_nobody_whom_its_configuration_does_not_name() {
         let nobody = Fetcher::new(None).unwrap();
         let refused = nobody.key_set("issuer.example").await.unwrap_err();
-        assert!(refused.contains("may not ask issuer.example"), "{refused}");
+        assert!(refused.contains("may not contact issuer.example"), "{refused}");
     }
 
     #[test]

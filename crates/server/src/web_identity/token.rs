@@ -25,7 +25,9 @@ pub(super) fn identity(
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let issuer = format!("https://{}", provider.name);
     if text("iss") != Some(&issuer) {
-        return Err(TokenRefused::invalid("The token is of another issuer"));
+        return Err(TokenRefused::invalid(
+            "The token's iss claim does not match the provider's URL",
+        ));
     }
     let subject = text("sub").ok_or_else(|| missing("sub"))?;
     let time = |name: &str| match claims.get(name) {
@@ -68,7 +70,7 @@ pub(super) fn identity(
         provider: provider
             .arn()
             .parse()
-            .map_err(|_| TokenRefused::invalid("The provider has no ARN"))?,
+            .map_err(|_| TokenRefused::invalid("The provider's ARN is not valid"))?,
         provider_id: provider.id,
         subject: subject.to_owned(),
         audience: meant,

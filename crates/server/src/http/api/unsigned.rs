@@ -84,6 +84,9 @@ impl AwsApi {
 fn account_of(role: &str) -> Result<AccountId, OperationError> {
     let account = role.split(':').nth(4).and_then(|account| account.parse().ok());
     account.ok_or_else(|| {
-        kms_domain::KmsError::Validation("RoleArn is arn:aws:iam::ACCOUNT:role/NAME".to_owned()).into()
+        kms_domain::KmsError::Validation(
+            "RoleArn must have the form arn:aws:iam::ACCOUNT:role/NAME".to_owned(),
+        )
+        .into()
     })
 }

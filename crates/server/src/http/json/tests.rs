@@ -255,7 +255,7 @@ fn a_body_that_is_no_json_object_is_a_serialization_error_without_its_text() {
 
 #[test]
 fn a_member_twice_is_refused_wherever_it_is() {
-    let twice = serialization("The request body has a member twice.");
+    let twice = serialization("The request body has a duplicate member.");
     for body in [
         r#"{"KeyId":"a","KeyId":"a"}"#,
         r#"{"KeyId":"a","\u004beyId":"b"}"#,

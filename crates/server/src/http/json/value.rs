@@ -145,7 +145,7 @@ impl<'de> Visitor<'de> for Within<'_> {
         while let Some(name) = entries.next_key_seed(Name)? {
             let value = entries.next_value_seed(below)?;
             if members.insert(name, value).is_some() {
-                return Err(self.refuse("The request body has a member twice."));
+                return Err(self.refuse("The request body has a duplicate member."));
             }
         }
         Ok(Json::Object(members))

@@ -42,17 +42,17 @@ async fn a_request_altered_after_it_was_signed_is_refused_by_what_is_wrong_with_
         (
             "method",
             |r| r.parts.method = Method::PUT,
-            "UnknownOperationException: The method is POST.",
+            "UnknownOperationException: The HTTP method must be POST.",
         ),
         (
             "path",
             |r| r.parts.uri = Uri::from_static("/x"),
-            "UnknownOperationException: The path is /.",
+            "UnknownOperationException: The request path must be /.",
         ),
         (
             "query",
             |r| r.parts.uri = Uri::from_static("/?a=b"),
-            "UnknownOperationException: There is no query.",
+            "UnknownOperationException: The request must not have a query string.",
         ),
         ("body", |r| r.body = Bytes::from_static(b"{}"), MISMATCH),
         (
