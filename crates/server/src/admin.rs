@@ -25,11 +25,14 @@ mod region_pairs;
 mod region_status;
 mod trigger_snapshot;
 
-use crate::audit::{Tell, Untold};
+use crate::audit::{Audit, Tell, Untold};
+use crate::clock::Clock;
+use crate::config::Config;
 use crate::errors::{OperationError, status};
 use crate::grpc::request_id;
 use crate::identity::{Operator, Peer};
-use crate::node::Running;
+use crate::keyring::Keyring;
+use crate::node::{ListenerTls, Readiness};
 use crate::service::Call;
 use crate::service::answer::answer;
 use kms_authz::{Caller, Context};
@@ -37,6 +40,7 @@ use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
 use kms_proto::admin::v1;
 use kms_proto::admin::v1::admin_server::Admin;
+use kms_storage::DataFolder;
 use operating::{Operating, OperatorCall};
 use std::future::Future;
 use std::sync::Arc;
@@ -53,15 +57,30 @@ const CALL_DURATION_MAX: Duration = Duration::from_secs(130);
 /// Asked for every few seconds, and not worth a line in the log each time.
 const ASKED_ALL_THE_TIME: &str = "RegionStatus";
 
+/// The parts of the node that operator calls use.
+pub(crate) struct AdminParts {
+    pub(crate) config: Config,
+    pub(crate) raft: kms_raft::Node,
+    pub(crate) replication: kms_replication::Handle,
+    pub(crate) disk: Arc<DataFolder>,
+    pub(crate) keyring: Arc<Keyring>,
+    pub(crate) clock: Clock,
+    pub(crate) audit: Arc<Audit>,
+    pub(crate) readiness: Readiness,
+    pub(crate) tls: ListenerTls,
+    pub(crate) started_at: std::time::Instant,
+}
+
 /// `concord.kms.admin.v1.Admin` over one node.
 pub struct AdminService {
-    running: Arc<Running>,
+    parts: Arc<AdminParts>,
 }
 
 impl AdminService {
-    /// Serves operators of this node.
-    pub const fn new(running: Arc<Running>) -> Self {
-        Self { running }
+    pub(crate) fn new(parts: AdminParts) -> Self {
+        Self {
+            parts: Arc::new(parts),
+        }
     }
 
     /// Carries out one call, and logs who asked for it and what became of it.
@@ -82,12 +101,12 @@ impl AdminService {
             ));
         };
         let call = self.call(name, &operator, &request);
-        let running = Arc::clone(&self.running);
+        let parts = Arc::clone(&self.parts);
         let answered = answer(
-            &self.running.audit,
+            &self.parts.audit,
             call,
             Ok(request.into_inner()),
-            async |call, request| carry_out(Operating::begin(running, call)?, request).await,
+            async |call, request| carry_out(Operating::begin(parts, call)?, request).await,
         );
         let (answered, operator) = (answered.await, operator.identity.name);
         match &answered {
@@ -117,8 +136,8 @@ impl AdminService {
         let context = Context {
             caller: Caller::Operator(principal),
             source: operator.address.ip(),
-            time: self.running.clock.now(),
-            region: self.running.config.region.clone(),
+            time: self.parts.clock.now(),
+            region: self.parts.config.region.clone(),
             is_secure: true,
             user_agent: agent.and_then(|agent| agent.to_str().ok()).map(Into::into),
             services: Default::default(),

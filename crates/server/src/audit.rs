@@ -23,10 +23,8 @@ mod size;
 mod told;
 mod words;
 
-pub(crate) use checkpoints::{sign, sign_for_ever};
-pub(crate) use copying::acknowledge_loss;
 pub(crate) use looking_up::Position;
-pub(crate) use peers::{TrailService, copy_trail};
+pub(crate) use peers::TrailService;
 pub(crate) use restoring::begin_after_restore;
 pub(crate) use told::{Tell, Untold};
 pub(crate) use words::reasons;
@@ -71,6 +69,8 @@ pub(crate) struct Audit {
     signing: tokio::sync::Mutex<()>,
     room: Arc<KeptRoom>,
     node: Node,
+    disk: Arc<DataFolder>,
+    clock: Clock,
     keyring: Arc<Keyring>,
     cluster: String,
     region: String,
@@ -98,7 +98,7 @@ impl Audit {
     /// Opens the node's trail. Reads its newest files.
     pub(crate) fn open(
         config: &Config,
-        disk: &DataFolder,
+        disk: Arc<DataFolder>,
         (node, dialler): (Node, NodeDialler),
         keyring: Arc<Keyring>,
         clock: Clock,
@@ -118,7 +118,7 @@ impl Audit {
         let archive = Archive::open(&folder);
         let archive =
             archive.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
-        let (agreed, opened_ms) = (clock.clone(), clock.now().0);
+        let (local, agreed, opened_ms) = (clock.clone(), clock.clone(), clock.now().0);
         let options = Options {
             folder,
             region: config.region.to_string(),
@@ -130,7 +130,7 @@ impl Audit {
             known: disk
                 .trail_head()?
                 .map(|(sequence, digest)| (sequence, Digest(digest))),
-            clock: Arc::new(move || clock.now().0),
+            clock: Arc::new(move || local.now().0),
             agreed_time: Arc::new(move || Some(agreed.region()?.0)),
             disk: Arc::new(TrailDisk(Arc::clone(&room))),
             give_way,
@@ -145,6 +145,8 @@ impl Audit {
             trail: Trail::open(options).map_err(|error| unusable(&error))?,
             room,
             node,
+            disk,
+            clock,
             keyring,
             cluster: config.cluster.clone(),
             region: config.region.to_string(),

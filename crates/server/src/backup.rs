@@ -9,5 +9,5 @@ mod surviving;
 
 pub use contents::{Contents, ContentsError, read};
 pub(crate) use folder::keep_for_ever;
-pub(crate) use making::begin;
+pub(crate) use making::BackupCreator;
 pub use restoring::{Restored, Source, restore};

@@ -9,13 +9,15 @@ mod pulse;
 mod renewal;
 mod rotation;
 
-use crate::node::Running;
+pub(crate) use effects::apply_effects;
+
+use crate::clock::Clock;
+use crate::keyring::Keyring;
 use feature_level::Raising;
 use kms_domain::{Command, Guard, Proposal};
-use kms_raft::{EmittedEffect, ProposeError};
+use kms_raft::{Node, ProposeError};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -37,44 +39,51 @@ impl Duties {
     }
 }
 
-/// Starts the duties; a follower only carries out effects.
-pub(crate) fn start(running: &Arc<Running>, effects: mpsc::Receiver<EmittedEffect>) -> Duties {
-    let stop = CancellationToken::new();
-    // It outlasts the other duties, because entries are applied until the node has shut down.
-    tokio::spawn(effects::carry_out(Arc::clone(running), effects));
-    let looking = look_for_ever(Arc::clone(running));
-    tokio::spawn(stop.clone().run_until_cancelled_owned(looking));
-    Duties { stop }
+/// The parts of the node that the leader's duties use.
+pub(crate) struct Leader {
+    pub(crate) raft: Node,
+    pub(crate) replication: kms_replication::Handle,
+    pub(crate) keyring: Arc<Keyring>,
+    pub(crate) clock: Clock,
 }
 
-async fn look_for_ever(running: Arc<Running>) {
+impl Leader {
+    /// Starts the duties. They do nothing while this node is not the leader.
+    pub(crate) fn start(self) -> Duties {
+        let stop = CancellationToken::new();
+        tokio::spawn(stop.clone().run_until_cancelled_owned(look_for_ever(self)));
+        Duties { stop }
+    }
+}
+
+async fn look_for_ever(leader: Leader) {
     let mut tick = interval(LOOK_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut raising = Raising::default();
     loop {
         tick.tick().await;
-        if !running.raft.is_leader() || running.raft.view().state.region().is_none() {
+        if !leader.raft.is_leader() || leader.raft.view().state.region().is_none() {
             continue;
         }
-        pulse::propose_if_wanted(&running).await;
-        rotation::rotate_due(&running).await;
-        renewal::renew_hpke_key(&running).await;
-        raising.raise_if_wanted(&running).await;
+        pulse::propose_if_wanted(&leader).await;
+        rotation::rotate_due(&leader).await;
+        renewal::renew_hpke_key(&leader).await;
+        raising.raise_if_wanted(&leader).await;
     }
 }
 
 /// Proposes one of the service's own commands while this node leads. They are idempotent, so an unknown outcome needs
 /// nothing but another look.
-async fn propose(running: &Running, guard: Guard, command: Command) {
+async fn propose(leader: &Leader, guard: Guard, command: Command) {
     let proposal = Proposal {
-        time: running.clock.now(),
+        time: leader.clock.now(),
         principal: None,
         request: None,
         guard,
         command,
     };
     let deadline = Instant::now() + PROPOSE_PATIENCE;
-    match running.raft.propose_as_leader(&proposal, deadline).await {
+    match leader.raft.propose_as_leader(&proposal, deadline).await {
         Ok(applied) => {
             if let Err(refusal) = applied.reply {
                 tracing::warn!(%refusal, "a command of the leader was refused");

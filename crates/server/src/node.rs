@@ -35,6 +35,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 /// The listeners' certificates.
+#[derive(Clone)]
 pub struct ListenerTls {
     /// Callers.
     pub client: Arc<ReloadingTls>,

@@ -1,7 +1,7 @@
 //! The operators' calls on the audit trails of the region's nodes.
 
 use super::operating::Operating;
-use crate::audit::{self, Position};
+use crate::audit::Position;
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
@@ -29,7 +29,7 @@ impl Operating {
                 KmsError::Validation("holder_id must be another node than node_id".to_owned()).into(),
             );
         }
-        let progress = audit::copy_trail(self.running(), node_id, holder_id).await;
+        let progress = self.audit.copy_trail(node_id, holder_id).await;
         Ok(progress.unwrap_or_else(|problem| v1::CopyAuditTrailResponse {
             holder_unavailable: Some(problem),
             ..Default::default()
@@ -46,7 +46,9 @@ impl Operating {
                 KmsError::Validation(format!("reason must have 1 to {REASON_BYTES_MAX} bytes")).into(),
             );
         }
-        audit::acknowledge_loss(self.running(), request.node_id, self.operator(), request.reason).await?;
+        self.audit
+            .acknowledge_loss(request.node_id, self.operator(), request.reason)
+            .await?;
         Ok(v1::AcknowledgeAuditTrailLossResponse {})
     }
 

@@ -1,7 +1,7 @@
 //! CreateBackup: the pieces of one file, as fast as the operator takes them.
 
 use super::operating::{Operating, QUORUM_PATIENCE};
-use crate::backup;
+use crate::backup::BackupCreator;
 use crate::errors::OperationError;
 use futures_util::{Stream, stream};
 use kms_proto::admin::v1;
@@ -15,7 +15,8 @@ pub(super) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::BackupPiece, Statu
 impl Operating {
     /// Begins a backup of all that has been acknowledged.
     pub(super) async fn create_backup(&self, _: v1::CreateBackupRequest) -> Result<Pieces, OperationError> {
-        let pieces = backup::begin(self, Instant::now() + QUORUM_PATIENCE).await?;
+        let creator = BackupCreator::new(&self.raft, &self.keyring, &self.clock);
+        let pieces = creator.begin(Instant::now() + QUORUM_PATIENCE).await?;
         Ok(Box::pin(stream::unfold(pieces, |mut pieces| async move {
             let piece = pieces.recv().await?;
             let piece = piece

@@ -3,13 +3,13 @@
 use super::fold::{epoch, time};
 use super::operating::Operating;
 use crate::errors::OperationError;
-use crate::node::Running;
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::{self, KeyReplication, PeerReplication, ReplicaPhase, Role};
 use kms_domain::rows::PeerRegion;
 use kms_domain::vocabulary::{KeyArn, KeyId, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;
+use kms_replication::Handle;
 use std::str::FromStr;
 
 const PAGE_DEFAULT: i32 = 100;
@@ -59,11 +59,11 @@ impl Operating {
             region: region.name.to_string(),
             keys: found
                 .iter()
-                .filter_map(|name| describe(self, state, name, now))
+                .filter_map(|name| describe(&self.replication, state, name, now))
                 .collect(),
             peers: state
                 .peers()
-                .map(|peer| describe_peer(self, state, peer))
+                .map(|peer| describe_peer(&self.replication, state, peer))
                 .collect(),
             next_marker,
             truncated,
@@ -74,14 +74,19 @@ impl Operating {
     }
 }
 
-fn describe(running: &Running, state: &State, name: &KeyName, now: Timestamp) -> Option<v1::KeyReplication> {
+fn describe(
+    replication: &Handle,
+    state: &State,
+    name: &KeyName,
+    now: Timestamp,
+) -> Option<v1::KeyReplication> {
     let key = state.key(name)?;
     let copy = key.multi_region.as_ref()?;
     let found = multi_region::describe(state, name)?;
     let peers = found
         .peers
         .iter()
-        .map(|peer| with_failure(running, name, peer_key(state, name, &found, peer, now)))
+        .map(|peer| with_failure(replication, name, peer_key(state, name, &found, peer, now)))
         .collect();
     let linked = key.link_in_force().into_iter().flat_map(|link| &link.aliases);
     let taken = linked.filter(|alias| !state.aliases_of_key(name).any(|own| own == *alias));
@@ -140,14 +145,14 @@ fn peer_key(
 
 /// A failure to ship, which only the leader knows; a refusal by the peer is in the state and says more.
 fn with_failure(
-    running: &Running,
+    replication: &Handle,
     name: &KeyName,
     mut shown: v1::PeerKeyReplication,
 ) -> v1::PeerKeyReplication {
     if shown.last_failure.is_none()
         && shown.dirty_since.is_some()
         && let Ok(region) = shown.region.parse()
-        && let Some(failure) = running.replication.key_failure(&region, name)
+        && let Some(failure) = replication.key_failure(&region, name)
     {
         shown.last_failure = Some(failure.reason);
         shown.last_failure_at = Some(time(failure.at));
@@ -172,10 +177,10 @@ fn phase(key: &KeyReplication, peer: &PeerReplication) -> &'static str {
     }
 }
 
-fn describe_peer(running: &Running, state: &State, peer: &PeerRegion) -> v1::PeerReplication {
+fn describe_peer(replication: &Handle, state: &State, peer: &PeerRegion) -> v1::PeerReplication {
     let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
     // Only the leader ships, so only it knows more than the state says.
-    let shipping = running.replication.peer(&peer.name);
+    let shipping = replication.peer(&peer.name);
     let failure = shipping.as_ref().and_then(|status| status.last_failure.as_ref());
     v1::PeerReplication {
         region: peer.name.to_string(),

@@ -5,10 +5,9 @@ use std::time::Duration;
 use super::fold::members;
 use super::operating::{Operating, QUORUM_PATIENCE};
 use crate::errors::OperationError;
-use crate::node::Running;
 use kms_domain::KmsError;
 use kms_proto::admin::v1;
-use kms_raft::{MembershipError, NewNode, NodeId, StoreId};
+use kms_raft::{MembershipError, NewNode, Node, NodeId, StoreId};
 use tokio::time::Instant;
 
 /// Longest wait for a change of the members. Shorter than kmsctl waits, so that an operator hears how far a new node is.
@@ -73,7 +72,7 @@ impl Operating {
     ) -> Result<v1::TransferLeaderResponse, OperationError> {
         let target = match request.target_node_id {
             Some(target) => target,
-            None => furthest(self)?,
+            None => furthest(&self.raft)?,
         };
         let deadline = Instant::now() + QUORUM_PATIENCE;
         self.raft.transfer_leader(target, deadline).await?;
@@ -86,15 +85,15 @@ impl Operating {
 }
 
 /// The other voter that holds most of the log among those that answer.
-fn furthest(running: &Running) -> Result<NodeId, OperationError> {
-    let status = running.raft.status();
-    if !running.raft.is_leader() {
+fn furthest(raft: &Node) -> Result<NodeId, OperationError> {
+    let status = raft.status();
+    if !raft.is_leader() {
         return Err(MembershipError::NotLeader {
             leader: status.leader,
         }
         .into());
     }
-    let successor = running.raft.successor();
+    let successor = raft.successor();
     successor.ok_or_else(|| KmsError::Validation("no other voter answers".to_owned()).into())
 }
 

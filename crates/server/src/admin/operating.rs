@@ -1,7 +1,7 @@
 //! An operator's call under way: what it may do, and how it changes the region.
 
+use super::AdminParts;
 use crate::errors::OperationError;
-use crate::node::Running;
 use crate::service::Call;
 use crate::service::authorization::Asked;
 use crate::service::change::{Changed, Decided, Wanted, carry_out, request_key, unique_request_key};
@@ -29,7 +29,7 @@ impl From<OperatorCall> for Action {
 
 /// The node, in the hands of an operator who may run its region. All calls of operators are done with one.
 pub(super) struct Operating {
-    running: Arc<Running>,
+    parts: Arc<AdminParts>,
     call: Arc<Call<OperatorCall>>,
 }
 
@@ -37,15 +37,11 @@ impl Operating {
     /// The node, if the caller may operate it. Operators' rights rest on no row, so that they have them before there is a
     /// region, and where no quorum can be had.
     pub(super) fn begin(
-        running: Arc<Running>,
+        parts: Arc<AdminParts>,
         call: Arc<Call<OperatorCall>>,
     ) -> Result<Self, OperationError> {
-        Asked::new(&call, &running.raft.view().state).region()?;
-        Ok(Self { running, call })
-    }
-
-    pub(super) const fn running(&self) -> &Arc<Running> {
-        &self.running
+        Asked::new(&call, &parts.raft.view().state).region()?;
+        Ok(Self { parts, call })
     }
 
     /// The operator's name, as the certificate says it.
@@ -100,9 +96,9 @@ impl Operating {
 }
 
 impl Deref for Operating {
-    type Target = Running;
+    type Target = AdminParts;
 
-    fn deref(&self) -> &Running {
-        &self.running
+    fn deref(&self) -> &AdminParts {
+        &self.parts
     }
 }

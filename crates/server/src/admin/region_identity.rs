@@ -3,7 +3,7 @@
 use super::fold::time;
 use super::operating::Operating;
 use crate::errors::OperationError;
-use crate::node::Running;
+use crate::tls::ReloadingTls;
 use kms_crypto::region::SignedHpkeKey;
 use kms_domain::vocabulary::{HpkeKeyId, Timestamp};
 use kms_domain::{KmsError, State};
@@ -29,20 +29,20 @@ impl Operating {
         let view = self.view().await?;
         let replication = &self.config.replication;
         Ok(v1::GetRegionIdentityResponse {
-            identity: Some(identity(self, &view.state)?),
+            identity: Some(identity(&self.tls.replication, &view.state)?),
             endpoints: replication.region_authorities(),
         })
     }
 }
 
-fn identity(running: &Running, state: &State) -> Result<v1::RegionIdentity, OperationError> {
+fn identity(tls: &ReloadingTls, state: &State) -> Result<v1::RegionIdentity, OperationError> {
     let region = state
         .region()
         .ok_or_else(|| KmsError::Bootstrap("the region has not been bootstrapped".to_owned()))?;
     let row = state
         .hpke_key(region.hpke_key)
         .ok_or_else(|| KmsError::Internal("the region has no HPKE key".to_owned()))?;
-    let issuer = running.tls.replication.own_issuer_spki_sha256().ok_or_else(|| {
+    let issuer = tls.own_issuer_spki_sha256().ok_or_else(|| {
         KmsError::Validation(
             "the CA that issued the replication certificate is not in replication.ca".to_owned(),
         )

@@ -5,13 +5,12 @@ use super::fold::{time, timestamp};
 use super::operating::Operating;
 use super::region_identity::{SealingKeyParts, is_known_suite, sealing_key};
 use crate::errors::OperationError;
-use crate::node::Running;
 use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::rows::PeerRegion;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
-use kms_replication::Greeting;
+use kms_replication::{Greeting, Handle};
 
 /// Replication endpoints in one request.
 const ENDPOINTS_MAX: usize = 16;
@@ -26,11 +25,16 @@ impl Operating {
             .identity
             .as_ref()
             .ok_or_else(|| invalid("identity is missing"))?;
-        let peer = peer_region(self, identity, &request.endpoints)?;
+        let peer = peer_region(
+            &self.config.cluster,
+            self.clock.now(),
+            identity,
+            &request.endpoints,
+        )?;
         self.command(&request, Command::PairRegion(Box::new(peer.clone())))
             .await?;
         Ok(v1::PairRegionResponse {
-            pair: Some(pair(self, &peer)),
+            pair: Some(pair(&self.config.cluster, &self.replication, &peer)),
         })
     }
 
@@ -53,18 +57,23 @@ impl Operating {
         _: v1::ListRegionPairsRequest,
     ) -> Result<v1::ListRegionPairsResponse, OperationError> {
         let view = self.view().await?;
-        let pairs = view.state.peers().map(|peer| pair(self, peer)).collect();
+        let pairs = view
+            .state
+            .peers()
+            .map(|peer| pair(&self.config.cluster, &self.replication, peer))
+            .collect();
         Ok(v1::ListRegionPairsResponse { pairs })
     }
 }
 
 /// Parses an identity and checks what its own signing key vouches for.
 fn peer_region(
-    running: &Running,
+    cluster: &str,
+    now: Timestamp,
     identity: &v1::RegionIdentity,
     endpoints: &[String],
 ) -> Result<PeerRegion, OperationError> {
-    if identity.cluster != running.config.cluster {
+    if identity.cluster != cluster {
         let text = format!("the identity is of cluster {:?}", identity.cluster);
         return Err(invalid(&text));
     }
@@ -88,7 +97,7 @@ fn peer_region(
             .map_err(|e| invalid(&format!("identity.incarnation: {e}")))?,
     };
     let signing_public = bytes_32("identity.signing_public_key", &identity.signing_public_key)?;
-    let valid_until = verify_sealing_key(running, &life, signing_public, sealing)?;
+    let valid_until = verify_sealing_key(cluster, now, &life, signing_public, sealing)?;
     Ok(PeerRegion {
         name: life.region,
         incarnation: life.incarnation,
@@ -106,7 +115,8 @@ fn peer_region(
 
 /// The region's own signature over its sealing key, so that a mistyped or exchanged key is found before it is pinned.
 fn verify_sealing_key(
-    running: &Running,
+    cluster: &str,
+    now: Timestamp,
     life: &RegionLife,
     signing_public: [u8; 32],
     key: &v1::SealingKey,
@@ -129,16 +139,16 @@ fn verify_sealing_key(
         (not_before, not_after),
         &key.signature,
     )
-    .and_then(|signed| signed.verify(&running.config.cluster, &owner, running.clock.now(), 0))
+    .and_then(|signed| signed.verify(cluster, &owner, now, 0))
     .map_err(|error| invalid(&format!("identity.sealing_key: {error}")))?;
     Ok(not_after)
 }
 
-fn pair(running: &Running, peer: &PeerRegion) -> v1::RegionPair {
+fn pair(cluster: &str, replication: &Handle, peer: &PeerRegion) -> v1::RegionPair {
     let identity = v1::RegionIdentity {
         name: peer.name.to_string(),
         incarnation: peer.incarnation.to_string(),
-        cluster: running.config.cluster.clone(),
+        cluster: cluster.to_owned(),
         // The signature was checked when the key was pinned and is not kept.
         sealing_key: Some(sealing_key(&SealingKeyParts {
             id: peer.hpke_key,
@@ -153,7 +163,7 @@ fn pair(running: &Running, peer: &PeerRegion) -> v1::RegionPair {
     v1::RegionPair {
         identity: Some(identity),
         endpoints: peer.endpoints.iter().map(without_scheme).collect(),
-        greeting: running.replication.greeting(&peer.name).map(greeting),
+        greeting: replication.greeting(&peer.name).map(greeting),
     }
 }
 

@@ -2,8 +2,6 @@
 //! is cut off shows, and nobody can write a trail anew who has not all machines.
 
 use super::Audit;
-use super::copying::expire_copies;
-use crate::node::Running;
 use kms_domain::vocabulary::RegionName;
 use kms_replication::Witness;
 use kms_trail::{Checkpoint, Head, Hex, Note, Trail, changes_of, signed_fields};
@@ -57,69 +55,68 @@ impl Heads {
     }
 }
 
-/// Signs the trail until the node ends.
-pub(crate) async fn sign_for_ever(running: Arc<Running>) {
-    for _ in 0..FIRST_ATTEMPTS {
-        sign(&running).await;
-        if running.audit.heads().own.is_some() {
-            break;
-        }
-        sleep(FIRST_INTERVAL).await;
-    }
-    let mut tick = interval(INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        running.audit.ask_others().await;
-        expire_copies(&running).await;
-        sign(&running).await;
-    }
-}
-
-/// Signs what is new in the trail, and writes down what is new in others.
-pub(crate) async fn sign(running: &Running) {
-    let audit = &running.audit;
-    let _signing = audit.signing.lock().await;
-    if let Some(changes) = audit.trail.changes()
-        && let Some(head) = audit.head_of(changes, changes_of(running.config.node_id))
-    {
-        let is_new = audit.heads().changes.as_ref() != Some(&head);
-        if is_new && audit.write_checkpoint(changes, &head, Vec::new()).await.is_some() {
-            audit.heads().changes = Some(head);
-        }
-    }
-    let Some(own) = audit.head_of(&audit.trail, running.config.node_id) else {
-        return;
-    };
-    let (sequence, digest) = (own.sequence, own.digest);
-    let (is_new, seen) = {
-        let heads = audit.heads();
-        (heads.own.as_ref() != Some(&own), heads.grown())
-    };
-    if !is_new && seen.is_empty() {
-        return;
-    }
-    if audit
-        .write_checkpoint(&audit.trail, &own, seen.clone())
-        .await
-        .is_none()
-    {
-        return;
-    }
-    {
-        let mut heads = audit.heads();
-        heads.own = Some(own);
-        heads.written.extend(
-            seen.into_iter()
-                .map(|head| ((head.region.clone(), head.node), head)),
-        );
-    }
-    if let Err(error) = running.disk.note_trail_head(sequence, digest.0).await {
-        tracing::warn!(%error, "the node does not remember how far its audit trail goes");
-    }
-}
-
 impl Audit {
+    /// Signs the trail until the node ends.
+    pub(crate) async fn sign_for_ever(self: Arc<Self>) {
+        for _ in 0..FIRST_ATTEMPTS {
+            self.sign().await;
+            if self.heads().own.is_some() {
+                break;
+            }
+            sleep(FIRST_INTERVAL).await;
+        }
+        let mut tick = interval(INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            self.ask_others().await;
+            self.expire_copies().await;
+            self.sign().await;
+        }
+    }
+
+    /// Signs what is new in the trail, and writes down what is new in others.
+    pub(crate) async fn sign(&self) {
+        let _signing = self.signing.lock().await;
+        if let Some(changes) = self.trail.changes()
+            && let Some(head) = self.head_of(changes, changes_of(self.node.node_id()))
+        {
+            let is_new = self.heads().changes.as_ref() != Some(&head);
+            if is_new && self.write_checkpoint(changes, &head, Vec::new()).await.is_some() {
+                self.heads().changes = Some(head);
+            }
+        }
+        let Some(own) = self.head_of(&self.trail, self.node.node_id()) else {
+            return;
+        };
+        let (sequence, digest) = (own.sequence, own.digest);
+        let (is_new, seen) = {
+            let heads = self.heads();
+            (heads.own.as_ref() != Some(&own), heads.grown())
+        };
+        if !is_new && seen.is_empty() {
+            return;
+        }
+        if self
+            .write_checkpoint(&self.trail, &own, seen.clone())
+            .await
+            .is_none()
+        {
+            return;
+        }
+        {
+            let mut heads = self.heads();
+            heads.own = Some(own);
+            heads.written.extend(
+                seen.into_iter()
+                    .map(|head| ((head.region.clone(), head.node), head)),
+            );
+        }
+        if let Err(error) = self.disk.note_trail_head(sequence, digest.0).await {
+            tracing::warn!(%error, "the node does not remember how far its audit trail goes");
+        }
+    }
+
     fn heads(&self) -> MutexGuard<'_, Heads> {
         self.heads.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,10 +1,9 @@
 //! Keeps the trails of nodes that leave the region: copies them before removal, deletes the copies at the end
 //! of their retention, and records that an operator has acknowledged a loss.
 
+use super::Audit;
 use super::peers::{Client, read_from};
-use super::{Audit, sign};
 use crate::errors::OperationError;
-use crate::node::Running;
 use kms_domain::KmsError;
 use kms_proto::admin::v1::{CopyAuditTrailResponse, ReadAuditTrailResponse};
 use kms_trail::{Head, Note, changes_of, link_of, node_of};
@@ -54,8 +53,7 @@ impl From<io::Error> for Progress {
 }
 
 /// Starts copying a node's trails to this node unless that is under way, and reports the progress.
-pub(super) async fn copy_here(running: &Arc<Running>, node: u64) -> CopyAuditTrailResponse {
-    let audit = &running.audit;
+pub(super) async fn copy_here(audit: &Arc<Audit>, node: u64) -> CopyAuditTrailResponse {
     let mut progress = {
         let mut copies = audit.copies();
         match copies.get(&node) {
@@ -64,7 +62,7 @@ pub(super) async fn copy_here(running: &Arc<Running>, node: u64) -> CopyAuditTra
                 Ok(client) => {
                     let (sender, progress) = watch::channel(Progress::Copying);
                     copies.insert(node, progress.clone());
-                    tokio::spawn(run(Arc::clone(running), node, client, sender));
+                    tokio::spawn(run(Arc::clone(audit), node, client, sender));
                     progress
                 }
                 Err(_) if !audit.is_member(node) && audit.archive.last(node) > 0 => {
@@ -86,29 +84,28 @@ pub(super) async fn copy_here(running: &Arc<Running>, node: u64) -> CopyAuditTra
     response
 }
 
-async fn run(running: Arc<Running>, node: u64, client: Client, progress: watch::Sender<Progress>) {
-    let copying = follow_until_removed(&running, node, &client, &progress);
+async fn run(audit: Arc<Audit>, node: u64, client: Client, progress: watch::Sender<Progress>) {
+    let copying = follow_until_removed(&audit, node, &client, &progress);
     let end = copying.await.err().unwrap_or(Progress::Finished);
-    if matches!(end, Progress::Unwritable(_)) && running.audit.is_member(node) {
+    if matches!(end, Progress::Unwritable(_)) && audit.is_member(node) {
         // The node keeps its trail, and a partial copy would only occupy the space that is lacking.
         for trail in [changes_of(node), node] {
-            if let Err(error) = block_in_place(|| running.audit.archive.remove(trail)) {
+            if let Err(error) = block_in_place(|| audit.archive.remove(trail)) {
                 tracing::warn!(node, %error, "cannot delete the partial copy of an audit trail");
             }
         }
     }
     tracing::info!(node, outcome = ?end, "the copying of an audit trail has ended");
-    running.audit.copies().remove(&node);
+    audit.copies().remove(&node);
     progress.send_replace(end);
 }
 
 async fn follow_until_removed(
-    running: &Running,
+    audit: &Audit,
     node: u64,
     client: &Client,
     progress: &watch::Sender<Progress>,
 ) -> Result<(), Progress> {
-    let audit = &running.audit;
     let mut trails = fetch(client, None, u64::MAX).await?.other_trails;
     trails.push(node);
     let catch_up = || audit.catch_up_all(client, node, &trails);
@@ -140,7 +137,7 @@ async fn follow_until_removed(
             audit.trail.note_to_sign(&note).await.map_err(io::Error::other)?;
         }
     }
-    sign(running).await;
+    audit.sign().await;
     last_lines
 }
 
@@ -156,68 +153,66 @@ async fn fetch(client: &Client, trail: Option<u64>, from: u64) -> Result<ReadAud
         .map_err(Progress::Unreadable)
 }
 
-/// Deletes the copies whose newest line is older than the retention period.
-pub(super) async fn expire_copies(running: &Running) {
-    let audit = &running.audit;
-    let Some(now) = running.clock.region() else {
-        return;
-    };
-    let is_old = |ms: u64| now.0.saturating_sub(ms) > audit.keep_ms;
-    for trail in audit.archive.trails() {
-        let node = node_of(trail);
-        if !audit.archive.latest_ms(node).is_some_and(is_old) || audit.copies().contains_key(&node) {
-            continue;
-        }
-        if !audit.is_member(node) {
-            if audit
-                .trail
-                .note_to_sign(&Note::CopyExpired { node })
-                .await
-                .is_err()
-            {
-                return;
-            }
-            sign(running).await;
-        }
-        let remove = || {
-            audit
-                .archive
-                .remove(changes_of(node))
-                .and_then(|()| audit.archive.remove(node))
-        };
-        if let Err(error) = block_in_place(remove) {
-            tracing::warn!(node, %error, "cannot delete the expired copy of an audit trail");
-        }
-    }
-}
-
-/// Records and signs that an operator accepts the loss of a former node's trail.
-///
-/// # Errors
-/// When the node is still a member, or the note cannot be written.
-pub(crate) async fn acknowledge_loss(
-    running: &Running,
-    node: u64,
-    operator: &str,
-    reason: String,
-) -> Result<(), OperationError> {
-    if running.audit.is_member(node) {
-        let problem =
-            format!("node {node} is a member of the region; only a former node's trail can be lost");
-        return Err(KmsError::Validation(problem).into());
-    }
-    let note = Note::LossAcknowledged {
-        node,
-        operator: operator.to_owned(),
-        reason,
-    };
-    let written = running.audit.trail.note_to_sign(&note).await;
-    written.map_err(|error| OperationError::Unavailable(error.to_string()))?;
-    sign(running).await;
-    Ok(())
-}
-
 impl Audit {
+    /// Deletes the copies whose newest line is older than the retention period.
+    pub(super) async fn expire_copies(&self) {
+        let Some(now) = self.clock.region() else {
+            return;
+        };
+        let is_old = |ms: u64| now.0.saturating_sub(ms) > self.keep_ms;
+        for trail in self.archive.trails() {
+            let node = node_of(trail);
+            if !self.archive.latest_ms(node).is_some_and(is_old) || self.copies().contains_key(&node) {
+                continue;
+            }
+            if !self.is_member(node) {
+                if self
+                    .trail
+                    .note_to_sign(&Note::CopyExpired { node })
+                    .await
+                    .is_err()
+                {
+                    return;
+                }
+                self.sign().await;
+            }
+            let remove = || {
+                self.archive
+                    .remove(changes_of(node))
+                    .and_then(|()| self.archive.remove(node))
+            };
+            if let Err(error) = block_in_place(remove) {
+                tracing::warn!(node, %error, "cannot delete the expired copy of an audit trail");
+            }
+        }
+    }
+
+    /// Records and signs that an operator accepts the loss of a former node's trail.
+    ///
+    /// # Errors
+    /// When the node is still a member, or the note cannot be written.
+    pub(crate) async fn acknowledge_loss(
+        &self,
+        node: u64,
+        operator: &str,
+        reason: String,
+    ) -> Result<(), OperationError> {
+        if self.is_member(node) {
+            let problem =
+                format!("node {node} is a member of the region; only a former node's trail can be lost");
+            return Err(KmsError::Validation(problem).into());
+        }
+        let note = Note::LossAcknowledged {
+            node,
+            operator: operator.to_owned(),
+            reason,
+        };
+        let written = self.trail.note_to_sign(&note).await;
+        written.map_err(|error| OperationError::Unavailable(error.to_string()))?;
+        self.sign().await;
+        Ok(())
+    }
+
     fn copies(&self) -> MutexGuard<'_, Copies> {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }

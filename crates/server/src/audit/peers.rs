@@ -2,7 +2,6 @@
 
 use super::Audit;
 use super::copying::copy_here;
-use crate::node::Running;
 use crate::tls::NodeDialler;
 use futures_util::future::join_all;
 use kms_proto::admin::v1::{CopyAuditTrailResponse, ReadAuditTrailResponse};
@@ -178,23 +177,25 @@ pub(super) async fn read_from(
     .await
 }
 
-/// Has `holder` copy the trails of `node`, and reports the progress.
-///
-/// # Errors
-/// Why the holder did not respond.
-pub(crate) async fn copy_trail(
-    running: &Arc<Running>,
-    node: u64,
-    holder: u64,
-) -> Result<CopyAuditTrailResponse, String> {
-    if holder == running.config.node_id {
-        return Ok(copy_here(running, node).await);
+impl Audit {
+    /// Has `holder` copy the trails of `node`, and reports the progress.
+    ///
+    /// # Errors
+    /// Why the holder did not respond.
+    pub(crate) async fn copy_trail(
+        self: &Arc<Self>,
+        node: u64,
+        holder: u64,
+    ) -> Result<CopyAuditTrailResponse, String> {
+        if holder == self.node.node_id() {
+            return Ok(copy_here(self, node).await);
+        }
+        let client = self.client_of(holder);
+        in_time(client, async |mut client| {
+            client.start_copy(pb::StartCopyRequest { node }).await
+        })
+        .await
     }
-    let client = running.audit.client_of(holder);
-    in_time(client, async |mut client| {
-        client.start_copy(pb::StartCopyRequest { node }).await
-    })
-    .await
 }
 
 async fn in_time<T>(
@@ -210,18 +211,18 @@ async fn in_time<T>(
 
 /// Answers the region's other nodes.
 pub(crate) struct TrailService {
-    running: Arc<Running>,
+    audit: Arc<Audit>,
 }
 
 impl TrailService {
-    pub(crate) fn server(running: Arc<Running>) -> TrailInternalServer<Self> {
-        TrailInternalServer::new(Self { running })
+    pub(crate) fn server(audit: Arc<Audit>) -> TrailInternalServer<Self> {
+        TrailInternalServer::new(Self { audit })
     }
 
     /// A removed node keeps its certificate for a while.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = request.extensions().get::<CallingNode>();
-        let is_member = caller.is_some_and(|caller| self.running.audit.is_member(caller.node_id));
+        let is_member = caller.is_some_and(|caller| self.audit.is_member(caller.node_id));
         match is_member {
             true => Ok(()),
             false => Err(Status::permission_denied("this is for members of the region")),
@@ -237,7 +238,7 @@ fn unreadable(error: io::Error) -> Status {
 impl TrailInternal for TrailService {
     async fn head(&self, request: Request<pb::HeadRequest>) -> Result<Response<pb::HeadResponse>, Status> {
         self.admit(&request)?;
-        let head = self.running.audit.signed_head();
+        let head = self.audit.signed_head();
         Ok(Response::new(pb::HeadResponse { head }))
     }
 
@@ -246,7 +247,7 @@ impl TrailInternal for TrailService {
         request: Request<pb::SearchRequest>,
     ) -> Result<Response<pb::SearchResponse>, Status> {
         self.admit(&request)?;
-        let found = tokio::task::block_in_place(|| self.running.audit.search(request.get_ref()));
+        let found = tokio::task::block_in_place(|| self.audit.search(request.get_ref()));
         found.map(Response::new).map_err(unreadable)
     }
 
@@ -256,7 +257,7 @@ impl TrailInternal for TrailService {
     ) -> Result<Response<CopyAuditTrailResponse>, Status> {
         self.admit(&request)?;
         let node = request.into_inner().node;
-        Ok(Response::new(copy_here(&self.running, node).await))
+        Ok(Response::new(copy_here(&self.audit, node).await))
     }
 
     async fn read(
@@ -265,7 +266,7 @@ impl TrailInternal for TrailService {
     ) -> Result<Response<ReadAuditTrailResponse>, Status> {
         self.admit(&request)?;
         let pb::ReadRequest { from, trail } = request.into_inner();
-        let read = tokio::task::block_in_place(|| self.running.audit.read_here(trail, from));
+        let read = tokio::task::block_in_place(|| self.audit.read_here(trail, from));
         read.map(Response::new).map_err(unreadable)
     }
 }

@@ -1,14 +1,13 @@
 //! Backups into a folder from time to time: the leader makes them, and removes the oldest.
 
-use super::making::{Pieces, begin};
-use crate::config::Backup;
-use crate::node::Running;
+use super::making::{BackupCreator, Pieces};
+use crate::clock::Clock;
+use crate::config::{Backup, Config};
 use jiff::Timestamp;
 use metrics::gauge;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -37,11 +36,11 @@ struct Kept {
 }
 
 impl Kept {
-    fn new(running: &Running, backup: &Backup) -> Self {
+    fn new(config: &Config, backup: &Backup) -> Self {
         Self {
             folder: backup.folder.clone(),
-            prefix: format!("{}-{}-", running.config.cluster, running.config.region),
-            node_id: running.config.node_id,
+            prefix: format!("{}-{}-", config.cluster, config.region),
+            node_id: config.node_id,
             create_folder: backup.create_folder,
         }
     }
@@ -124,15 +123,15 @@ fn write_all(path: &Path, pieces: &mut Pieces) -> io::Result<()> {
 }
 
 /// By the region's time, which one wrong clock does not move.
-fn now(running: &Running) -> Timestamp {
-    let now = i64::try_from(running.clock.now().0).unwrap_or(i64::MAX);
+fn now(clock: &Clock) -> Timestamp {
+    let now = i64::try_from(clock.now().0).unwrap_or(i64::MAX);
     Timestamp::from_millisecond(now).unwrap_or(Timestamp::MAX)
 }
 
 /// Makes backups, and tells how old the newest is. The folder may be on a machine that never answers: that holds one thread, and the age goes on
 /// growing.
-pub(crate) async fn keep_for_ever(running: Arc<Running>) {
-    let Some(backup) = &running.config.backup else {
+pub(crate) async fn keep_for_ever(creator: BackupCreator, config: Config) {
+    let Some(backup) = &config.backup else {
         return;
     };
     let (found, mut newest) = watch::channel(None);
@@ -141,22 +140,27 @@ pub(crate) async fn keep_for_ever(running: Arc<Running>) {
             drop(tokio::time::timeout(LOOK_INTERVAL, newest.changed()).await);
             let age = newest
                 .borrow()
-                .map(|newest| now(&running).duration_since(newest).as_secs_f64());
+                .map(|newest| now(&creator.clock).duration_since(newest).as_secs_f64());
             gauge!("kms_backup_age_seconds").set(age.unwrap_or(f64::INFINITY));
         }
     };
-    tokio::join!(make_when_due(&running, backup, &found), tell);
+    tokio::join!(make_when_due(&creator, &config, backup, &found), tell);
 }
 
 /// While this node leads a region that is not fenced, makes a backup whenever the newest in its folder is older than it may be.
-async fn make_when_due(running: &Arc<Running>, backup: &Backup, found: &watch::Sender<Option<Timestamp>>) {
+async fn make_when_due(
+    creator: &BackupCreator,
+    config: &Config,
+    backup: &Backup,
+    found: &watch::Sender<Option<Timestamp>>,
+) {
     let interval = Duration::from_secs(u64::from(backup.every_h) * 3_600);
     let mut pause = Duration::ZERO;
     let mut looks = tokio::time::interval(LOOK_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         looks.tick().await;
-        let (kept, now) = (Kept::new(running, backup), now(running));
+        let (kept, now) = (Kept::new(config, backup), now(&creator.clock));
         let looked_at = kept.clone();
         let newest = tokio::task::spawn_blocking(move || looked_at.newest(now))
             .await
@@ -164,18 +168,18 @@ async fn make_when_due(running: &Arc<Running>, backup: &Backup, found: &watch::S
             .flatten();
         found.send_replace(newest);
         // What a fenced region has is old: under today's name it would pass for the newest, and push a better one out.
-        let serves = running
+        let serves = creator
             .raft
             .view()
             .state
             .region()
             .is_some_and(|region| !region.fenced);
-        if !(serves && running.raft.is_leader())
+        if !(serves && creator.raft.is_leader())
             || newest.is_some_and(|newest| now.duration_since(newest).unsigned_abs() < interval)
         {
             continue;
         }
-        let made = match begin(running, Instant::now() + PATIENCE).await {
+        let made = match creator.begin(Instant::now() + PATIENCE).await {
             Ok(pieces) => {
                 let keep = backup.keep;
                 let writing = tokio::task::spawn_blocking(move || kept.write(pieces, now, keep));

@@ -1,15 +1,15 @@
 //! Making a backup while calls go on. It comes in pieces, each made when the one before was taken: no second copy of the state is
 //! ever in memory, and a reader that is gone ends the work.
 
+use crate::clock::Clock;
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
-use crate::node::Running;
 use bytes::Bytes;
 use kms_backup::{Head, Writer, append_row};
 use kms_crypto::wrap::BackupKey;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::Timestamp;
-use kms_raft::{View, encode_row};
+use kms_raft::{Node, View, encode_row};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -30,26 +30,43 @@ const NICE: i32 = 15;
 /// The pieces of a backup, in order. One that ends without an error is whole.
 pub(crate) type Pieces = Receiver<Result<Vec<u8>, String>>;
 
-/// Begins a backup of all that has been acknowledged.
-pub(crate) async fn begin(running: &Running, deadline: Instant) -> Result<Pieces, OperationError> {
-    let (view, members) = running.raft.state_to_back_up(deadline).await?;
-    let keyring = Arc::clone(&running.keyring);
-    let now = running.clock.now();
-    let (pieces, taken) = channel(PIECES_WAITING_MAX);
-    let make = move || {
-        // On Linux nice(2) concerns the calling thread alone.
-        if let Err(error) = rustix::process::nice(NICE) {
-            tracing::debug!(%error, "a backup is made at normal priority");
+/// Creates backups of the running region.
+pub(crate) struct BackupCreator {
+    pub(super) raft: Node,
+    keyring: Arc<Keyring>,
+    pub(super) clock: Clock,
+}
+
+impl BackupCreator {
+    pub(crate) fn new(raft: &Node, keyring: &Arc<Keyring>, clock: &Clock) -> Self {
+        Self {
+            raft: raft.clone(),
+            keyring: Arc::clone(keyring),
+            clock: clock.clone(),
         }
-        if let Err(Stopped::Failed(error)) = make(&view, &members, &keyring, now, &pieces) {
-            tracing::error!(%error, "a backup cannot be made");
-            // Whoever waits may be gone.
-            let _ = pieces.blocking_send(Err(error.to_string()));
-        }
-    };
-    let started = std::thread::Builder::new().name("backup".to_owned()).spawn(make);
-    started.map_err(|error| OperationError::Unavailable(format!("a backup needs a thread: {error}")))?;
-    Ok(taken)
+    }
+
+    /// Begins a backup of all that has been acknowledged.
+    pub(crate) async fn begin(&self, deadline: Instant) -> Result<Pieces, OperationError> {
+        let (view, members) = self.raft.state_to_back_up(deadline).await?;
+        let keyring = Arc::clone(&self.keyring);
+        let now = self.clock.now();
+        let (pieces, taken) = channel(PIECES_WAITING_MAX);
+        let make = move || {
+            // On Linux nice(2) concerns the calling thread alone.
+            if let Err(error) = rustix::process::nice(NICE) {
+                tracing::debug!(%error, "a backup is made at normal priority");
+            }
+            if let Err(Stopped::Failed(error)) = make(&view, &members, &keyring, now, &pieces) {
+                tracing::error!(%error, "a backup cannot be made");
+                // Whoever waits may be gone.
+                let _ = pieces.blocking_send(Err(error.to_string()));
+            }
+        };
+        let started = std::thread::Builder::new().name("backup".to_owned()).spawn(make);
+        started.map_err(|error| OperationError::Unavailable(format!("a backup needs a thread: {error}")))?;
+        Ok(taken)
+    }
 }
 
 /// Why there is no more of it.

@@ -1,7 +1,6 @@
 //! Taking the feature level of a new version once nobody is expected to go back: when every node has run it for a while.
 
-use super::propose;
-use crate::node::Running;
+use super::{Leader, propose};
 use kms_domain::command::RaiseFeatureLevel;
 use kms_domain::{Command, Guard};
 use kms_raft::{MemberLevel, NodeId};
@@ -19,20 +18,20 @@ pub(super) struct Raising {
 
 impl Raising {
     /// Raises the level if every member knows a newer one than the region has, and would take it.
-    pub(super) async fn raise_if_wanted(&mut self, running: &Running) {
-        let view = running.raft.view();
+    pub(super) async fn raise_if_wanted(&mut self, leader: &Leader) {
+        let view = leader.raft.view();
         let present = view.state.region().map(|region| region.feature_level);
         // This node's own word saves the question as long as it is new here.
-        let Some(present) = present.filter(|present| *present < running.raft.feature_level()) else {
+        let Some(present) = present.filter(|present| *present < leader.raft.feature_level()) else {
             return;
         };
-        if !running.raft.raises_feature_level()
+        if !leader.raft.raises_feature_level()
             || self.asked_at.is_some_and(|asked| asked.elapsed() < INTERVAL)
         {
             return;
         }
         self.asked_at = Some(Instant::now());
-        match running.raft.feature_levels().await {
+        match leader.raft.feature_levels().await {
             Ok(members) => {
                 if let Some(level) = wanted_by_all(&members, present) {
                     tracing::info!(
@@ -40,7 +39,7 @@ impl Raising {
                         "every node has run a version that knows this feature level: the region takes it"
                     );
                     let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
-                    propose(running, Guard::default(), command).await;
+                    propose(leader, Guard::default(), command).await;
                 }
             }
             Err(problem) => tracing::debug!(%problem, "the feature level stays"),

@@ -1,7 +1,6 @@
 //! Moving log time: a Pulse carries the clock readings of a majority, so that one wrong clock destroys nothing.
 
-use super::propose;
-use crate::node::Running;
+use super::{Leader, propose};
 use kms_domain::command::Pulse;
 use kms_domain::vocabulary::{NodeId, Timestamp};
 use kms_domain::{Command, Guard};
@@ -12,8 +11,8 @@ use tokio::time::Instant;
 const CLOCKS_PATIENCE: Duration = Duration::from_millis(800);
 
 /// Asks a majority for the time, and proposes a Pulse if the state has something to do at their median.
-pub(super) async fn propose_if_wanted(running: &Running) {
-    let readings = match running.raft.clocks(Instant::now() + CLOCKS_PATIENCE).await {
+pub(super) async fn propose_if_wanted(leader: &Leader) {
+    let readings = match leader.raft.clocks(Instant::now() + CLOCKS_PATIENCE).await {
         Ok(readings) => readings,
         Err(error) => {
             tracing::debug!(%error, "no majority told its time");
@@ -23,9 +22,9 @@ pub(super) async fn propose_if_wanted(running: &Running) {
     let Some(median) = lower_median(&readings) else {
         return;
     };
-    let wanted = running.raft.view().state.wants_pulse(median) || running.replication.wants_pulse();
+    let wanted = leader.raft.view().state.wants_pulse(median) || leader.replication.wants_pulse();
     if wanted {
-        propose(running, Guard::default(), Command::Pulse(Pulse { readings })).await;
+        propose(leader, Guard::default(), Command::Pulse(Pulse { readings })).await;
     }
 }
 

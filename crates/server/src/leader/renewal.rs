@@ -1,9 +1,8 @@
 //! Renewing the key to which other regions seal material. The old one stays readable; peers ask for the new one, and
 //! take it if the pinned signing key vouches for it.
 
-use super::propose;
+use super::{Leader, propose};
 use crate::keyring::HPKE_VALIDITY_DAYS;
-use crate::node::Running;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, Guard, State};
 
@@ -11,15 +10,15 @@ use kms_domain::{Command, Guard, State};
 const RENEW_BEFORE_DAYS: u32 = HPKE_VALIDITY_DAYS / 2;
 
 /// Makes the next HPKE key when the present one has passed half of its life by log time.
-pub(super) async fn renew_hpke_key(running: &Running) {
-    let view = running.raft.view();
+pub(super) async fn renew_hpke_key(leader: &Leader) {
+    let view = leader.raft.view();
     let Some(log_time) = renewal_time(&view.state) else {
         return;
     };
-    match running.keyring.next_hpke_key(&view.state, log_time) {
+    match leader.keyring.next_hpke_key(&view.state, log_time) {
         Ok(row) => {
             tracing::info!(id = row.id, "the region gets a new HPKE key");
-            propose(running, Guard::default(), Command::AddHpkeKey(Box::new(row))).await;
+            propose(leader, Guard::default(), Command::AddHpkeKey(Box::new(row))).await;
         }
         Err(error) => tracing::warn!(%error, "no new HPKE key"),
     }

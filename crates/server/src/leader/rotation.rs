@@ -1,8 +1,7 @@
 //! Automatic rotation: the leader makes material for keys whose period has ended by log time.
 
-use super::propose;
+use super::{Leader, propose};
 use crate::errors::OperationError;
-use crate::node::Running;
 use kms_domain::command::{NewMaterial, RotateKey};
 use kms_domain::key::KeyName;
 use kms_domain::state::Deadline;
@@ -12,11 +11,11 @@ use kms_domain::{Command, Guard, State};
 const KEYS_PER_LOOK_MAX: usize = 100;
 
 /// Rotates the keys that are due. A repeated command changes nothing, so two leaders do no harm.
-pub(super) async fn rotate_due(running: &Running) {
-    let view = running.raft.view();
+pub(super) async fn rotate_due(leader: &Leader) {
+    let view = leader.raft.view();
     for key in due(&view.state) {
-        match decide(running, &view.state, key) {
-            Ok((guard, command)) => propose(running, guard, command).await,
+        match decide(leader, &view.state, key) {
+            Ok((guard, command)) => propose(leader, guard, command).await,
             Err(error) => tracing::warn!(key = %key.key_id, %error, "no material for a rotation"),
         }
     }
@@ -39,13 +38,13 @@ fn due(state: &State) -> Vec<KeyName> {
         .collect()
 }
 
-fn decide(running: &Running, state: &State, name: KeyName) -> Result<(Guard, Command), OperationError> {
+fn decide(leader: &Leader, state: &State, name: KeyName) -> Result<(Guard, Command), OperationError> {
     let (key, _) = state.existing_key(&name)?;
-    let (material_id, wrapped) = running.keyring.make_material(state, name, key.spec, key.origin)?;
+    let (material_id, wrapped) = leader.keyring.make_material(state, name, key.spec, key.origin)?;
     let guard = Guard {
         keys: vec![(name, Some(key.revisions.authz))],
         wrapping_key: Some(wrapped.wrapping_key),
-        decided_at: running.clock.now(),
+        decided_at: leader.clock.now(),
         ..Guard::default()
     };
     let material = NewMaterial { material_id, wrapped };

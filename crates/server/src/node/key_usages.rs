@@ -1,9 +1,10 @@
 //! Making known to the region when keys were last used, in batches.
 
-use super::Running;
-use crate::service::usage::FLUSH_INTERVAL;
+use crate::clock::Clock;
+use crate::service::usage::{FLUSH_INTERVAL, KeyUsages};
 use kms_domain::command::NoteKeyUsage;
 use kms_domain::{Command, Guard, Proposal};
+use kms_raft::Node;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -15,32 +16,32 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LAST_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Makes uses known until the node ends.
-pub(super) async fn flush_for_ever(running: Arc<Running>) {
+pub(super) async fn flush_for_ever(raft: Node, clock: Clock, usage: Arc<KeyUsages>) {
     let mut tick = interval_at(Instant::now() + FLUSH_INTERVAL, FLUSH_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        flush(&running, PATIENCE).await;
+        flush(&raft, &clock, &usage, PATIENCE).await;
     }
 }
 
 /// Makes uses known before the node ends.
-pub(super) async fn flush_at_end(running: &Running) {
-    flush(running, LAST_PATIENCE).await;
+pub(super) async fn flush_at_end(raft: &Node, clock: &Clock, usage: &KeyUsages) {
+    flush(raft, clock, usage, LAST_PATIENCE).await;
 }
 
 /// Makes known what is remembered now. What could not be told is told the next time; the newest use of a key wins, so
 /// that a batch told twice does no harm.
-async fn flush(running: &Running, patience: Duration) {
+async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, patience: Duration) {
     let mut after = None;
     loop {
-        let usages = running.usage.batch(after.as_ref());
+        let usages = usage.batch(after.as_ref());
         let Some(last) = usages.last() else {
             return;
         };
         after = Some(last.key);
         let proposal = Proposal {
-            time: running.clock.now(),
+            time: clock.now(),
             principal: None,
             request: None,
             guard: Guard::default(),
@@ -48,8 +49,8 @@ async fn flush(running: &Running, patience: Duration) {
                 usages: usages.clone(),
             }),
         };
-        match running.raft.propose(&proposal, Instant::now() + patience).await {
-            Ok(applied) if applied.reply.is_ok() => running.usage.told(&usages),
+        match raft.propose(&proposal, Instant::now() + patience).await {
+            Ok(applied) if applied.reply.is_ok() => usage.told(&usages),
             Ok(refused) => {
                 tracing::warn!(refusal = ?refused.reply, "last uses of keys were refused");
             }

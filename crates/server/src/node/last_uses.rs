@@ -3,14 +3,15 @@
 //! A node that crashes loses up to [`FLUSH_INTERVAL`] of uses. Reports for an unreachable region are retried
 //! for as long as the node runs.
 
-use super::Running;
-use crate::service::last_uses::UseQueue;
+use crate::clock::Clock;
+use crate::service::last_uses::{PendingUses, UseQueue};
 use crate::service::usage::FLUSH_INTERVAL;
 use futures_util::future::join_all;
 use kms_domain::feature_level::LAST_USE_LEVEL;
 use kms_domain::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse, RecordLastUses};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal};
+use kms_raft::Node;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
@@ -21,63 +22,74 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that the last flush may delay a shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Flushes periodically until the node stops.
-pub(super) async fn flush_periodically(running: Arc<Running>) {
-    let mut tick = interval_at(Instant::now() + FLUSH_INTERVAL, FLUSH_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        flush(&running).await;
-    }
+/// Writes pending uses to the log and reports them to peer regions.
+#[derive(Clone)]
+pub(super) struct LastUseFlusher {
+    pub(super) raft: Node,
+    pub(super) replication: kms_replication::Handle,
+    pub(super) clock: Clock,
+    pub(super) pending: Arc<PendingUses>,
 }
 
-/// Flushes once more before the node stops.
-pub(super) async fn flush_at_shutdown(running: &Running) {
-    if timeout(SHUTDOWN_TIMEOUT, flush(running)).await.is_err() {
-        tracing::debug!("not every region has recorded the last uses of access keys and roles");
-    }
-}
-
-async fn flush(running: &Running) {
-    let (pending, state) = (&running.pending_uses, Arc::clone(&running.raft.view().state));
-    if !state.has_level(LAST_USE_LEVEL) {
-        return;
-    }
-    let peers = pending.of_peers(&state);
-    drop(state);
-    for batch in pending.local.waiting().chunks(LAST_USES_PER_COMMAND_MAX) {
-        if let Err(error) = record(running, batch).await {
-            tracing::debug!(%error, "the last uses of access keys and roles will be recorded later");
-            break;
+impl LastUseFlusher {
+    /// Flushes periodically until the node stops.
+    pub(super) async fn flush_periodically(self) {
+        let mut tick = interval_at(Instant::now() + FLUSH_INTERVAL, FLUSH_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            self.flush().await;
         }
-        for queue in peers.values() {
-            batch.iter().cloned().for_each(|used| queue.add(used));
-        }
-        pending.local.remove(batch);
     }
-    join_all(peers.iter().map(|(region, queue)| report(running, region, queue))).await;
-}
 
-async fn record(running: &Running, batch: &[LastUse]) -> Result<(), String> {
-    let proposal = Proposal {
-        time: running.clock.now(),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command: Command::RecordLastUses(RecordLastUses { uses: batch.to_vec() }),
-    };
-    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-    let applied = running.raft.propose(&proposal, deadline).await;
-    let reply = applied.map_err(|error| error.to_string())?.reply;
-    reply.map(drop).map_err(|refusal| refusal.to_string())
-}
+    /// Flushes once more before the node stops.
+    pub(super) async fn flush_at_shutdown(&self) {
+        if timeout(SHUTDOWN_TIMEOUT, self.flush()).await.is_err() {
+            tracing::debug!("not every region has recorded the last uses of access keys and roles");
+        }
+    }
 
-async fn report(running: &Running, region: &RegionName, queue: &UseQueue) {
-    for batch in queue.waiting().chunks(LAST_USES_PER_COMMAND_MAX) {
-        if let Err(error) = running.replication.report_last_uses(region, batch).await {
-            tracing::debug!(%error, %region, "the last uses of access keys and roles will be reported later");
+    async fn flush(&self) {
+        let (pending, state) = (&self.pending, Arc::clone(&self.raft.view().state));
+        if !state.has_level(LAST_USE_LEVEL) {
             return;
         }
-        queue.remove(batch);
+        let peers = pending.of_peers(&state);
+        drop(state);
+        for batch in pending.local.waiting().chunks(LAST_USES_PER_COMMAND_MAX) {
+            if let Err(error) = self.record(batch).await {
+                tracing::debug!(%error, "the last uses of access keys and roles will be recorded later");
+                break;
+            }
+            for queue in peers.values() {
+                batch.iter().cloned().for_each(|used| queue.add(used));
+            }
+            pending.local.remove(batch);
+        }
+        join_all(peers.iter().map(|(region, queue)| self.report(region, queue))).await;
+    }
+
+    async fn record(&self, batch: &[LastUse]) -> Result<(), String> {
+        let proposal = Proposal {
+            time: self.clock.now(),
+            principal: None,
+            request: None,
+            guard: Guard::default(),
+            command: Command::RecordLastUses(RecordLastUses { uses: batch.to_vec() }),
+        };
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
+        let applied = self.raft.propose(&proposal, deadline).await;
+        let reply = applied.map_err(|error| error.to_string())?.reply;
+        reply.map(drop).map_err(|refusal| refusal.to_string())
+    }
+
+    async fn report(&self, region: &RegionName, queue: &UseQueue) {
+        for batch in queue.waiting().chunks(LAST_USES_PER_COMMAND_MAX) {
+            if let Err(error) = self.replication.report_last_uses(region, batch).await {
+                tracing::debug!(%error, %region, "the last uses of access keys and roles will be reported later");
+                return;
+            }
+            queue.remove(batch);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::start::replication_limits;
 use super::{ListenerTls, NodeError, Running, health};
-use crate::admin::AdminService;
+use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
 use crate::grpc::{IamService, KmsService};
@@ -48,7 +48,7 @@ pub(super) struct Listeners {
 }
 
 /// Opens the raft listener first: others may be waiting for this node's vote.
-pub(super) async fn listen(running: &Arc<Running>) -> Result<Listeners, NodeError> {
+pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     let mut listeners = Listeners {
         public: Vec::new(),
         internal: Vec::new(),
@@ -148,7 +148,7 @@ async fn aws_clients(
 }
 
 async fn client(
-    running: &Arc<Running>,
+    running: &Running,
     service: Arc<Service>,
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {
@@ -178,9 +178,21 @@ async fn client(
     .await
 }
 
-async fn admin(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
+async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let limit = running.config.limits.request_bytes_max;
-    let admin = AdminServer::new(AdminService::new(Arc::clone(running))).max_decoding_message_size(limit);
+    let service = AdminService::new(AdminParts {
+        config: running.config.clone(),
+        raft: running.raft.clone(),
+        replication: running.replication.clone(),
+        disk: Arc::clone(&running.disk),
+        keyring: Arc::clone(&running.keyring),
+        clock: running.clock.clone(),
+        audit: Arc::clone(&running.audit),
+        readiness: running.readiness.clone(),
+        tls: running.tls.clone(),
+        started_at: running.started_at,
+    });
+    let admin = AdminServer::new(service).max_decoding_message_size(limit);
     let mut routes = Routes::new(admin);
     routes = with_reflection(routes, kms_proto::admin::FILE_DESCRIPTOR_SET);
     routes = with_health(routes, running, ADMIN).await;
@@ -202,11 +214,12 @@ async fn admin(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHa
     .await
 }
 
-async fn raft(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
-    let trails = TrailService::server(Arc::clone(running));
+async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
+    let trails = TrailService::server(Arc::clone(&running.audit));
+    let usage = UsageService::server(running.raft.clone(), Arc::clone(&running.usage));
     let mut routes = Routes::new(running.raft.service())
         .add_service(trails)
-        .add_service(UsageService::server(running));
+        .add_service(usage);
     routes = with_health(routes, running, RAFT).await;
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
     // Which node it may be is compared with the membership at every call: a removed node keeps its certificate.
@@ -235,7 +248,7 @@ async fn raft(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHan
 }
 
 async fn replication(
-    running: &Arc<Running>,
+    running: &Running,
     handed_on: Option<Arc<AwsApi>>,
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {

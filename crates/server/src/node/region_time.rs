@@ -1,9 +1,8 @@
 //! Holding this node's clock against those of the region's other nodes.
 
-use super::Running;
-use crate::clock::CLOCK_OFFSET_MS_MAX;
+use crate::clock::{CLOCK_OFFSET_MS_MAX, Clock};
 use kms_domain::vocabulary::{NodeId, Timestamp};
-use std::sync::Arc;
+use kms_raft::Node;
 use std::time::{Duration, Instant};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -14,7 +13,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const GATHERED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Compares clocks until the node ends.
-pub(super) async fn follow(running: Arc<Running>) {
+pub(super) async fn follow(raft: Node, clock: Clock) {
     let mut tick = interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut was_off = false;
@@ -23,13 +22,13 @@ pub(super) async fn follow(running: Arc<Running>) {
         let asked_at = Instant::now();
         let deadline = tokio::time::Instant::now() + GATHERED_WITHIN;
         // Without a majority, or where two clocks differ, the last comparison holds on.
-        let readings = running.raft.clocks(deadline).await.unwrap_or_default();
+        let readings = raft.clocks(deadline).await.unwrap_or_default();
         if let Some(region) = middle(&readings)
             && asked_at.elapsed() <= GATHERED_WITHIN
         {
-            running.clock.learn(region, asked_at);
+            clock.learn(region, asked_at);
         }
-        was_off = tell(running.clock.offset_ms(), was_off);
+        was_off = tell(clock.offset_ms(), was_off);
     }
 }
 

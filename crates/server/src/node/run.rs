@@ -1,14 +1,14 @@
 //! The life of a node, from start to a signal or a failure.
 
+use super::last_uses::LastUseFlusher;
 use super::signals::{StopSignals, subscribe_to_hangup};
 use super::start::{StartedNode, start};
 use super::{
     NodeError, key_usages, listeners, measures, open_files, readiness, region_time, shutdown, systemd,
 };
-use crate::audit;
-use crate::backup;
+use crate::backup::{self, BackupCreator};
 use crate::config::Config;
-use crate::leader;
+use crate::leader::{self, Leader};
 use crate::tls::reload_periodically;
 use std::sync::Arc;
 
@@ -22,26 +22,48 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     let mut signals = StopSignals::subscribe()?;
     let hangup = subscribe_to_hangup()?;
     let StartedNode { running, effects } = start(config).await?;
-    let raft = running.raft.clone();
-    let keyring = Arc::clone(&running.keyring);
-    let audit = Arc::clone(&running.audit);
-    let replication = running.replication.clone();
+    let (raft, replication, clock) = (&running.raft, &running.replication, &running.clock);
+    let (keyring, audit) = (&running.keyring, &running.audit);
     tokio::spawn(readiness::follow(
-        raft,
-        replication,
-        keyring,
-        audit,
+        raft.clone(),
+        replication.clone(),
+        Arc::clone(keyring),
+        Arc::clone(audit),
         running.readiness.clone(),
     ));
-    tokio::spawn(audit::sign_for_ever(Arc::clone(&running)));
+    tokio::spawn(Arc::clone(audit).sign_for_ever());
     let certificates = running.tls.all().map(Arc::clone).collect();
     let reload_period = running.config.limits.certificate_reload();
     tokio::spawn(reload_periodically(certificates, reload_period, hangup));
-    tokio::spawn(key_usages::flush_for_ever(Arc::clone(&running)));
-    tokio::spawn(super::last_uses::flush_periodically(Arc::clone(&running)));
-    tokio::spawn(region_time::follow(Arc::clone(&running)));
-    tokio::spawn(backup::keep_for_ever(Arc::clone(&running)));
-    let duties = leader::start(&running, effects);
+    tokio::spawn(key_usages::flush_for_ever(
+        raft.clone(),
+        clock.clone(),
+        Arc::clone(&running.usage),
+    ));
+    let last_uses = LastUseFlusher {
+        raft: raft.clone(),
+        replication: replication.clone(),
+        clock: clock.clone(),
+        pending: Arc::clone(&running.pending_uses),
+    };
+    tokio::spawn(last_uses.clone().flush_periodically());
+    tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
+    let backups = BackupCreator::new(raft, keyring, clock);
+    tokio::spawn(backup::keep_for_ever(backups, running.config.clone()));
+    // This task outlives the leader's duties, because entries are applied until the node has shut down.
+    tokio::spawn(leader::apply_effects(
+        effects,
+        Arc::clone(&running.cache),
+        replication.clone(),
+        Arc::clone(audit),
+    ));
+    let leader = Leader {
+        raft: raft.clone(),
+        replication: replication.clone(),
+        keyring: Arc::clone(keyring),
+        clock: clock.clone(),
+    };
+    let duties = leader.start();
     let listeners = listeners::listen(&running).await?;
     measures::serve(recorder, Arc::clone(&running)).await?;
     tracing::info!(
@@ -58,6 +80,6 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     };
     systemd::report_stopping();
     duties.stop();
-    shutdown::shut_down(&running, listeners).await;
+    shutdown::shut_down(&running, listeners, &last_uses).await;
     outcome
 }

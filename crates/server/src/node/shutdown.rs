@@ -1,8 +1,8 @@
 //! Ending without a gap: the leader hands over, calls under way finish, then the group and the disk close.
 
+use super::last_uses::LastUseFlusher;
 use super::listeners::Listeners;
-use super::{Running, key_usages, last_uses};
-use crate::audit;
+use super::{Running, key_usages};
 use kms_raft::Node;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -12,7 +12,7 @@ const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Ends the node in order. Takes at most the hand-over's patience, twice the configured drain, the patience
 /// for last uses of keys, and the disk's time.
-pub(super) async fn shut_down(running: &Running, mut listeners: Listeners) {
+pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_uses: &LastUseFlusher) {
     running.readiness.close();
     hand_over(&running.raft).await;
     let drain = running.config.limits.drain();
@@ -20,10 +20,10 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners) {
         tracing::warn!("calls under way did not finish in time and are cut off");
     }
     tokio::join!(
-        key_usages::flush_at_end(running),
-        last_uses::flush_at_shutdown(running)
+        key_usages::flush_at_end(&running.raft, &running.clock, &running.usage),
+        last_uses.flush_at_shutdown()
     );
-    audit::sign(running).await;
+    running.audit.sign().await;
     running.replication.shutdown().await;
     running.raft.shutdown().await;
     if timeout(drain, listeners.drain_internal()).await.is_err() {

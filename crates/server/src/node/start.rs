@@ -222,7 +222,7 @@ async fn open_audit(
     let (node, keyring, clock) = (node.clone(), Arc::clone(keyring), clock.clone());
     let opened = tokio::task::spawn_blocking(move || {
         let calls = |folder: &Path| Arc::new(disk::NodeDisk::new(folder)) as _;
-        Audit::open(&config, &disk, (node, dialler), keyring, clock, calls)
+        Audit::open(&config, disk, (node, dialler), keyring, clock, calls)
     });
     let opened = opened.await.map_err(|e| NodeError::Process {
         what: "opening the audit trail",

@@ -131,11 +131,8 @@ pub(crate) struct UsageService {
 }
 
 impl UsageService {
-    pub(crate) fn server(running: &Running) -> UsageInternalServer<Self> {
-        UsageInternalServer::new(Self {
-            node: running.raft.clone(),
-            own: Arc::clone(&running.usage),
-        })
+    pub(crate) fn server(node: Node, own: Arc<KeyUsages>) -> UsageInternalServer<Self> {
+        UsageInternalServer::new(Self { node, own })
     }
 }
 
