@@ -30,7 +30,7 @@ pub enum OperationError {
     #[error("{0} is a multi-Region replica key; its primary key is in {1}.")]
     NotPrimary(KeyArn, RegionName),
     /// A grant id of another form.
-    #[error("Invalid grant id: it has 64 hexadecimal digits.")]
+    #[error("Invalid grant id: expected 64 hexadecimal digits.")]
     InvalidGrantId,
     /// A grant token that was not made here.
     #[error("The grant token is not valid.")]
@@ -226,7 +226,7 @@ impl From<CryptoError> for OperationError {
             | CryptoError::PublicKey(_) => KmsError::Validation(error.to_string()),
             CryptoError::SpecNotSupported(_) => KmsError::UnsupportedOperation(error.to_string()),
             _ => {
-                tracing::error!(%error, fault = ?error.fault(), "a cryptographic step failed");
+                tracing::error!(%error, fault = ?error.fault(), "cryptographic operation failed");
                 KmsError::Internal(blame(error.fault()).to_owned())
             }
         };
@@ -260,9 +260,9 @@ impl From<ReadError> for OperationError {
 const fn blame(fault: Fault) -> &'static str {
     match fault {
         Fault::Caller | Fault::Own => "an internal error occurred",
-        Fault::StoredData => "stored key material cannot be opened",
+        Fault::StoredData => "stored key material cannot be decrypted",
         Fault::Operator => "the root key cannot be used",
-        Fault::Peer => "what another region sent cannot be used",
+        Fault::Peer => "data received from another region is invalid",
     }
 }
 

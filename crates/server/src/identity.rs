@@ -15,19 +15,19 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// The handshake ended without a client certificate.
-    #[error("no certificate was shown")]
+    #[error("the peer presented no certificate")]
     NoCertificate,
     /// The certificate does not parse as X.509.
-    #[error("the certificate cannot be read")]
+    #[error("the certificate is not valid X.509")]
     Unreadable,
     /// The certificate has no URI, or several.
-    #[error("the certificate must have exactly one URI, and has {0}")]
+    #[error("the certificate must have exactly one URI subject alternative name, but has {0}")]
     NotOneUri(usize),
     /// The URI is not one of the three forms.
-    #[error("the certificate's URI {0:?} names no identity of this service")]
+    #[error("the certificate's URI {0:?} is not a valid node, user or operator identity")]
     Malformed(String),
     /// The URI names a peer that has no business here.
-    #[error("the certificate names {uri}, and this listener is for {admitted}")]
+    #[error("the certificate names {uri}, but this listener accepts only {admitted}")]
     NotAdmitted {
         /// The certificate's URI.
         uri: String,

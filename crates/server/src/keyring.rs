@@ -214,7 +214,7 @@ impl Keyring {
         let pair = Arc::new(HpkeKeyPair::from_private_bytes(row.id, &seed)?);
         if pair.public().to_bytes() != row.public[..] {
             return Err(CryptoError::StoredFormat(
-                "an HPKE key does not fit its public half",
+                "an HPKE private key does not match its public key",
             ));
         }
         self.opened().hpke.insert(row.id, Arc::clone(&pair));
@@ -231,7 +231,7 @@ impl Keyring {
         let key = Arc::new(RegionSigningKey::from_private_bytes(&seed)?);
         if *key.verifying_key().as_bytes() != region.signing_public {
             return Err(CryptoError::StoredFormat(
-                "the signing key does not fit its public half",
+                "the region's signing key does not match its public key",
             ));
         }
         self.opened().signing.insert(region.incarnation, Arc::clone(&key));
@@ -302,7 +302,7 @@ fn region_of(state: &State) -> Result<&Region, OperationError> {
 }
 
 fn missing(what: &str, id: u64) -> OperationError {
-    KmsError::Internal(format!("{what} {id} has no row")).into()
+    KmsError::Internal(format!("{what} {id} is missing from the state")).into()
 }
 
 fn place(

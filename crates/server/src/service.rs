@@ -190,7 +190,7 @@ impl Service {
             }
             if Instant::now() >= call.deadline {
                 return Err(OperationError::Timeout(
-                    "the answer was not ready within the deadline".into(),
+                    "the response was not ready before the request deadline; try again".into(),
                 ));
             }
         }

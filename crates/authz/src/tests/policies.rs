@@ -280,7 +280,7 @@ fn a_user_made_again_under_an_old_name_inherits_nothing_of_a_key_policy() {
     account.put(old.ended());
     assert!(principals_shown(account.state(), &kept).contains(old.id.as_str()));
     let document = read_policy(&principals_shown(account.state(), &kept), Kind::Key).expect("a policy");
-    let refused = policy_kept(account.state(), &kept, &document, true).expect_err("nobody has this id");
+    let refused = policy_kept(account.state(), &kept, &document, true).expect_err("the user was deleted");
     assert_eq!(
         refused.to_string(),
         "Policy contains a statement with one or more invalid principals."

@@ -61,7 +61,7 @@ impl Keyring {
     /// When the cryptographic library fails.
     pub fn new_life(&self, state: &State, now: Timestamp) -> Result<NewLife, CryptoError> {
         let Some(region) = state.region() else {
-            return Err(CryptoError::StoredFormat("a state without a region"));
+            return Err(CryptoError::StoredFormat("the state contains no region"));
         };
         let life = RegionLife {
             region: region.name.clone(),

@@ -37,7 +37,9 @@ where
             let carried_out = carry_out(Arc::clone(&call), request).instrument(span);
             match tokio::time::timeout_at(call.deadline, carried_out).await {
                 Ok(result) => result,
-                Err(_) => Err(OperationError::Timeout("no answer within the deadline".into())),
+                Err(_) => Err(OperationError::Timeout(
+                    "the request did not complete before its deadline".into(),
+                )),
             }
         }
     };

@@ -283,7 +283,7 @@ impl<'a> Asked<'a> {
         let arn = self
             .state
             .key_arn(&key)
-            .ok_or_else(|| KmsError::Bootstrap("there is no region".into()))?;
+            .ok_or_else(|| KmsError::Bootstrap("this region has not been bootstrapped".into()))?;
         let resolved = self.state.resolve(key.account, &KeyReference::KeyArn(arn));
         match (resolved, self.state.grant(&key, id)) {
             (Ok(resolved), Some(grant)) => self.resolved(resolved, Some(grant)),

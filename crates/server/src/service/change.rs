@@ -215,8 +215,11 @@ pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
             Err(failed) => return Err(unknown.map_or(failed, OperationError::Unknown)),
         }
     }
-    let busy =
-        || OperationError::Unavailable("what is to be changed is being changed by others; try again".into());
+    let busy = || {
+        OperationError::Unavailable(
+            "the change conflicted with concurrent changes to the same resource; try again".into(),
+        )
+    };
     Err(unknown.map_or_else(busy, OperationError::Unknown))
 }
 
@@ -270,7 +273,7 @@ async fn view_at(
     }
     region.read(deadline).await.map_err(|error| {
         OperationError::Unknown(format!(
-            "the change was made, but this node cannot show it: {error}"
+            "the change was committed, but this node cannot read the result: {error}"
         ))
     })
 }

@@ -108,7 +108,7 @@ impl Service {
                     < missing =>
             {
                 let text = format!(
-                    "{} cannot be reached: nothing was changed, try again",
+                    "{} cannot be reached to confirm the change, so nothing was changed; try again later",
                     names(&lack)
                 );
                 Err(KmsError::DependencyTimeout(text).into())
@@ -192,8 +192,10 @@ impl Service {
         match confirmation(&self.node.view().state) {
             Confirmation::Safe => Ok(()),
             Confirmation::Undone => {
-                let text =
-                    format!("{region} was named lost: the change may be undone where the key is decided for");
+                let text = format!(
+                    "{region} was declared lost, so the change may have been rolled back by failover; check the key in \
+                     its current primary region"
+                );
                 Err(KmsError::DependencyTimeout(text).into())
             }
             Confirmation::Waits(_, lack) => {

@@ -36,7 +36,7 @@ impl Measures {
         let (operation, outcome) = (self.operation, error.outcome());
         metrics::counter!("kms_operations_total", "operation" => operation, "outcome" => outcome)
             .increment(1);
-        tracing::debug!(operation, outcome, %error, "a call did not succeed");
+        tracing::debug!(operation, outcome, %error, "request failed");
         result
     }
 }

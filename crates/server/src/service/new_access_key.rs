@@ -48,18 +48,19 @@ impl NewAccessKey {
     /// The secret, if it is this call that made the access key.
     pub(crate) fn shown_once(self, reply: &Reply) -> Result<String, OperationError> {
         let Reply::AccessKeyCreated { id } = reply else {
-            return Err(KmsError::Internal("an unexpected reply to CreateAccessKey".to_owned()).into());
+            return Err(KmsError::Internal("unexpected reply to CreateAccessKey".to_owned()).into());
         };
         let made = self.made.into_inner().unwrap_or_else(PoisonError::into_inner);
         let secret = made.filter(|_| *id == self.id).map(|(secret, _)| secret);
         let Some(secret) = secret else {
             return Err(KmsError::AlreadyExists(format!(
-                "access key {id} was made by this request before, and its secret is shown only once; delete it if nobody has it, and make another"
+                "access key {id} was created by an earlier attempt of this request, and its secret is shown \
+                 only once; if you did not receive the secret, delete the access key and create another"
             ))
             .into());
         };
         String::from_utf8(secret.expose().to_vec())
-            .map_err(|_| KmsError::Internal("the secret is no text".to_owned()).into())
+            .map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".to_owned()).into())
     }
 }
 

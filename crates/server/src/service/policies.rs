@@ -64,8 +64,9 @@ impl GivenPolicy {
     pub(crate) fn kept(&self, state: &State, account: AccountId) -> Result<String, KmsError> {
         if !state.has_level(IAM_LEVEL) && !is_default(&self.text, account) {
             return Err(KmsError::UnsupportedOperation(format!(
-                "Key policies other than the default one need feature level {IAM_LEVEL}, which the region takes when all of its nodes run \
-                 this version: older ones would not enforce them."
+                "Key policies other than the default policy need feature level {IAM_LEVEL}, because older nodes \
+                 would not enforce them. Upgrade all nodes of the region, then run `kmsctl region \
+                 raise-feature-level`."
             )));
         }
         policy_kept(state, &self.text, &self.document, self.sessions_by_id)
@@ -188,7 +189,7 @@ mod tests {
         assert!(matches!(refused("{\u{100}}"), Some(KmsError::Validation(_))));
         let Some(KmsError::MalformedPolicyDocument(text)) = refused(r#"{"Statement":[{"Effect":"Permit"}]}"#)
         else {
-            panic!("it is taken");
+            panic!("expected MalformedPolicyDocument");
         };
         assert!(text.contains("Statement[0].Effect"), "{text}");
         assert!(GivenPolicy::read(None, true).unwrap().is_none());

@@ -87,7 +87,9 @@ pub(crate) fn credentials(
     state.check_fence()?;
     let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
     let secret = String::from_utf8(secret.expose().to_vec());
-    let secret = Zeroizing::new(secret.map_err(|_| KmsError::Internal("the secret is no text".into()))?);
+    let secret = Zeroizing::new(
+        secret.map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".into()))?,
+    );
     let managed = session.managed_policies.iter().map(|id| {
         let own = state.iam_resource(id).and_then(|row| Some(&**row.document()?));
         own.or_else(|| Some(BuiltInPolicy::of(id)?.document))
@@ -131,7 +133,7 @@ pub(crate) fn credentials(
             // JSON may start with white space.
             let mut json = Zeroizing::new(vec![b' '; padding]);
             serde_json::to_writer(&mut *json, &sealed)
-                .map_err(|_| KmsError::Internal("a session has no JSON".into()))?;
+                .map_err(|_| KmsError::Internal("cannot serialize the session".into()))?;
             Ok(json)
         };
         let scope = (everywhere, is_of_service, TOKEN_BYTES_MAX);

@@ -159,7 +159,7 @@ impl<I: Clone + Send + Sync + 'static> Door<I> {
                 Err(reason) => {
                     metrics::counter!("kms_connections_refused_total", "listener" => door.name, "reason" => "identity")
                         .increment(1);
-                    tracing::info!(listener = door.name, peer = %address, %reason, "a connection is refused");
+                    tracing::info!(listener = door.name, peer = %address, %reason, "connection rejected");
                 }
             }
         });
@@ -175,7 +175,7 @@ impl<I: Clone + Send + Sync + 'static> Door<I> {
         let acceptor = TlsAcceptor::from(self.tls.server_config());
         let stream = tokio::time::timeout(self.handshake_time, acceptor.accept(socket))
             .await
-            .map_err(|_| "the handshake took too long".to_owned())?
+            .map_err(|_| "the TLS handshake timed out".to_owned())?
             .map_err(|e| e.to_string())?;
         let chain = stream
             .get_ref()

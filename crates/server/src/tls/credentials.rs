@@ -39,7 +39,7 @@ pub enum TlsError {
         source: rustls::Error,
     },
     /// A production node was given a CA that was made for development.
-    #[error("{0} holds a CA made for development; production mode refuses it")]
+    #[error("{0} contains a development CA, which is not allowed in production mode")]
     DevelopmentCa(PathBuf),
 }
 
@@ -142,7 +142,9 @@ impl Credentials {
             true => Ok(()),
             false => Err(file(
                 &self.files.certificate,
-                format!("the certificate is valid from {not_before} to {not_after} only"),
+                format!(
+                    "the certificate is valid from {not_before} to {not_after} only; renew it or check the clock"
+                ),
             )),
         }
     }
@@ -190,7 +192,10 @@ impl Credentials {
     pub fn client_config(&self, trusts: impl Fn(&[u8; 32]) -> bool) -> Result<ClientConfig, TlsError> {
         let trusted: Vec<_> = self.issuers.iter().filter(|i| trusts(&i.spki_sha256)).collect();
         if trusted.is_empty() {
-            return Err(file(self.ca_file(), "holds no CA that this peer may have"));
+            return Err(file(
+                self.ca_file(),
+                "contains no CA that is trusted for this peer",
+            ));
         }
         let roots = roots(trusted.iter().map(|i| &i.certificate)).map_err(|e| self.unfit(e))?;
         let mut config = ClientConfig::builder_with_provider(provider())
@@ -310,8 +315,8 @@ pub(super) fn parsed<'a>(
     path: &Path,
     certificate: &'a CertificateDer<'_>,
 ) -> Result<X509Certificate<'a>, TlsError> {
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|_| file(path, "holds no X.509 certificate"))?;
+    let (_, parsed) = X509Certificate::from_der(certificate)
+        .map_err(|_| file(path, "contains no valid X.509 certificate"))?;
     Ok(parsed)
 }
 
@@ -322,7 +327,7 @@ fn refuse_foreign(files: &TlsFiles, chain: &[CertificateDer<'_>]) -> Result<(), 
     };
     let problem = match identity::uri_of(chain) {
         Ok(uri) if uri == *expected => return Ok(()),
-        Ok(uri) => format!("the certificate names {uri}, and this node is {expected}"),
+        Ok(uri) => format!("the certificate names {uri}, but this node is {expected}"),
         Err(error) => error.to_string(),
     };
     Err(file(&files.certificate, problem))
@@ -338,7 +343,7 @@ pub(super) fn read_pem<T: PemObject>(path: &Path, kind: &str) -> Result<Vec<T>, 
     let pem = kms_text::read_pem(path).map_err(|error| file(path, error.to_string()))?;
     let sections: Result<Vec<T>, _> = T::pem_slice_iter(pem.as_bytes()).collect();
     match sections.map_err(|error| file(path, error.to_string()))? {
-        none if none.is_empty() => Err(file(path, format!("holds no {kind}"))),
+        none if none.is_empty() => Err(file(path, format!("contains no {kind}"))),
         sections => Ok(sections),
     }
 }

@@ -141,7 +141,10 @@ impl Target {
         &self,
         addresses: impl Iterator<Item = SocketAddr>,
     ) -> io::Result<Limited<TlsStream<TcpStream>>> {
-        let mut outcome = Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+        let mut outcome = Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            "the host name resolves to no address",
+        ));
         for address in addresses {
             outcome = in_time(self.connect_to(address)).await;
             if outcome.is_ok() {
@@ -157,7 +160,7 @@ impl Target {
         let name = ServerName::try_from(self.dns_name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(self.client_config()?));
         let stream = connector.connect(name, socket).await.map_err(|error| {
-            let text = format!("{} is not there: {error}", self.dns_name);
+            let text = format!("TLS handshake with {} failed: {error}", self.dns_name);
             io::Error::new(error.kind(), text)
         })?;
         let chain = stream
@@ -198,5 +201,5 @@ impl Target {
 async fn in_time<T>(doing: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     tokio::time::timeout(CONNECT_TIME, doing)
         .await
-        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connecting took too long"))?
+        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the connection attempt timed out"))?
 }

@@ -210,7 +210,7 @@ mod tests {
         peer.read_exact(&mut received).await?;
         assert_eq!(&received, b"one two three");
         polled(&mut stream).await;
-        assert_eq!(stream.stream.writes, 1, "nothing is owed");
+        assert_eq!(stream.stream.writes, 1, "no write is pending");
         Ok(())
     }
 
@@ -268,7 +268,10 @@ mod tests {
         drop(peer);
         stream.write_all(b"answer").await?;
         stream.flush().await?;
-        let failed = stream.read_u8().await.expect_err("nobody reads any more");
+        let failed = stream
+            .read_u8()
+            .await
+            .expect_err("the peer has closed the stream");
         assert_eq!(failed.kind(), io::ErrorKind::BrokenPipe);
         Ok(())
     }

@@ -39,7 +39,7 @@ impl ReloadingTls {
         let loaded = load(&files, mode)?;
         // There are no others to keep, and the clock may be what is wrong.
         if let Err(error) = loaded.credentials.refuse_expired() {
-            tracing::error!(listener = name, %error, "nobody will talk to this listener");
+            tracing::error!(listener = name, %error, "peers will reject this listener's certificate");
         }
         Ok(Self {
             name,
@@ -99,7 +99,7 @@ impl ReloadingTls {
             }
             // The stamp stays old: files that are being replaced one by one are read again at the next look.
             Err(error) if error.to_string() != *complaint => {
-                tracing::warn!(listener = self.name, %error, "changed certificates cannot be used; the old ones stay");
+                tracing::warn!(listener = self.name, %error, "cannot use the changed certificate files; keeping the previous ones");
                 *complaint = error.to_string();
             }
             Err(_) => {}

@@ -32,7 +32,7 @@ pub(super) fn load(path: &Path, ca: &Path) -> Result<Vec<RevocationList>, TlsErr
     for list in &lists {
         if !authorities.iter().any(|authority| list.is_signed_by(authority)) {
             let problem = format!(
-                "holds a revocation list that no CA in {} has signed",
+                "contains a revocation list that no CA in {} has signed",
                 ca.display()
             );
             return Err(file(path, problem));
@@ -45,7 +45,7 @@ pub(super) fn load(path: &Path, ca: &Path) -> Result<Vec<RevocationList>, TlsErr
 fn read(path: &Path, der: CertificateRevocationListDer<'static>) -> Result<RevocationList, TlsError> {
     let (issuer, issued_at) = {
         let (_, list) = CertificateRevocationList::from_der(&der)
-            .map_err(|_| file(path, "holds a revocation list that cannot be read"))?;
+            .map_err(|_| file(path, "contains a malformed revocation list"))?;
         (list.issuer().as_raw().to_vec(), list.last_update().timestamp())
     };
     Ok(RevocationList {

@@ -63,7 +63,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Limited<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.term.poll_next_unpin(cx).is_ready() {
-            let text = "the peer's certificate is not accepted any more";
+            let text = "the peer's certificate has expired, was revoked, or is no longer trusted";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, text)));
         }
         Pin::new(&mut self.stream).poll_read(cx, buffer)

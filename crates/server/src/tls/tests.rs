@@ -100,7 +100,7 @@ async fn a_node_of_the_region_is_admitted_and_others_are_refused() {
         let refused = loaded(folder.path(), name, &authority.issue(&dns, uris), &pem);
         assert!(!reaches(&refused, &address).await, "{name}");
     }
-    assert!(reaches(&member, &address).await, "the listener goes on");
+    assert!(reaches(&member, &address).await, "the listener keeps serving");
 }
 
 #[tokio::test]

@@ -343,7 +343,7 @@ pub(super) fn ignores_ciphertext(modifiers: &[String], dry_run: Option<bool>) ->
 pub(super) fn named_key<'a>(member: &str, key_id: Option<&'a str>) -> Result<&'a str, KmsError> {
     let missing = || {
         KmsError::Validation(format!(
-            "{member} is needed with the dry run modifier {IGNORE_CIPHERTEXT}."
+            "{member} is required with the dry run modifier {IGNORE_CIPHERTEXT}."
         ))
     };
     key_id.ok_or_else(missing)

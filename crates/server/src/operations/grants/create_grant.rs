@@ -90,7 +90,7 @@ impl Service {
             )
             .await?;
         let Reply::GrantCreated { id } = changed.reply else {
-            return Err(KmsError::Internal("CreateGrant was answered with another reply".into()).into());
+            return Err(KmsError::Internal("unexpected reply to CreateGrant".into()).into());
         };
         Ok(v1::CreateGrantResponse {
             grant_token: token_of(&self.markers, &changed.allowed.name(), &id),
@@ -120,19 +120,19 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
         (true, false) => (true, subset),
         (false, false) => {
             return Err(KmsError::Validation(
-                "A grant has EncryptionContextEquals or EncryptionContextSubset, not both.".into(),
+                "Specify either EncryptionContextEquals or EncryptionContextSubset, not both.".into(),
             ));
         }
     };
     if context.len() > GRANT_CONSTRAINT_PAIRS_MAX || context.keys().any(String::is_empty) {
         return Err(KmsError::Validation(format!(
-            "A grant constraint has at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs, each with a name"
+            "A grant constraint can have at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs, each with a non-empty key."
         )));
     }
     let texts = context.keys().chain(context.values());
     if texts.map(String::len).sum::<usize>() > CONSTRAINT_BYTES_MAX {
         return Err(KmsError::Validation(format!(
-            "Names and values of a grant constraint have at most {CONSTRAINT_BYTES_MAX} bytes together"
+            "The keys and values of a grant constraint can total at most {CONSTRAINT_BYTES_MAX} bytes."
         )));
     }
     Ok(Some(GrantConstraint {

@@ -46,7 +46,7 @@ impl Service {
                 _ => Err(KmsError::InvalidArn(key.chars().take(256).collect()).into()),
             },
             _ => Err(KmsError::Validation(
-                "RetireGrant takes a GrantToken, or the key's ARN with a GrantId.".into(),
+                "RetireGrant requires either a GrantToken, or a key ARN and a GrantId.".into(),
             )
             .into()),
         }

@@ -37,7 +37,7 @@ impl Service {
             .await?;
         let key = &changed.allowed;
         let Reply::KeyMaterialDeleted { material_id } = changed.reply else {
-            let text = "DeleteImportedKeyMaterial was answered with another reply";
+            let text = "unexpected reply to DeleteImportedKeyMaterial";
             return Err(KmsError::Internal(text.into()).into());
         };
         Ok(v1::DeleteImportedKeyMaterialResponse {

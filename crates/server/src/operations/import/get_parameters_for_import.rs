@@ -60,10 +60,9 @@ impl Service {
             })
             .await?;
         let key = &changed.allowed;
-        let region = changed
-            .state()
-            .region()
-            .ok_or_else(|| OperationError::Unknown("the region is not known after a change of it".into()))?;
+        let region = changed.state().region().ok_or_else(|| {
+            OperationError::Unknown("the region is missing from the state after the change".into())
+        })?;
         Ok(v1::GetParametersForImportResponse {
             key_id: key.arn().to_string(),
             import_token: self.import_tokens.seal(region, &key.name(), &token),

@@ -79,7 +79,7 @@ impl Service {
             .await?;
         let key = &changed.allowed;
         let Reply::KeyMaterialImported { material_id } = changed.reply else {
-            let text = "ImportKeyMaterial was answered with another reply";
+            let text = "unexpected reply to ImportKeyMaterial";
             return Err(KmsError::Internal(text.into()).into());
         };
         Ok(v1::ImportKeyMaterialResponse {
@@ -165,15 +165,15 @@ impl Service {
         let is_long = matches!(material, KeyMaterial::Hmac(hmac) if hmac.is_long());
         if is_long && !state.has_level(LONG_HMAC_LEVEL) {
             return Err(KmsError::UnsupportedOperation(format!(
-                "HMAC key material that is longer than its digest needs feature level {LONG_HMAC_LEVEL} (`kmsctl region \
-                 raise-feature-level`)"
+                "HMAC key material that is longer than its digest needs feature level {LONG_HMAC_LEVEL}. \
+                 Upgrade all nodes of the region, then run `kmsctl region raise-feature-level`."
             ))
             .into());
         }
         let matched = self.recognize(state, row, material)?;
         if wanted.material_id.is_some() && wanted.material_id != matched {
             return Err(KmsError::IncorrectKeyMaterial(
-                "The key material is not the one that KeyMaterialId names.".into(),
+                "The key material does not match the specified KeyMaterialId.".into(),
             )
             .into());
         }

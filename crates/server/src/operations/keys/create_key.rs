@@ -61,7 +61,7 @@ impl Service {
             )
             .await?;
         let Reply::KeyCreated { key_id } = changed.reply else {
-            return Err(KmsError::Internal("CreateKey was answered with another reply".into()).into());
+            return Err(KmsError::Internal("unexpected reply to CreateKey".into()).into());
         };
         let state = changed.state();
         let arn = KeyArn {

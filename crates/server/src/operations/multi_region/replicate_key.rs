@@ -85,16 +85,16 @@ impl Service {
         let state = self
             .await_region(call, &region, |state| is_known(state, &name, &region))
             .await;
-        let says = |reason| format!("{arn}: {region} says that {reason}");
+        let says = |reason| format!("{arn}: {region} has not accepted the replica: {reason}");
         match refusal(&state, &name, &region) {
             Some(reason) if reason.is_replica_rejected() => {
                 Err(KmsError::UnsupportedOperation(says(reason.as_str())))
             }
             reason if confirmation(&state) != Confirmation::Safe => Err(KmsError::DependencyTimeout(says(
-                reason.map_or("it is to be asked again", StoredReason::as_str),
+                reason.map_or("no confirmation yet; try again", StoredReason::as_str),
             ))),
             _ if is_given_up(&state, &name, &region) => Err(KmsError::UnsupportedOperation(format!(
-                "{arn}: the replica in {region} was refused there, or given up"
+                "{arn}: the replica in {region} was rejected by that region or has been abandoned"
             ))),
             _ => Ok(()),
         }?;
@@ -124,8 +124,8 @@ impl Service {
         match policy.filter(|policy| is_old && !policy.is_default(call.account())) {
             None => Ok(()),
             Some(_) => Err(KmsError::UnsupportedOperation(format!(
-                "{region} does not enforce key policies yet, or has not answered: it needs feature level {IAM_LEVEL}. Without a policy the \
-                 replica can be made now."
+                "{region} does not enforce key policies yet, or has not responded. A replica with a policy needs \
+                 feature level {IAM_LEVEL} in that region. Upgrade it, or replicate the key without a policy."
             ))),
         }
     }

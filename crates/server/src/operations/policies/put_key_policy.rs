@@ -17,7 +17,7 @@ impl Service {
     ) -> Result<v1::PutKeyPolicyResponse, OperationError> {
         policy_name(request.policy_name.as_deref())?;
         let given = GivenPolicy::read(Some(&request.policy), self.keeps_sessions_by_id())?;
-        let given = given.ok_or_else(|| KmsError::Internal("no policy was read".into()))?;
+        let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
         self.change(
             call,
             &request,

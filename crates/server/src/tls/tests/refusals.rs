@@ -22,7 +22,7 @@ async fn a_peer_that_is_not_admitted_is_told_why() {
             let status = client.check(HealthCheckRequest::default()).await.unwrap_err();
             assert_eq!(status.code(), Code::PermissionDenied, "{status}");
             let reason =
-                format!("names {uri}, and this listener is for spiffe://local/region/REGION/node/ID");
+                format!("names {uri}, but this listener accepts only spiffe://local/region/REGION/node/ID");
             assert!(status.message().contains(&reason), "{status}");
         }
     }

@@ -65,7 +65,10 @@ async fn a_revoked_certificate_is_refused_and_its_open_connection_ends_while_oth
     let status = revoked.check(HealthCheckRequest::default()).await.unwrap_err();
     assert!(status.message().contains("has been revoked"), "{status}");
     other.check(HealthCheckRequest::default()).await.unwrap();
-    assert!(of_other.message().now_or_never().is_none(), "it ended, too");
+    assert!(
+        of_other.message().now_or_never().is_none(),
+        "the other stream must stay open"
+    );
 }
 
 #[tokio::test]
@@ -120,7 +123,10 @@ async fn a_connection_ends_when_the_peers_certificate_expires() {
     let other = loaded(folder.path(), "other", &node_certificate(&authority, 3), &pem);
     let mut of_other = watch(&mut dial(&other, &address)).await;
     assert!(is_cut(open).await);
-    assert!(of_other.message().now_or_never().is_none(), "it ended, too");
+    assert!(
+        of_other.message().now_or_never().is_none(),
+        "the other stream must stay open"
+    );
 }
 
 #[tokio::test]
@@ -152,7 +158,7 @@ fn a_revocation_list_that_can_keep_nobody_out_is_refused() {
     let issued = node_certificate(&mine, 1);
     for (list, complaint) in [
         (other.revoke(&[], DAY), "has signed"),
-        (mine.pem(), "holds no revocation list"),
+        (mine.pem(), "contains no revocation list"),
     ] {
         let files = files_with_list(folder.path(), "server", &issued, &mine.pem(), &list);
         let refusal = ReloadingTls::load("test", &files, Mode::Development)
