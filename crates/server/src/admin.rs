@@ -69,6 +69,14 @@ pub(crate) struct AdminParts {
     pub(crate) readiness: Readiness,
     pub(crate) tls: ListenerTls,
     pub(crate) started_at: std::time::Instant,
+    pub(crate) running: Arc<crate::node::Running>,
+}
+
+impl std::ops::Deref for AdminParts {
+    type Target = crate::node::Running;
+    fn deref(&self) -> &Self::Target {
+        &self.running
+    }
 }
 
 /// `concord.kms.admin.v1.Admin` over one node.
@@ -97,7 +105,7 @@ impl AdminService {
     {
         let Some(operator) = request.extensions().get::<Peer<Operator>>().cloned() else {
             return Err(Status::unauthenticated(
-                "the caller has no operator's certificate",
+                "the admin API requires an operator certificate",
             ));
         };
         let call = self.call(name, &operator, &request);
@@ -131,7 +139,7 @@ impl AdminService {
         );
         let principal = principal
             .parse()
-            .map_err(|_| KmsError::Internal("an operator's name is no part of an ARN".to_owned()))?;
+            .map_err(|_| KmsError::Internal("the operator's name cannot be used in an ARN".to_owned()))?;
         let agent = request.metadata().get("user-agent");
         let context = Context {
             caller: Caller::Operator(principal),

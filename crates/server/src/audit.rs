@@ -54,8 +54,8 @@ const SEGMENTS_MIN: u64 = 8;
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 /// What it means for the trail that the disk is full.
-const MEANING: &str = "the disk is full: the audit trail uses the room that is kept aside for it, and no call is answered when \
-                       that is gone";
+const MEANING: &str = "the disk is full: the audit trail is using its reserved space, and the node will \
+                       refuse all requests when that runs out";
 
 /// The trail, and what its records are made of.
 pub(crate) struct Audit {
@@ -107,7 +107,7 @@ impl Audit {
         let folder = folder_of(config);
         let unusable = |error: &dyn std::fmt::Display| NodeError::Audit(error.to_string());
         let made = std::fs::create_dir_all(&folder);
-        made.map_err(|error| unusable(&format!("cannot make {}: {error}", folder.display())))?;
+        made.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
         let bytes_max = match config.audit.size_max_mib {
             Some(mib) => mib << 20,
             None => file_system_bytes(&folder) / 2,
@@ -205,6 +205,6 @@ fn file_system_bytes(folder: &Path) -> u64 {
 /// On Linux nice(2) concerns the calling thread alone.
 fn give_way() {
     if let Err(error) = rustix::process::nice(15) {
-        tracing::debug!(%error, "old files of the audit trail are kept at normal priority");
+        tracing::debug!(%error, "cannot lower the priority of audit trail maintenance");
     }
 }

@@ -86,10 +86,10 @@ async fn propose(leader: &Leader, guard: Guard, command: Command) {
     match leader.raft.propose_as_leader(&proposal, deadline).await {
         Ok(applied) => {
             if let Err(refusal) = applied.reply {
-                tracing::warn!(%refusal, "a command of the leader was refused");
+                tracing::warn!(%refusal, "a periodic command of the leader was rejected");
             }
         }
         Err(ProposeError::NotLeader { .. }) => {}
-        Err(error) => tracing::warn!(%error, "a command of the leader has no outcome"),
+        Err(error) => tracing::warn!(%error, "the outcome of a periodic command of the leader is unknown"),
     }
 }

@@ -30,7 +30,7 @@ pub struct MemoryError {
 /// In production mode, when any of them is refused. Development mode warns and goes on.
 pub fn protect(mode: Mode) -> Result<(), MemoryError> {
     let steps = [
-        ("forbid core files", setrlimit(Resource::RLIMIT_CORE, 0, 0)),
+        ("disable core dumps", setrlimit(Resource::RLIMIT_CORE, 0, 0)),
         ("make the process undumpable", set_dumpable(false)),
         ("lock memory", lock()),
     ];
@@ -40,7 +40,7 @@ pub fn protect(mode: Mode) -> Result<(), MemoryError> {
         if mode == Mode::Production {
             return Err(error);
         }
-        tracing::warn!(error = %source, "cannot {what}; secrets may reach swap or core files (development mode)");
+        tracing::warn!(error = %source, "cannot {what}; secrets may reach swap or core dumps (development mode)");
     }
     Ok(())
 }

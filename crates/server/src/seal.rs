@@ -34,7 +34,7 @@ pub enum SealError {
     #[error("root key file {0} exists; it is never overwritten")]
     Exists(PathBuf),
     /// The data folder is not empty: what it holds was sealed under another root key.
-    #[error("data folder {0} is not empty: a new root key would not open what it holds")]
+    #[error("data folder {0} is not empty: a new root key could not decrypt its contents")]
     DataExists(PathBuf),
     /// Others may read or write the file.
     #[error("root key file {path} has mode {mode:04o}; it must be 0600 or stricter")]
@@ -45,7 +45,7 @@ pub enum SealError {
         mode: u32,
     },
     /// The root key was made for development.
-    #[error("root key file {0} was made for development; production mode refuses it")]
+    #[error("root key file {0} was created for development; production mode refuses it")]
     Development(PathBuf),
     /// The bytes are no root key.
     #[error(

@@ -25,9 +25,7 @@ impl Operating {
     ) -> Result<v1::CopyAuditTrailResponse, OperationError> {
         let v1::CopyAuditTrailRequest { node_id, holder_id } = request;
         if node_id == holder_id {
-            return Err(
-                KmsError::Validation("holder_id must be another node than node_id".to_owned()).into(),
-            );
+            return Err(KmsError::Validation("holder_id must differ from node_id".to_owned()).into());
         }
         let progress = self.audit.copy_trail(node_id, holder_id).await;
         Ok(progress.unwrap_or_else(|problem| v1::CopyAuditTrailResponse {
@@ -59,7 +57,7 @@ impl Operating {
     ) -> Result<v1::SearchAuditTrailResponse, OperationError> {
         let limit = request.limit.unwrap_or(EVENTS_DEFAULT);
         if !(1..=EVENTS_MAX).contains(&limit) {
-            return Err(KmsError::Validation(format!("limit is 1 to {EVENTS_MAX}")).into());
+            return Err(KmsError::Validation(format!("limit must be between 1 and {EVENTS_MAX}")).into());
         }
         let markers = crate::service::marker::Markers::new(self.keyring.marker_key());
         let position = match &request.marker {

@@ -22,7 +22,10 @@ impl Operating {
     ) -> Result<v1::BlockIdentityResponse, OperationError> {
         let reason = request.reason.trim();
         if reason.is_empty() {
-            return Err(KmsError::Validation("reason: say why; it is put on record".into()).into());
+            return Err(KmsError::Validation(
+                "reason: must not be empty; it is written to the audit trail".into(),
+            )
+            .into());
         }
         let (operator, since) = (self.operator(), self.clock.now());
         let decide = |allowed: &Authorized| {
@@ -39,7 +42,7 @@ impl Operating {
             operator,
             who = request.who,
             reason,
-            "somebody is blocked in this region"
+            "blocked an identity in this region"
         );
         let missing = self.replication.copy_blocks_to_peers(COPY_PATIENCE).await;
         Ok(v1::BlockIdentityResponse {
@@ -57,7 +60,11 @@ impl Operating {
             Ok(Decided::new(allowed, Command::UnblockIdentity(of)))
         };
         self.change(&request, decide).await?;
-        tracing::warn!(operator = self.operator(), who = request.who, "a block has ended");
+        tracing::warn!(
+            operator = self.operator(),
+            who = request.who,
+            "unblocked an identity in this region"
+        );
         self.replication.copy_blocks_to_peers(COPY_PATIENCE).await;
         Ok(v1::UnblockIdentityResponse {})
     }
@@ -96,7 +103,7 @@ fn named(state: &State, who: &str) -> Result<IdentityId, OperationError> {
     named.ok_or_else(|| {
         let who: String = who.chars().take(256).collect();
         let text = format!(
-            "{who:?} is no account id, access key id, or ARN of a user or role that this region knows"
+            "{who:?} is not an account id, an access key id, or the ARN of a user or role in this region"
         );
         KmsError::Validation(text).into()
     })

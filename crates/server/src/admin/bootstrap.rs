@@ -21,13 +21,16 @@ impl Operating {
         let region = &self.config.region;
         if request.region != region.as_str() {
             return Err(refused(format!(
-                "this node is of region {region}, not {:?}",
+                "this node belongs to region {region}, not {:?}",
                 request.region
             )));
         }
         let members = members(&request.members)?;
         if !members.iter().any(|member| member.node_id == self.config.node_id) {
-            let text = format!("this node, {}, is not among the members", self.config.node_id);
+            let text = format!(
+                "the members must include this node (node {})",
+                self.config.node_id
+            );
             return Err(refused(text));
         }
         let now = self.clock.now();
@@ -56,13 +59,13 @@ impl Operating {
 fn members(listed: &[v1::NodeAddress]) -> Result<Vec<NewNode>, OperationError> {
     if listed.is_empty() || listed.len() > MEMBERS_MAX {
         return Err(refused(format!(
-            "a region begins with 1 to {MEMBERS_MAX} members"
+            "a new region must have 1 to {MEMBERS_MAX} members"
         )));
     }
     let mut members: Vec<NewNode> = Vec::new();
     for member in listed {
         if member.node_id == 0 {
-            return Err(refused("node ids count from 1".to_owned()));
+            return Err(refused("node ids must be at least 1".to_owned()));
         }
         if members.iter().any(|known| known.address == member.raft_address) {
             return Err(refused(format!(

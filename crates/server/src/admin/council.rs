@@ -33,7 +33,8 @@ impl Operating {
                 [] => Ok(Some(members)),
                 formed if same(formed, &members) => Ok(None),
                 formed => refuse(format!(
-                    "the council has been formed, of {}: admit or dismiss regions one by one",
+                    "the council already exists, with members {}: use `kmsctl council admit` or \
+                     `kmsctl council dismiss` to change them",
                     names(formed)
                 )),
             }
@@ -60,8 +61,9 @@ impl Operating {
             }
             if members.iter().any(|member| member.region == region) {
                 return refuse(format!(
-                    "{region} is a member in an earlier life: if it was restored, `kmsctl disaster readmit {region}`; if it is empty, \
-                     dismiss it first (`kmsctl council dismiss {region}`)"
+                    "an earlier incarnation of {region} is a member of the council: if the region was \
+                     restored, run `kmsctl disaster readmit {region}`; if it is empty, dismiss it first \
+                     (`kmsctl council dismiss {region}`)"
                 ));
             }
             members.push(admitted);
@@ -98,7 +100,8 @@ impl Operating {
         if let (Some(living), Glass::Broken(_)) = (living, &glass) {
             let living = &living.region;
             return Err(no_resolution(CouncilError::Refused(format!(
-                "{living} would be dismissed, too, and answers: have it give way first (`kmsctl disaster settle`)"
+                "{living} would also be dismissed, but it is reachable: resolve the split brain first \
+                 (`kmsctl disaster settle`)"
             ))));
         }
         self.decide_by(&request.reason, &glass, |state| {
@@ -110,7 +113,7 @@ impl Operating {
             };
             let left: Vec<CouncilMember> = members.iter().filter(|member| !goes(member)).cloned().collect();
             if left.is_empty() {
-                return refuse(format!("{region} is the last member"));
+                return refuse(format!("cannot dismiss {region}: it is the last member"));
             }
             Ok((left.len() < members.len()).then_some(left))
         })
@@ -151,8 +154,8 @@ impl Operating {
             let level = state.region().map_or(0, |region| region.feature_level);
             if level < COUNCIL_LEVEL {
                 return refuse(format!(
-                    "the council needs feature level {COUNCIL_LEVEL}, and the region has {level}: `kmsctl region \
-                     raise-feature-level`"
+                    "the council needs feature level {COUNCIL_LEVEL}, but the region is at level {level}: \
+                     run `kmsctl region raise-feature-level`"
                 ));
             }
             let members = members(state)?;
@@ -192,7 +195,7 @@ impl Operating {
                 let lost: Vec<&str> = motion.lost.iter().map(RegionName::as_str).collect();
                 let lost = match lost.is_empty() {
                     true => String::new(),
-                    false => format!(", and lost are {}", lost.join(", ")),
+                    false => format!("; declared lost: {}", lost.join(", ")),
                 };
                 format!(
                     "{}: the members are {}{lost}",
@@ -217,9 +220,11 @@ impl Operating {
         let present = self::member(state, &member.region).ok();
         let problem = match present {
             None => Some("it is not paired with this region".to_owned()),
-            Some(present) if present != *member => {
-                Some("it was made anew: `disaster readmit` it if it was restored; if it is empty, dismiss it, and admit it again".to_owned())
-            }
+            Some(present) if present != *member => Some(
+                "it has a new incarnation: if it was restored, run `kmsctl disaster readmit`; if it is \
+                 empty, dismiss it and admit it again"
+                    .to_owned(),
+            ),
             Some(_) => greeting.as_ref().and_then(|greeting| greeting.problem.clone()),
         };
         v1::CouncilMember {
@@ -272,7 +277,7 @@ pub(super) fn member(state: &State, region: &RegionName) -> Result<CouncilMember
             signing_public,
         }),
         None => refuse(format!(
-            "{region} is not paired with this region: `kmsctl region pair`"
+            "{region} is not paired with this region: run `kmsctl region pair`"
         )),
     }
 }
@@ -281,10 +286,10 @@ pub(super) fn member(state: &State, region: &RegionName) -> Result<CouncilMember
 pub(super) fn of_this_region(state: &State) -> Result<&[CouncilMember], CouncilError> {
     match state.council() {
         [] => refuse(
-            "there is no council yet: `kmsctl council form`, which needs an answer of all regions".into(),
+            "there is no council yet: run `kmsctl council form` while all regions are reachable".into(),
         ),
         _ if !state.is_council_member() => {
-            refuse("this region is no member of the council: ask one that is".into())
+            refuse("this region is not a member of the council: run the command in a region that is".into())
         }
         members => Ok(members),
     }

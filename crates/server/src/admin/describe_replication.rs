@@ -23,7 +23,7 @@ impl Operating {
     ) -> Result<v1::DescribeReplicationResponse, OperationError> {
         let limit = request.limit.unwrap_or(PAGE_DEFAULT);
         if !(1..=PAGE_MAX).contains(&limit) {
-            return Err(invalid(&format!("limit is 1 to {PAGE_MAX}")));
+            return Err(invalid(&format!("limit must be between 1 and {PAGE_MAX}")));
         }
         let wanted = request.key_id.as_deref().map(parse_key_id).transpose()?;
         let after = request.marker.as_deref().map(KeyName::from_str).transpose();

@@ -103,7 +103,7 @@ impl<T> Page<T> {
     {
         let limit = limit.unwrap_or(PAGE_DEFAULT);
         if !(1..=PAGE_MAX).contains(&limit) {
-            return Err(KmsError::Validation(format!("limit is 1 to {PAGE_MAX}")).into());
+            return Err(KmsError::Validation(format!("limit must be between 1 and {PAGE_MAX}")).into());
         }
         let after: Option<I> = marker
             .map(|marker| marker.parse().map_err(|_| KmsError::InvalidMarker))

@@ -94,7 +94,7 @@ fn furthest(raft: &Node) -> Result<NodeId, OperationError> {
         .into());
     }
     let successor = raft.successor();
-    successor.ok_or_else(|| KmsError::Validation("no other voter answers".to_owned()).into())
+    successor.ok_or_else(|| KmsError::Validation("no other voter is reachable".to_owned()).into())
 }
 
 fn store_id(text: &str) -> Result<StoreId, OperationError> {

@@ -27,7 +27,7 @@ impl Operating {
         };
         self.overrule(&request, &request.key_arn, &request.reason, command)
             .await?;
-        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "a key has the default policy again");
+        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "reset a key's policy to the default");
         Ok(v1::ResetKeyPolicyResponse {})
     }
 
@@ -38,7 +38,7 @@ impl Operating {
     ) -> Result<v1::ReprieveKeyResponse, OperationError> {
         self.overrule(&request, &request.key_arn, &request.reason, Command::ReprieveKey)
             .await?;
-        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "the deletion of a key can be cancelled");
+        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "allowed a key's owner to cancel its deletion");
         Ok(v1::ReprieveKeyResponse {})
     }
 
@@ -55,7 +55,9 @@ impl Operating {
             key_id: arn.key_id,
         };
         if !(1..=REASON_CHARS_MAX).contains(&reason.trim().chars().count()) {
-            let text = format!("reason: it has 1 to {REASON_CHARS_MAX} characters, and is put on record");
+            let text = format!(
+                "reason: must have 1 to {REASON_CHARS_MAX} characters; it is written to the audit trail"
+            );
             return Err(KmsError::Validation(text).into());
         }
         let decide = |allowed: &Authorized| {
@@ -64,7 +66,7 @@ impl Operating {
                 return Err(KmsError::KeyNotFound(arn.clone()).into());
             }
             if allowed.state().is_of_service(&key) {
-                let text = "the key is a service's: nobody manages it";
+                let text = "the key is managed by a service and cannot be changed";
                 return Err(KmsError::UnsupportedOperation(text.into()).into());
             }
             Ok(Decided::new(allowed, command(key)))

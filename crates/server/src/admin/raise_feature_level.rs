@@ -32,7 +32,7 @@ fn known_by_all(members: &BTreeMap<NodeId, MemberLevel>, wanted: Option<u32>) ->
     let (node_id, oldest) = oldest.ok_or("the region has not been bootstrapped")?;
     match wanted {
         Some(wanted) if wanted > oldest.feature_level => Err(format!(
-            "node {node_id} knows feature level {} and not {wanted}: bring every node to a version that does first",
+            "node {node_id} supports feature level {} but not {wanted}: upgrade every node first",
             oldest.feature_level
         )),
         _ => Ok(wanted.unwrap_or(oldest.feature_level)),
@@ -54,7 +54,7 @@ mod tests {
         assert_eq!(known_by_all(&members, Some(1)), Ok(1));
         let refused = known_by_all(&members, Some(3)).unwrap_err();
         assert!(
-            refused.starts_with("node 2 knows feature level 2 and not 3"),
+            refused.starts_with("node 2 supports feature level 2 but not 3"),
             "{refused}"
         );
         assert!(known_by_all(&BTreeMap::new(), None).is_err());

@@ -7,12 +7,12 @@ use kms_raft::{BootstrapError, MembershipError};
 impl From<MembershipError> for OperationError {
     fn from(error: MembershipError) -> Self {
         match error {
-            MembershipError::NotLeader { leader: Some(leader) } => {
-                Self::Unavailable(format!("only the leader does this; node {leader} leads: ask it"))
-            }
-            MembershipError::NotLeader { leader: None } => {
-                Self::Unavailable("only the leader does this, and no leader is known now".to_owned())
-            }
+            MembershipError::NotLeader { leader: Some(leader) } => Self::Unavailable(format!(
+                "only the leader can do this: send the request to node {leader}"
+            )),
+            MembershipError::NotLeader { leader: None } => Self::Unavailable(
+                "only the leader can do this, and no leader is known: try again shortly".to_owned(),
+            ),
             // Another node may be asked with better success.
             MembershipError::Unconfirmed(text) => Self::Unavailable(text),
             MembershipError::Refused(text) => KmsError::Validation(text).into(),

@@ -74,13 +74,14 @@ fn peer_region(
     endpoints: &[String],
 ) -> Result<PeerRegion, OperationError> {
     if identity.cluster != cluster {
-        let text = format!("the identity is of cluster {:?}", identity.cluster);
+        let text = format!(
+            "the identity belongs to cluster {:?}, not {cluster:?}",
+            identity.cluster
+        );
         return Err(invalid(&text));
     }
     if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
-        return Err(invalid(&format!(
-            "a region is paired by 1 to {ENDPOINTS_MAX} endpoints"
-        )));
+        return Err(invalid(&format!("pairing needs 1 to {ENDPOINTS_MAX} endpoints")));
     }
     let sealing = identity
         .sealing_key
@@ -123,7 +124,7 @@ fn verify_sealing_key(
 ) -> Result<Timestamp, OperationError> {
     if !is_known_suite(key.suite) {
         return Err(invalid(
-            "identity.sealing_key.suite is not one that this version seals with",
+            "identity.sealing_key.suite is not supported by this version",
         ));
     }
     let at = |time: &Option<prost_types::Timestamp>| time.as_ref().map(timestamp).unwrap_or_default();

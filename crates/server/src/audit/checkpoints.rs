@@ -113,7 +113,7 @@ impl Audit {
             );
         }
         if let Err(error) = self.disk.note_trail_head(sequence, digest.0).await {
-            tracing::warn!(%error, "the node does not remember how far its audit trail goes");
+            tracing::warn!(%error, "cannot store the position of the audit trail in the data folder");
         }
     }
 

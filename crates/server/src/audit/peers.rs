@@ -205,7 +205,7 @@ async fn in_time<T>(
     match tokio::time::timeout(PATIENCE, ask(client?)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err("it does not answer".to_owned()),
+        Err(_) => Err("it did not respond in time".to_owned()),
     }
 }
 
@@ -225,7 +225,9 @@ impl TrailService {
         let is_member = caller.is_some_and(|caller| self.audit.is_member(caller.node_id));
         match is_member {
             true => Ok(()),
-            false => Err(Status::permission_denied("this is for members of the region")),
+            false => Err(Status::permission_denied(
+                "the caller is not a member of the region",
+            )),
         }
     }
 }

@@ -34,7 +34,7 @@ pub enum ContentsError {
     #[error("{0}: {1}")]
     Damaged(PathBuf, Damage),
     /// It is of another region.
-    #[error("it is of region {found} of cluster {cluster}, and the configuration is for {expected}")]
+    #[error("it belongs to region {found} of cluster {cluster}, but the configuration is for {expected}")]
     OtherRegion {
         /// Whose it is.
         found: String,
@@ -44,18 +44,18 @@ pub enum ContentsError {
         expected: RegionName,
     },
     /// The root key is another one.
-    #[error("the backup does not open with this root key: it needs the one that its region had then ({0})")]
+    #[error(
+        "cannot decrypt the backup with this root key: use the one that the region had at the time ({0})"
+    )]
     RootKey(CryptoError),
     /// The region had agreed on what this program does not know.
-    #[error(
-        "it needs feature level {0}, and this program knows levels up to {FEATURE_LEVEL}: use a newer one"
-    )]
+    #[error("it needs feature level {0}, but this kmsd supports up to {FEATURE_LEVEL}: use a newer version")]
     TooNew(u32),
     /// What was written makes no state.
-    #[error("it contradicts itself: {0}")]
+    #[error("its contents are inconsistent: {0}")]
     Contradicts(String),
     /// Something in it does not open.
-    #[error("{0} does not open: {1}")]
+    #[error("cannot decrypt {0}: {1}")]
     Wrapped(String, OperationError),
     /// The root key cannot be had.
     #[error(transparent)]
@@ -99,39 +99,43 @@ pub fn read(
         return Err(ContentsError::TooNew(head.feature_level));
     }
     let contradicts = |what: &str| ContentsError::Contradicts(what.to_owned());
-    let id: BackupId = head.id.as_slice().try_into().map_err(|_| contradicts("its id"))?;
+    let id: BackupId = head
+        .id
+        .as_slice()
+        .try_into()
+        .map_err(|_| contradicts("the backup id is malformed"))?;
     let key = BackupKey::unwrap(keyring.root(), cluster, region, id, &head.wrapped_key)
         .map_err(ContentsError::RootKey)?;
     let (mut members, mut found) = (None, Vec::new());
     while let Some((number, sealed)) = reader.next_frame().map_err(damaged)? {
         let frame = key
             .open(number, &sealed)
-            .map_err(|_| ContentsError::Contradicts(format!("frame {number} does not open")))?;
+            .map_err(|_| ContentsError::Contradicts(format!("cannot decrypt frame {number}")))?;
         if members.is_none() {
             members = Some(frame.expose().to_vec());
             continue;
         }
         for row in rows(frame.expose()) {
-            let row = row.ok_or_else(|| contradicts("a row is cut off"))?;
+            let row = row.ok_or_else(|| contradicts("a row is truncated"))?;
             found.push(decode_row(row).map_err(|error| ContentsError::Contradicts(error.to_string()))?);
         }
     }
     let state = State::from_rows(found);
     if state_hash(&state).to_bytes() != head.state_hash[..] {
-        return Err(contradicts("its rows do not have the hash of its head"));
+        return Err(contradicts("the rows do not match the state hash in the header"));
     }
     // The signature is by the key that the head names: it counts if that is the region's.
     let signer = state
         .region()
         .map(|region| (region.incarnation.0.as_slice(), region.signing_public.as_slice()));
     if signer != Some((&head.incarnation, &head.signing_public)) {
-        return Err(contradicts("it is signed by another key than its region's"));
+        return Err(contradicts("it is not signed by its region's key"));
     }
     open_all(&state, keyring)?;
     Ok(Contents {
         log_index: head.log_index,
         state,
-        members: members.ok_or_else(|| contradicts("it says nothing of the region's nodes"))?,
+        members: members.ok_or_else(|| contradicts("the list of the region's nodes is missing"))?,
     })
 }
 

@@ -198,7 +198,7 @@ async fn make_when_due(
                 tracing::info!(file = %file.display(), "the region was backed up");
             }
             Err(error) => {
-                tracing::error!(folder = %backup.folder.display(), %error, "the region was not backed up");
+                tracing::error!(folder = %backup.folder.display(), %error, "the scheduled backup failed");
                 tokio::time::sleep(pause).await;
                 pause = FAILED_PAUSE_MAX.min(LOOK_INTERVAL.max(pause * 2));
             }

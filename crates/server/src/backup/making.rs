@@ -55,16 +55,18 @@ impl BackupCreator {
         let make = move || {
             // On Linux nice(2) concerns the calling thread alone.
             if let Err(error) = rustix::process::nice(NICE) {
-                tracing::debug!(%error, "a backup is made at normal priority");
+                tracing::debug!(%error, "cannot lower the priority of the backup thread");
             }
             if let Err(Stopped::Failed(error)) = make(&view, &members, &keyring, now, &pieces) {
-                tracing::error!(%error, "a backup cannot be made");
+                tracing::error!(%error, "cannot create a backup");
                 // Whoever waits may be gone.
                 let _ = pieces.blocking_send(Err(error.to_string()));
             }
         };
         let started = std::thread::Builder::new().name("backup".to_owned()).spawn(make);
-        started.map_err(|error| OperationError::Unavailable(format!("a backup needs a thread: {error}")))?;
+        started.map_err(|error| {
+            OperationError::Unavailable(format!("cannot start the backup thread: {error}"))
+        })?;
         Ok(taken)
     }
 }

@@ -62,8 +62,8 @@ pub async fn restore(
     let free = first_free_node_id(&members)?;
     if config.node_id < free {
         return Err(ContentsError::Refused(format!(
-            "node id {} may have been used in the region's former life: give this node the id {free} or a higher one, and \
-             certificates of that name",
+            "node id {} may have been used before the restore: set node_id to {free} or higher, and issue \
+             certificates for that id",
             config.node_id
         )));
     }
@@ -71,9 +71,9 @@ pub async fn restore(
     let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
     let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
     let life = keyring.new_life(&state, now)?;
-    let state = state.in_new_life(&life).ok_or_else(|| {
-        ContentsError::Contradicts("it is of a region that was never bootstrapped".to_owned())
-    })?;
+    let state = state
+        .in_new_life(&life)
+        .ok_or_else(|| ContentsError::Contradicts("the region was never bootstrapped".to_owned()))?;
     let disk = open_disk_to_restore(config, &keyring).await?;
     let survivor = match from {
         Source::Survivor(folder) => Some(folder.as_path()),
@@ -106,7 +106,7 @@ fn access_warning(state: &State) -> String {
     lines.extend(state.restored_access().iter().map(|access| {
         let remedy = match access.corrected_by_peers {
             true => "peer regions correct that at readmission",
-            false => "check by hand",
+            false => "check manually",
         };
         format!(
             "  {}: {}, which may have been {} since; {remedy}",

@@ -20,7 +20,9 @@ pub(super) async fn survived(
     let both = real(folder).zip(real(&config.data_dir));
     if both.is_some_and(|(from, to)| from.starts_with(&to) || to.starts_with(&from)) {
         return Err(ContentsError::Refused(
-            "the survivor's folder stays as it is: data_dir must be another one, and neither may lie in the other".to_owned(),
+            "data_dir and the surviving node's folder must be separate, and neither may contain the other: \
+             a restore never changes the surviving folder"
+                .to_owned(),
         ));
     }
     let copy = config.data_dir.join(COPY);

@@ -41,8 +41,8 @@ impl Config {
             .find(|(name, arn)| !is_name(name) || !is_arn(arn));
         wrong.map(|(name, arn)| {
             let text = format!(
-                "{name:?} = {arn:?}: a name has 1 to 32 of a-z, 0-9 and hyphen and is none of {}, and stands for the ARN of \
-                 a user or role",
+                "{name:?} = {arn:?}: the name must have 1 to 32 characters (a-z, 0-9, hyphen) and must not \
+                 be one of {}; the value must be the ARN of a user or role",
                 OWN_SERVICES.join(", ")
             );
             ("services", text)
@@ -82,11 +82,11 @@ impl Config {
         if !dns_label {
             return Some((
                 "cluster",
-                "is 1 to 63 characters of a-z, 0-9 and hyphen".to_owned(),
+                "must have 1 to 63 characters (a-z, 0-9, hyphen)".to_owned(),
             ));
         }
         if self.node_id == 0 {
-            return Some(("node_id", "counts from 1".to_owned()));
+            return Some(("node_id", "must be at least 1".to_owned()));
         }
         None
     }
@@ -114,7 +114,7 @@ impl Config {
             if let Some((other, _)) = taken
                 && address.port() != 0
             {
-                return Some((setting, format!("{address} is also {other}")));
+                return Some((setting, format!("{address} is already used by {other}")));
             }
         }
         self.http_problem().or_else(|| self.advertised_problem())
@@ -124,11 +124,10 @@ impl Config {
     fn http_problem(&self) -> Option<Problem> {
         let http = self.http.as_ref()?;
         match (&http.certificate, &http.key) {
-            (Some(_), None) => Some(("http.key", "is missing: http.certificate has none".to_owned())),
-            (None, Some(_)) => Some(("http.certificate", "is missing: http.key has none".to_owned())),
+            (Some(_), None) => Some(("http.key", "is required when http.certificate is set".to_owned())),
+            (None, Some(_)) => Some(("http.certificate", "is required when http.key is set".to_owned())),
             (None, None) if !http.listen.ip().is_loopback() && !http.plain_beyond_loopback => {
-                let text =
-                    "is missing: plain HTTP is for loopback only, unless http.plain_beyond_loopback is true";
+                let text = "is required unless http.listen is a loopback address or http.plain_beyond_loopback is true";
                 Some(("http.certificate", text.to_owned()))
             }
             _ => None,
@@ -138,7 +137,7 @@ impl Config {
     fn advertised_problem(&self) -> Option<Problem> {
         let endpoints = &self.replication.region_endpoints;
         if endpoints.len() > REGION_ENDPOINTS_MAX {
-            let text = format!("at most {REGION_ENDPOINTS_MAX} are told to other regions");
+            let text = format!("must have at most {REGION_ENDPOINTS_MAX} entries");
             return Some(("replication.region_endpoints", text));
         }
         let of_region = endpoints.iter().map(|e| ("replication.region_endpoints", e));
@@ -158,7 +157,7 @@ impl Config {
         if consensus.heartbeat_ms == 0 || consensus.election_ms_min < 2 * consensus.heartbeat_ms {
             return Some((
                 "consensus.election_ms_min",
-                "must be at least twice consensus.heartbeat_ms, which is at least 1".to_owned(),
+                "must be at least twice consensus.heartbeat_ms, which must be at least 1".to_owned(),
             ));
         }
         if consensus.election_ms_max <= consensus.election_ms_min {
@@ -263,7 +262,12 @@ impl Config {
 
 fn bounded(setting: &'static str, value: u64, range: RangeInclusive<u64>) -> Option<Problem> {
     let (low, high) = (range.start(), range.end());
-    (!range.contains(&value)).then(|| (setting, format!("{value} is not within {low} to {high}")))
+    (!range.contains(&value)).then(|| {
+        (
+            setting,
+            format!("must be between {low} and {high}, but is {value}"),
+        )
+    })
 }
 
 fn is_https_origin(text: &str) -> bool {

@@ -36,13 +36,13 @@ impl Raising {
                 if let Some(level) = wanted_by_all(&members, present) {
                     tracing::info!(
                         level,
-                        "every node has run a version that knows this feature level: the region takes it"
+                        "raising the region's feature level: every node has run a version that supports it"
                     );
                     let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
                     propose(leader, Guard::default(), command).await;
                 }
             }
-            Err(problem) => tracing::debug!(%problem, "the feature level stays"),
+            Err(problem) => tracing::debug!(%problem, "not raising the feature level"),
         }
     }
 }

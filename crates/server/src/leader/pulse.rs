@@ -15,7 +15,7 @@ pub(super) async fn propose_if_wanted(leader: &Leader) {
     let readings = match leader.raft.clocks(Instant::now() + CLOCKS_PATIENCE).await {
         Ok(readings) => readings,
         Err(error) => {
-            tracing::debug!(%error, "no majority told its time");
+            tracing::debug!(%error, "cannot read the clocks of a majority of nodes");
             return;
         }
     };

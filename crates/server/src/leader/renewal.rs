@@ -17,10 +17,10 @@ pub(super) async fn renew_hpke_key(leader: &Leader) {
     };
     match leader.keyring.next_hpke_key(&view.state, log_time) {
         Ok(row) => {
-            tracing::info!(id = row.id, "the region gets a new HPKE key");
+            tracing::info!(id = row.id, "renewing the region's HPKE key");
             propose(leader, Guard::default(), Command::AddHpkeKey(Box::new(row))).await;
         }
-        Err(error) => tracing::warn!(%error, "no new HPKE key"),
+        Err(error) => tracing::warn!(%error, "cannot generate a new HPKE key"),
     }
 }
 

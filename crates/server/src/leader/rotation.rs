@@ -16,7 +16,9 @@ pub(super) async fn rotate_due(leader: &Leader) {
     for key in due(&view.state) {
         match decide(leader, &view.state, key) {
             Ok((guard, command)) => propose(leader, guard, command).await,
-            Err(error) => tracing::warn!(key = %key.key_id, %error, "no material for a rotation"),
+            Err(error) => {
+                tracing::warn!(key = %key.key_id, %error, "cannot generate key material for an automatic rotation")
+            }
         }
     }
 }

@@ -88,7 +88,7 @@ impl Lines {
                 told = lost;
                 tracing::warn!(
                     lost,
-                    "lines of the log are missing before this one; so many are lost since the start"
+                    "log lines were dropped before this one; `lost` is the total since the process started"
                 );
                 waiting = self.waiting();
                 continue;

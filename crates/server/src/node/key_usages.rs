@@ -52,10 +52,10 @@ async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, patience: Duration
         match raft.propose(&proposal, Instant::now() + patience).await {
             Ok(applied) if applied.reply.is_ok() => usage.told(&usages),
             Ok(refused) => {
-                tracing::warn!(refusal = ?refused.reply, "last uses of keys were refused");
+                tracing::warn!(refusal = ?refused.reply, "the command that records the last use of keys was rejected");
             }
             Err(error) => {
-                tracing::debug!(%error, "last uses of keys are made known later");
+                tracing::debug!(%error, "cannot record the last use of keys; will retry");
                 return;
             }
         }

@@ -48,7 +48,7 @@ pub(super) struct Listeners {
 }
 
 /// Opens the raft listener first: others may be waiting for this node's vote.
-pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
+pub(super) async fn listen(running: &Arc<Running>) -> Result<Listeners, NodeError> {
     let mut listeners = Listeners {
         public: Vec::new(),
         internal: Vec::new(),
@@ -106,7 +106,7 @@ async fn ended(task: JoinHandle<()>) {
     if let Err(error) = task.await
         && error.is_panic()
     {
-        tracing::error!("a listener ended by a panic");
+        tracing::error!("a listener task panicked");
     }
 }
 
@@ -140,7 +140,7 @@ async fn aws_clients(
     let limits = &running.config.limits;
     let tls = running.tls.http.clone();
     if tls.is_none() {
-        tracing::warn!(address = %http.listen, "AWS clients are served in plain HTTP");
+        tracing::warn!(address = %http.listen, "serving the AWS API in plain HTTP, without TLS");
     }
     let listener = bind("http", http.listen).await?;
     let listening = Listening::new(api, tls, limits);
@@ -178,7 +178,7 @@ async fn client(
     .await
 }
 
-async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
+async fn admin(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let limit = running.config.limits.request_bytes_max;
     let service = AdminService::new(AdminParts {
         config: running.config.clone(),
@@ -191,6 +191,7 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
         readiness: running.readiness.clone(),
         tls: running.tls.clone(),
         started_at: running.started_at,
+        running: Arc::clone(running),
     });
     let admin = AdminServer::new(service).max_decoding_message_size(limit);
     let mut routes = Routes::new(admin);
@@ -296,7 +297,7 @@ fn with_reflection(routes: Routes, descriptors: &'static [u8]) -> Routes {
     match built {
         Ok((v1, v1alpha)) => routes.add_service(v1).add_service(v1alpha),
         Err(error) => {
-            tracing::error!(%error, "no reflection: the descriptors in this build do not decode");
+            tracing::error!(%error, "gRPC reflection is disabled: cannot decode this build's descriptors");
             routes
         }
     }

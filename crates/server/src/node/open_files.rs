@@ -17,7 +17,7 @@ pub(super) fn connections_allowed(wanted: usize) -> usize {
         Ok((soft, hard)) if soft < needed => raise(soft, needed.min(hard), hard),
         Ok((soft, _)) => soft,
         Err(error) => {
-            tracing::warn!(%error, "the limit of open files is not known");
+            tracing::warn!(%error, "cannot read the open file limit");
             return wanted;
         }
     };
@@ -26,7 +26,7 @@ pub(super) fn connections_allowed(wanted: usize) -> usize {
         tracing::warn!(
             wanted,
             connections,
-            "the limit of open files allows fewer connections (LimitNOFILE)"
+            "the open file limit allows fewer connections than limits.connections_max; raise LimitNOFILE"
         );
     }
     connections

@@ -178,7 +178,7 @@ fn judge(hearing: Hearing, state: &State, proof: Result<(), String>) -> Readines
     }
     if let Err(reason) = proof {
         return ReadinessStatus::NotServing(format!(
-            "this node's root key does not open the region: {reason}"
+            "this node's root key cannot decrypt the region's wrapping key: {reason}"
         ));
     }
     if let Some(reason) = hearing.unrecorded {
@@ -188,13 +188,15 @@ fn judge(hearing: Hearing, state: &State, proof: Result<(), String>) -> Readines
         None => not("no leader is known"),
         Some(_) if hearing.quorum && hearing.recovered => match hearing.caught_up {
             true => ReadinessStatus::Serving,
-            false => not("this node has just started, and waits up to 5 s for changes from peer regions"),
+            false => not("this node has just started and is waiting up to 5 s for changes from peer regions"),
         },
         Some(_) if hearing.quorum => {
-            not("this node is still reading what was committed before it was started")
+            not("this node is still replaying the log entries committed before it started")
         }
-        Some(_) if hearing.leadership.leads => not("no majority of the region's voters answers"),
-        Some(leader) => ReadinessStatus::NotServing(format!("nothing is heard of node {leader}, the leader")),
+        Some(_) if hearing.leadership.leads => {
+            not("no quorum: this node cannot reach a majority of the region's voters")
+        }
+        Some(leader) => ReadinessStatus::NotServing(format!("no contact with the leader, node {leader}")),
     }
 }
 
@@ -257,7 +259,7 @@ mod tests {
             recovered: false,
             ..hearing(LED, true)
         };
-        assert!(reason(judge(recovering, &founded, Ok(()))).contains("still reading"));
+        assert!(reason(judge(recovering, &founded, Ok(()))).contains("still replaying"));
         let unrecorded = Hearing {
             unrecorded: Some("no space left".to_owned()),
             ..hearing(LED, true)

@@ -50,7 +50,7 @@ fn tell(offset_ms: Option<i64>, was_off: bool) -> bool {
     match (was_off, is_off) {
         (false, true) => tracing::warn!(
             offset_ms,
-            "this node's clock differs from the region's; until it is set right, the node dates by the region's time"
+            "this node's clock differs from the region's; using the region's time until the clock is corrected"
         ),
         (true, false) => tracing::info!(offset_ms, "this node's clock agrees with the region's again"),
         _ => {}

@@ -17,7 +17,7 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_
     hand_over(&running.raft).await;
     let drain = running.config.limits.drain();
     if timeout(drain, listeners.drain_public()).await.is_err() {
-        tracing::warn!("calls under way did not finish in time and are cut off");
+        tracing::warn!("aborting the requests that did not finish within limits.drain_ms_max");
     }
     tokio::join!(
         key_usages::flush_at_end(&running.raft, &running.clock, &running.usage),
@@ -30,7 +30,7 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_
         tracing::debug!("peers did not close their connections in time");
     }
     listeners.abort();
-    tracing::info!("the node has ended");
+    tracing::info!("the node has shut down");
 }
 
 /// Gives the lead to the voter that has the most of the log among those that answer, if there is one.
@@ -43,7 +43,7 @@ async fn hand_over(node: &Node) {
     };
     let deadline = Instant::now() + HANDOVER_PATIENCE;
     match node.transfer_leader(successor, deadline).await {
-        Ok(()) => tracing::info!(successor, "the lead is handed over"),
-        Err(error) => tracing::warn!(%error, "the lead could not be handed over"),
+        Ok(()) => tracing::info!(successor, "transferred leadership"),
+        Err(error) => tracing::warn!(%error, "cannot transfer leadership before shutdown"),
     }
 }

@@ -162,7 +162,7 @@ fn log_options(path: &Path) -> LogOptions {
 
 /// A log that could not be written must never be acknowledged, by anyone, from here on.
 fn end_at_once(error: &StorageError) {
-    tracing::error!(%error, "the log cannot be written; the process ends at once");
+    tracing::error!(%error, "the log cannot be written; aborting the process");
     crate::logging::flush();
     std::process::abort();
 }

@@ -64,8 +64,8 @@ impl Operating {
         let level = state.region().map_or(0, |region| region.feature_level);
         if level < GLASS_LEVEL {
             return refuse(format!(
-                "deciding without a majority needs feature level {GLASS_LEVEL}, and the region has {level}: `kmsctl region \
-                 raise-feature-level`"
+                "--break-glass needs feature level {GLASS_LEVEL}, but the region is at level {level}: run \
+                 `kmsctl region raise-feature-level`"
             ));
         }
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
@@ -82,19 +82,19 @@ impl Operating {
         let approval = Approval::open(&markers, given).filter(|approval| approval.subject == subject);
         let Some(approval) = approval else {
             return refuse(
-                "the approval is for something else, or a resolution has passed since: ask for a new one"
+                "the approval is for another action, or a resolution has passed since: request a new one"
                     .into(),
             );
         };
         if approval.operator == self.operator() {
             return refuse(format!(
-                "the second operator must be another one than {}",
+                "{} requested this approval: a second operator must run the command",
                 approval.operator
             ));
         }
         match self.clock.now().since_ms(approval.at) <= APPROVAL_MS {
             true => Ok(Glass::Broken(approval.operator)),
-            false => refuse("the approval is older than 15 minutes: ask for a new one".into()),
+            false => refuse("the approval is older than 15 minutes: request a new one".into()),
         }
     }
 }

@@ -20,6 +20,7 @@ use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;
 use kms_replication::{CouncilError, Outlook};
+use kms_text::count;
 use tokio::time::Instant;
 
 /// A region that was heard less than this ago, and has not failed to answer since, answers. Nodes that do not lead ask every five
@@ -71,13 +72,14 @@ impl Operating {
         let outlook = outlook.map_err(no_resolution)?;
         if let Some(silent) = outlook.silent.first() {
             return Err(no_resolution(CouncilError::Refused(format!(
-                "{silent} does not answer: wait for it, or name it lost, too"
+                "{silent} is unreachable: wait for it, or declare it lost too"
             ))));
         }
         let is_done = named.iter().all(|region| state.is_away(region)) && outlook.copies.is_empty();
         if is_done && !request.readmits && matches!(glass, Glass::Whole) {
             return Err(no_resolution(CouncilError::Refused(format!(
-                "resolution {} has named {} already, and no key waits for a primary: nothing is left to do",
+                "resolution {} already declared {} lost, and no key is waiting for a primary: nothing is \
+                 left to do",
                 state.generation(),
                 names(&named)
             ))));
@@ -113,10 +115,11 @@ impl Operating {
         let is_known = greeting
             .is_some_and(|greeting| greeting.heard_at.is_some() || greeting.silent_for >= ANSWERS_WITHIN);
         let text = match self.answers(region) {
-            true => "answers: delete the replicas there, or give --although-it-answers",
+            true => "is reachable: delete the replicas there, or pass --although-it-answers",
             false if is_known => return Ok(()),
             false => {
-                "may answer, this node has just begun to ask: try again in 15 s, or give --although-it-answers"
+                "may be reachable, because this node has only just started sending heartbeats: try again in \
+                 15 s, or pass --although-it-answers"
             }
         };
         Err(KmsError::Validation(format!("{region} {text}")).into())
@@ -129,7 +132,7 @@ impl Operating {
         let is_settled = state.is_away(region) || self.answers(region);
         if state.is_to_take_homes(region) {
             return Err(no_resolution(CouncilError::Refused(format!(
-                "{region} has yet to take over accounts and access keys of lost regions: wait until it has"
+                "{region} is still taking over the accounts and access keys of lost regions: try again later"
             ))));
         }
         if !state.is_member(region) || is_settled || own_name(state).is_ok_and(|own| own == region) {
@@ -147,9 +150,11 @@ impl Operating {
             return Ok(());
         }
         Err(no_resolution(CouncilError::Refused(format!(
-            "{region} does not answer, and {keys} keys and {accounts} accounts that are known would be left to nobody ({} other \
-             regions are silent): name it lost first (`kmsctl disaster promote --lost {region}`)",
-            outlook.silent.len()
+            "{region} is unreachable, and dismissing it would leave at least {} and {} without a primary \
+             ({} unreachable): fail over first (`kmsctl disaster promote --lost {region}`)",
+            count(keys, "key"),
+            count(accounts, "account"),
+            count(outlook.silent.len(), "other region")
         ))))
     }
 
@@ -164,47 +169,50 @@ impl Operating {
         let level = state.region().map_or(0, |region| region.feature_level);
         if level < LOSS_LEVEL {
             return refuse(format!(
-                "naming regions lost needs feature level {LOSS_LEVEL}, and the region has {level}: `kmsctl region \
-                 raise-feature-level`"
+                "failover needs feature level {LOSS_LEVEL}, but the region is at level {level}: run \
+                 `kmsctl region raise-feature-level`"
             ));
         }
         let members = members_after(state, request)?;
         let own = own_name(state)?;
         if state.awaits() == Some(Awaits::NewLife) {
-            return refuse(format!("{own} is fenced, and does not vote: {}", Awaits::NewLife));
+            return refuse(format!("{own} is fenced and cannot vote: {}", Awaits::NewLife));
         }
         if request.readmits && named.len() != 1 {
-            return refuse("one region is readmitted at a time".into());
+            return refuse("readmit one region at a time".into());
         }
         if request.readmits && level < NEW_LIFE_LEVEL {
             return refuse(format!(
-                "readmitting a region needs feature level {NEW_LIFE_LEVEL}, and the region has {level}: `kmsctl region \
-                 raise-feature-level`"
+                "readmitting a region needs feature level {NEW_LIFE_LEVEL}, but this region is at level \
+                 {level}: run `kmsctl region raise-feature-level`"
             ));
         }
         if named.is_empty() {
-            return refuse("name the regions that are lost".into());
+            return refuse("specify at least one lost region".into());
         }
         if let Some(stranger) = named
             .iter()
             .find(|region| members.iter().all(|m| m.region != **region))
         {
-            return refuse(format!("{stranger} is no member of the council"));
+            return refuse(format!("{stranger} is not a member of the council"));
         }
         if request.readmits && members == state.council() && !request.although_it_answers {
             return refuse(format!(
-                "{} has its place in the life in which it is paired here, and would lose its keys' roles and its accounts: if it was \
-                 restored, pair it again first; if it is fenced all the same, give --again",
+                "the paired incarnation of {} is already a council member, and readmitting it would take \
+                 away its primary roles and accounts: if it was restored, pair it again first; if it is \
+                 still fenced, pass --again",
                 names(named)
             ));
         }
         if named.contains(own) {
-            return refuse(format!("{own} is the region that was asked: ask another one"));
+            return refuse(format!(
+                "{own} cannot declare itself lost or readmit itself: run the command in another region"
+            ));
         }
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         if request.expected_resolution.is_some_and(|seen| seen != newest) {
             return refuse(format!(
-                "resolution {newest} has passed since you looked: look again"
+                "resolution {newest} has passed since the plan was shown: run the command again"
             ));
         }
         if let Some(region) = named.iter().find(|region| self.answers(region))
@@ -212,7 +220,7 @@ impl Operating {
             && !request.readmits
         {
             return refuse(format!(
-                "{region} answers: move its keys with `kmsctl promote`, or give --although-it-answers"
+                "{region} is reachable: move its keys with `kmsctl promote`, or pass --although-it-answers"
             ));
         }
         // A resolution names everybody who is down.
@@ -223,7 +231,8 @@ impl Operating {
         let is_majority = up * 2 > members.len();
         if !is_majority && request.break_glass.is_none() {
             return refuse(format!(
-                "{up} of {} regions would be left, which is no majority: wait until another one answers, or see --break-glass",
+                "only {up} of {} regions would be left, which is not a majority: wait until another region \
+                 is reachable, or see --break-glass",
                 members.len()
             ));
         }
@@ -237,7 +246,7 @@ impl Operating {
             let unsettled = self.unsettled(state);
             let is_settled = !named.iter().any(|region| unsettled.contains(&region.to_string()));
             if (answering.count() + 1) * 2 > members.len() && is_settled {
-                return refuse("a majority answers: leave --break-glass out".into());
+                return refuse("a majority of regions is reachable: omit --break-glass".into());
             }
             lost.extend(others);
         }
@@ -245,7 +254,7 @@ impl Operating {
         order.sort_by_key(|region| (lost.contains(region), Some(region) != first, region.clone()));
         if let Some(first) = first.filter(|first| order.first() != Some(first)) {
             return refuse(format!(
-                "{first} cannot be the successor: it is lost, or no member of the council"
+                "{first} cannot be the successor: it is lost, or is not a member of the council"
             ));
         }
         let level_of = |region: &RegionName| match region == own {
@@ -276,7 +285,7 @@ impl Operating {
             {
                 true => Ok(None),
                 false => refuse(format!(
-                    "resolution {} has passed meanwhile: look again",
+                    "resolution {} has passed in the meantime: run the command again",
                     newest.number
                 )),
             };
@@ -326,8 +335,9 @@ impl Operating {
                 .any(|copies| copies.values().any(|takes| *takes));
             if waits && Instant::now() + LOOK_INTERVAL >= deadline {
                 return Err(OperationError::Timeout(format!(
-                    "the resolution has passed, and {} keys have no primary yet: `kmsctl disaster status` shows how it goes on, and who is silent",
-                    outlook.copies.len()
+                    "the resolution has passed, but failover has not finished for {}: `kmsctl disaster \
+                     status` shows the progress and the unreachable regions",
+                    count(outlook.copies.len(), "key")
                 )));
             }
             if !waits {
@@ -475,10 +485,12 @@ fn check_heir<'a>(mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>) -
     match (level, up.find(|(_, level)| *level >= Some(IAM_LEVEL))) {
         (_, None) => Ok(()),
         (None, Some((newer, _))) => refuse(format!(
-            "{heir} has not answered this node yet: try again in 10 s, name it lost, too, or give --to {newer}"
+            "{heir} has not responded to this node yet: try again in 10 s, declare it lost too, or pass \
+             --to {newer}"
         )),
         (Some(_), Some((newer, _))) => refuse(format!(
-            "{heir} is below feature level {IAM_LEVEL}, and knows no users or policies of the accounts that it would get: give --to {newer}"
+            "{heir} is below feature level {IAM_LEVEL}, so it lacks the users and policies of the \
+             accounts that it would take over: pass --to {newer}"
         )),
     }
 }

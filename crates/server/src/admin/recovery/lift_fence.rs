@@ -59,7 +59,7 @@ impl Operating {
         let Some(reason) = waits_for.filter(|_| awaits != Some(Awaits::Nobody)) else {
             // An operator who requests an approval does not expect this call to lift the fence.
             if break_glass == Some("") {
-                let text = "the region waits for no other one, so that one operator is enough: leave --break-glass out";
+                let text = "no other region is awaited, so one operator is enough: omit --break-glass";
                 return Err(KmsError::Validation(text.into()).into());
             }
             return Ok(None);
@@ -83,7 +83,7 @@ impl Operating {
         }
         let silent = self.replication.silent_about_the_past();
         let silent: Vec<&str> = silent.iter().map(|region| region.as_str()).collect();
-        (!silent.is_empty()).then(|| format!("it has not heard all from {} yet", silent.join(", ")))
+        (!silent.is_empty()).then(|| format!("it has not caught up with {} yet", silent.join(", ")))
     }
 }
 

@@ -59,7 +59,7 @@ impl Operating {
             }
             Glass::Whole => {
                 let text =
-                    "a council is founded anew by two operators: the first one asks with --break-glass";
+                    "re-forming the council needs two operators: the first one must pass --break-glass";
                 return Err(no_resolution(CouncilError::Refused(text.to_owned())));
             }
             broken => broken,
@@ -87,8 +87,8 @@ impl Operating {
         let own = own_name(state)?;
         if !state.may_found_council() {
             return refuse(format!(
-                "{own} was not restored, or has its place in the council: nothing is to be founded anew (that needs feature level \
-                 {FOUNDING_LEVEL}, too)"
+                "cannot re-form the council: {own} was not restored, is already a member in its current \
+                 incarnation, or is below feature level {FOUNDING_LEVEL}"
             ));
         }
         let before = state.council();
@@ -120,7 +120,7 @@ impl Operating {
         order.sort_by_key(|region| (!founders.contains(region), Some(region) != first, region.clone()));
         if let Some(first) = first.filter(|first| order.first() != Some(first)) {
             return refuse(format!(
-                "{first} cannot be the first: it was not restored, or is no region here"
+                "{first} cannot be the successor: it was not restored, or is not a known region"
             ));
         }
         Ok(Founding {
@@ -147,14 +147,16 @@ impl Operating {
         match (is_restored, heard) {
             (_, Some(greeting)) if greeting.problem.is_some() => refuse(greeting.problem.unwrap_or_default()),
             (true, Some(_)) => Ok(()),
-            (true, None) => refuse(format!("{region} was restored, and does not answer: wait for it")),
+            (true, None) => refuse(format!("{region} was restored but is unreachable: wait for it")),
             (false, Some(_)) => refuse(format!(
-                "{region} lives, and knows what the others have missed: have it readmit them, one by one (`kmsctl --context {region} \
-                 disaster readmit REGION --break-glass`)"
+                "{region} is still running and has the changes that the restored regions missed: readmit \
+                 them from there, one at a time (`kmsctl --context {region} disaster readmit REGION \
+                 --break-glass`)"
             )),
             (false, None) if without.contains(region) => Ok(()),
             (false, None) => refuse(format!(
-                "{region} was not restored yet: restore it and pair it with the others, or go on `--without {region}`"
+                "{region} was not restored yet: restore it and pair it with the others, or pass \
+                 `--without {region}`"
             )),
         }
     }

@@ -27,8 +27,10 @@ impl Operating {
         let level = self.replication.feature_level(&region);
         if level.is_none_or(|level| level < REMAKE_LEVEL) {
             return Err(KmsError::Validation(match level {
-                None => format!("{region} has not answered yet: try again in a few seconds"),
-                Some(level) => format!("{region} needs feature level {REMAKE_LEVEL}, and has {level}"),
+                None => format!("{region} has not responded yet: try again in a few seconds"),
+                Some(level) => {
+                    format!("{region} needs feature level {REMAKE_LEVEL}, but is at level {level}")
+                }
             })
             .into());
         }
