@@ -100,7 +100,7 @@ impl<'a> Parts<'a> {
             });
         }
         Err(Failure::Usage(format!(
-            "{alone} - needs a FILE for {}, or they would be mixed up",
+            "`{alone} -` needs standard output to itself: give a file for {}",
             others.join(" and ")
         )))
     }

@@ -47,7 +47,7 @@ use crate::commands::verify::Verify;
 use crate::exit_code;
 use crate::options::Options;
 
-/// The command line of Concord KMS.
+/// Command line of Concord KMS
 #[derive(Debug, Parser)]
 #[command(name = "kmsctl", version, about, after_help = exit_code::HELP, max_term_width = 110)]
 #[command(grouped_help = GROUPS)]
@@ -61,98 +61,98 @@ pub(crate) struct Arguments {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make, show, list, enable, disable, describe and delete keys
+    /// Create, list, describe, enable, disable and delete keys
     #[command(subcommand, visible_alias = "key")]
     Keys(KeysCommand),
-    /// Names of keys
+    /// Manage aliases, the friendly names of keys
     #[command(subcommand, visible_alias = "alias")]
     Aliases(AliasesCommand),
-    /// Tags of keys
+    /// Manage the tags of keys
     #[command(subcommand, visible_alias = "tag")]
     Tags(TagsCommand),
-    /// Policies of keys
+    /// Show, replace, check and simulate key policies
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// Operators: whom this region lets do nothing, whatever the home of their account says
+    /// Manage this region's deny list
     #[command(subcommand)]
     Blocks(BlocksCommand),
-    /// What somebody may do with a key beside its policy
+    /// Manage grants, which allow the use of a key without changing its policy
     #[command(subcommand, visible_alias = "grant")]
     Grants(GrantsCommand),
-    /// Users, groups, roles and managed policies: the operations of AWS IAM
+    /// Manage users, groups, roles and policies with AWS IAM operations
     Iam(Iam),
-    /// Automatic and on-demand rotation of key material
+    /// Rotate key material, automatically or on demand
     #[command(subcommand)]
     Rotation(RotationCommand),
     /// Encrypt up to 4,096 bytes from a file or standard input
     Encrypt(Encrypt),
     /// Decrypt a ciphertext to a file or standard output
     Decrypt(Decrypt),
-    /// Encrypt a ciphertext again under another key or context, without showing the plaintext
+    /// Re-encrypt a ciphertext under another key or encryption context
     ReEncrypt(ReEncrypt),
     /// Sign a message or its digest
     Sign(Sign),
-    /// Check a signature; ends with 8 if it is not valid
+    /// Verify a signature
     Verify(Verify),
-    /// Message authentication codes: make and check them
+    /// Generate and verify message authentication codes (HMAC)
     #[command(subcommand)]
     Mac(MacCommand),
-    /// Write the public half of an asymmetric key, as PEM or DER
+    /// Export the public key of an asymmetric key as PEM or DER
     PublicKey(PublicKey),
-    /// Derive a secret that is shared with the owner of another public key
+    /// Derive a shared secret from a key and another party's public key (ECDH)
     DeriveSharedSecret(DeriveSharedSecret),
-    /// Make a shared secret, and its encapsulation under an ML-KEM key
+    /// Generate a shared secret and encapsulate it under an ML-KEM key
     Encapsulate(Encapsulate),
-    /// Open the encapsulation of a shared secret
+    /// Recover a shared secret from its ML-KEM encapsulation
     Decapsulate(Decapsulate),
-    /// Make a data key for encrypting outside the service
+    /// Generate a data key for envelope encryption
     DataKey(DataKey),
-    /// Make a data key pair for use outside the service
+    /// Generate an asymmetric data key pair for use outside the service
     DataKeyPair(DataKeyPair),
-    /// Random bytes
+    /// Generate random bytes
     Random(Random),
-    /// Key material made elsewhere, for keys of origin EXTERNAL
+    /// Import your own key material into a key of origin EXTERNAL
     #[command(subcommand)]
     Import(ImportCommand),
-    /// Make a replica of a multi-Region primary key in another region
+    /// Create a replica of a multi-Region key in another region
     Replicate(Replicate),
-    /// Make a replica the primary key of its multi-Region set (planned: both regions are up)
+    /// Make a replica the primary key, while both regions are up
     Promote(Promote),
-    /// Operators: the region, its nodes and its pairing with other regions
+    /// Manage a region's nodes and its pairing with other regions
     #[command(subcommand)]
     Region(RegionCommand),
-    /// Operators: who did what, when, and whether nothing is missing
+    /// Search, export and verify the audit trail
     #[command(subcommand)]
     Audit(AuditCommand),
-    /// Operators: the region's state in a file, from which `kmsd restore` begins it anew
+    /// Create and verify backups of a region
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// Operators: the council, by which regions decide together
+    /// Manage the council: the regions that vote on membership and failover
     #[command(subcommand)]
     Council(CouncilCommand),
-    /// Operators: after the loss of a region, whose keys others are to decide for
+    /// Fail over after the loss of a region, fail back, and run drills
     #[command(subcommand)]
     Disaster(DisasterCommand),
-    /// Operators: accounts, which own keys and access keys
+    /// Manage accounts, which own keys and identities
     #[command(subcommand, visible_alias = "account")]
     Accounts(AccountsCommand),
-    /// Operators: access keys, with which AWS clients sign their requests
+    /// Manage the access keys that AWS clients sign with
     #[command(subcommand, visible_alias = "access-key")]
     AccessKeys(AccessKeysCommand),
-    /// Operators: how multi-Region keys stand towards other regions
+    /// Show and manage the replication of multi-Region keys
     #[command(subcommand)]
     Replication(ReplicationCommand),
-    /// Profiles for AWS clients
+    /// Export a profile for the AWS CLI and SDKs
     #[command(subcommand)]
     Profile(ProfileCommand),
-    /// Write the certificates and configurations of a new installation, or renew them
+    /// Generate or renew the certificates and configuration files of an installation
     Setup(Setup),
-    /// Contexts (regions) of the configuration
+    /// List the configured contexts (regions) and choose the default
     #[command(subcommand)]
     Context(ContextCommand),
-    /// Print a shell's completion script
+    /// Print the completion script for a shell
     Completions(Completions),
-    /// Write manual pages of all commands
+    /// Write manual pages for all commands
     ManPages(ManPages),
 }
 

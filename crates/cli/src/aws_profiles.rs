@@ -34,7 +34,7 @@ impl FromStr for ProfileName {
         if (1..=64).contains(&text.len()) && text.chars().all(allowed) {
             return Ok(Self(text.to_owned()));
         }
-        Err("a profile's name is 1 to 64 letters, digits and _ . @ -".to_owned())
+        Err("a profile name must have 1 to 64 characters: letters, digits and _ . @ -".to_owned())
     }
 }
 
@@ -83,14 +83,14 @@ impl ProfilesFile {
     /// Reads the file, if there is one.
     pub(crate) fn open(path: &Path, kind: Kind, profile: ProfileName) -> Result<Self, Failure> {
         if payload::is_standard(path) {
-            let message = "a file with profiles cannot be standard output: give it a FILE".to_owned();
+            let message = "cannot add a profile to standard output: give a file name".to_owned();
             return Err(Failure::Usage(message));
         }
         let before = Zeroizing::new(read(path)?);
         let heading = kind.heading(&profile);
         if before.lines().any(|line| names(line, &heading)) {
             return Err(Failure::Usage(format!(
-                "{} has a profile [{heading}] already",
+                "{} already has a profile [{heading}]: choose another name with --profile",
                 path.display()
             )));
         }
@@ -120,7 +120,7 @@ fn read(path: &Path) -> Result<String, Failure> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
         Err(error) => Err(Failure::local(doing())(error)),
         Ok(found) if !found.is_file() || found.len() > BYTES_MAX => Err(Failure::Usage(format!(
-            "{} is no file of AWS profiles",
+            "cannot add a profile to {}: it is not a regular file of at most 1 MiB",
             path.display()
         ))),
         Ok(_) => kms_text::read(path).map_err(Failure::local(doing())),

@@ -57,7 +57,10 @@ impl Config {
             ))
         })?;
         let mut config = Self::parse(&text).map_err(|error| {
-            Failure::Usage(format!("the configuration {} is wrong: {error}", path.display()))
+            Failure::Usage(format!(
+                "the configuration {} is invalid: {error}",
+                path.display()
+            ))
         })?;
         let folder = path.parent().unwrap_or(Path::new(""));
         for context in config.contexts.values_mut() {
@@ -78,7 +81,7 @@ impl Config {
             && !config.contexts.contains_key(name)
         {
             return Err(format!(
-                "default_context names {name}, which is not among the contexts"
+                "default_context names {name}, but there is no [contexts.{name}] table"
             ));
         }
         Ok(config)
@@ -98,9 +101,9 @@ impl Config {
                 let known: Vec<&str> = self.contexts.keys().map(String::as_str).collect();
                 let known = known.join(", ");
                 Failure::Usage(match wanted {
-                    Some(name) => format!("no context is called {name}; there are: {known}"),
+                    Some(name) => format!("unknown context {name}; configured contexts: {known}"),
                     None => {
-                        format!("which context? give --context or set default_context; there are: {known}")
+                        format!("no context selected: use --context or set default_context; configured contexts: {known}")
                     }
                 })
             })
@@ -146,7 +149,7 @@ impl Context {
 /// Where the configuration is when nobody says: `~/.config/concord/kmsctl.toml`.
 pub(crate) fn default_path() -> Result<PathBuf, Failure> {
     let home = env::var_os("HOME")
-        .ok_or_else(|| Failure::Usage("HOME is not set: give --config or KMSCTL_CONFIG".to_owned()))?;
+        .ok_or_else(|| Failure::Usage("HOME is not set: use --config or set KMSCTL_CONFIG".to_owned()))?;
     Ok(Path::new(&home).join(".config/concord/kmsctl.toml"))
 }
 

@@ -12,15 +12,16 @@ pub(crate) fn confirm(question: &str, assumed: bool) -> Result<(), Failure> {
     }
     let stdin = io::stdin();
     if !stdin.is_terminal() {
-        let message = format!("{question}\nthere is no terminal to confirm this on: give --yes");
+        let message =
+            format!("{question}\nCannot ask for confirmation without a terminal: add --yes to proceed.");
         return Err(Failure::Usage(message));
     }
-    output::tell(&format!("{question}\nType yes to go on:"));
+    output::tell(&format!("{question}\nType yes to continue:"));
     let mut answer = String::new();
     stdin
         .lock()
         .read_line(&mut answer)
-        .map_err(Failure::local("cannot read the answer"))?;
+        .map_err(Failure::local("cannot read the confirmation"))?;
     if answer.trim() == "yes" {
         Ok(())
     } else {

@@ -34,7 +34,7 @@ impl Input {
             name,
             bytes_max: 6_144,
             if_longer: "",
-            if_not_base64: "--raw reads it as it is",
+            if_not_base64: "--raw reads binary input",
         }
     }
 
@@ -42,7 +42,7 @@ impl Input {
     pub(crate) fn too_long(&self, path: &Path) -> Failure {
         let Self { name, bytes_max, .. } = self;
         let mut message = format!(
-            "{} is longer than {name} can be ({bytes_max} bytes)",
+            "{} is too long: {name} can have at most {bytes_max} bytes",
             path.display()
         );
         if !self.if_longer.is_empty() {
@@ -76,7 +76,7 @@ pub(crate) const SIGNED_MESSAGE: Input = Input::plain(
 );
 /// What GenerateMac and VerifyMac take.
 pub(crate) const AUTHENTICATED_MESSAGE: Input =
-    Input::plain("a message", "make and verify the MAC of its digest");
+    Input::plain("a message", "generate and verify the MAC of its digest");
 /// What Decrypt and ReEncrypt take.
 pub(crate) const CIPHERTEXT: Input = Input::blob("a ciphertext");
 /// What Verify checks.
@@ -89,7 +89,7 @@ pub(crate) const ENCAPSULATION: Input = Input::blob("an encapsulated shared secr
 pub(crate) const ENCRYPTED_KEY_MATERIAL: Input = Input::blob("encrypted key material");
 /// What ImportKeyMaterial imports it by.
 pub(crate) const IMPORT_TOKEN: Input = Input {
-    if_not_base64: "expected what `kmsctl import parameters --token-out` wrote",
+    if_not_base64: "expected the file from `kmsctl import parameters --token-out`",
     ..Input::blob("an import token")
 };
 /// The other side of DeriveSharedSecret: 8,192 bytes of DER as PEM, and room for what may stand around it.

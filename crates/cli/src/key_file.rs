@@ -59,7 +59,7 @@ pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>, Failure> {
         Ok(pem) if !pem.is_empty() => from_pem(pem.as_bytes()).map_err(refuse)?,
         Ok(_) | Err(TextError::Der) => bytes.to_vec(),
         Err(TextError::EncryptedKey(_)) => return Err(refuse(PRIVATE_KEY)),
-        Err(error) => return Err(refuse(&format!("is damaged PEM: {error}"))),
+        Err(error) => return Err(refuse(&format!("contains damaged PEM: {error}"))),
     };
     if is_public_key(&der) {
         Ok(der)
@@ -68,13 +68,13 @@ pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-const NOT_A_PUBLIC_KEY: &str = "is no public key as PEM (-----BEGIN PUBLIC KEY-----) or DER \
-     (SubjectPublicKeyInfo): `kmsctl public-key KEY` writes one, as do `openssl pkey -in FILE -pubout` of a private key and \
-     `openssl x509 -in FILE -pubkey -noout` of a certificate";
-const PRIVATE_KEY: &str = "holds a private key, and only the public one is wanted: \
-     `openssl pkey -in FILE -pubout` writes that. Nothing was sent";
-const CERTIFICATE: &str = "holds a certificate, and only its public key is wanted: \
-     `openssl x509 -in FILE -pubkey -noout` writes that";
+const NOT_A_PUBLIC_KEY: &str = "is not a public key in PEM (-----BEGIN PUBLIC KEY-----) or DER \
+    (SubjectPublicKeyInfo) format. Export one with `kmsctl public-key KEY`, from a private key with \
+    `openssl pkey -in FILE -pubout`, or from a certificate with `openssl x509 -in FILE -pubkey -noout`";
+const PRIVATE_KEY: &str = "holds a private key, which was not sent. Extract the public key with \
+    `openssl pkey -in FILE -pubout`";
+const CERTIFICATE: &str = "holds a certificate. Extract the public key with \
+    `openssl x509 -in FILE -pubkey -noout`";
 
 /// The DER of the first section, which must be a public key; else why it is refused.
 fn from_pem(pem: &[u8]) -> Result<Vec<u8>, &'static str> {
@@ -86,7 +86,7 @@ fn from_pem(pem: &[u8]) -> Result<Vec<u8>, &'static str> {
         }
         Ok((SectionKind::Certificate, _)) => Err(CERTIFICATE),
         Ok(_) | Err(Error::NoItemsFound) => Err(NOT_A_PUBLIC_KEY),
-        Err(_) => Err("is damaged PEM: it must be whole, from its -----BEGIN to its -----END line"),
+        Err(_) => Err("contains damaged PEM: check the text between its -----BEGIN and -----END lines"),
     }
 }
 
@@ -200,7 +200,7 @@ mod tests {
         }
         write_private_key(&path, b"\x30\x2e\x02\x01\x00\x30\x05", Form::Der).unwrap();
         let refusal = read_public_key(&path).unwrap_err().to_string();
-        assert!(refusal.contains("is no public key"), "{refusal}");
+        assert!(refusal.contains("is not a public key"), "{refusal}");
     }
 
     #[test]
@@ -222,7 +222,7 @@ mod tests {
         assert!(
             read(&[0x30; 16_385])
                 .unwrap_err()
-                .contains("longer than a public key")
+                .contains("too long: a public key")
         );
     }
 }

@@ -10,25 +10,33 @@ use crate::parse;
 
 /// Options that every command takes.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Options {
     /// Configuration file [default: ~/.config/concord/kmsctl.toml]
     #[arg(long, global = true, env = "KMSCTL_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Context (region) to use instead of default_context
+    /// Context (region) to use [default: default_context in the configuration file]
     #[arg(long, short, global = true, env = "KMSCTL_CONTEXT", value_name = "NAME")]
     pub(crate) context: Option<String>,
-    /// How to print results and errors
-    #[arg(long, short, global = true, value_enum, default_value_t)]
+    /// Format of results and errors
+    #[arg(
+        long,
+        short,
+        global = true,
+        value_enum,
+        default_value_t,
+        value_name = "FORMAT"
+    )]
     pub(crate) output: Format,
-    /// Longest time for a call with all its retries, such as 500ms or 5s [default: 5s; more where a command
-    /// waits for nodes to catch up]
+    /// Time limit for each request including retries, such as 500ms, 5s or 2m [default: 5s; up to 90s for
+    /// slow operations such as failover]
     #[arg(long, global = true, value_parser = parse::duration, value_name = "TIME")]
     pub(crate) timeout: Option<Duration>,
-    /// Use this node only: https://host:port of its client listener, or its admin listener for operators' commands
+    /// Use only this node: https://HOST:PORT of its client listener, or of its admin listener for operator
+    /// commands
     #[arg(long, global = true, value_parser = parse::endpoint, value_name = "URL")]
     pub(crate) endpoint: Option<String>,
-    /// Request id. A change repeated with the id of a call whose outcome is unknown happens at most once
+    /// Request ID for safe retries: a change that is repeated with the same ID is applied at most once
     #[arg(long, global = true, value_parser = parse::invocation_id, value_name = "ID")]
     pub(crate) invocation_id: Option<String>,
 }

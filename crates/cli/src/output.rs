@@ -14,10 +14,10 @@ use crate::failure::Failure;
 /// How results are printed.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub(crate) enum Format {
-    /// Aligned columns for people; may change between versions.
+    /// Aligned columns; the layout may change between versions
     #[default]
     Table,
-    /// JSON with AWS's member names; only ever gains members.
+    /// JSON with AWS's member names; later versions only add members
     Json,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(Failure::local("standard output")(error))
+            Err(Failure::local("cannot write to standard output")(error))
         }
         _ => Ok(()),
     }

@@ -8,10 +8,10 @@ use crate::failure::Failure;
 /// Which part of a list to show. Without options, all of it.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Page {
-    /// Show one page of at most this many entries
+    /// Show one page of at most this many entries, 1 to 1000 [default: show all entries]
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=1000), value_name = "ENTRIES")]
     limit: Option<i32>,
-    /// Show the page that starts at this marker (NextMarker of the page before)
+    /// Show the page that starts at this marker (NextMarker in the previous page's JSON)
     #[arg(long)]
     marker: Option<String>,
 }

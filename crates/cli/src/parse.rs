@@ -31,7 +31,7 @@ pub(crate) fn encryption_context(
     for (key, value) in pairs {
         if context.insert(key.clone(), value.clone()).is_some() {
             return Err(crate::failure::Failure::Usage(format!(
-                "the encryption context has {key} twice"
+                "the key {key} appears twice in the encryption context"
             )));
         }
     }
@@ -63,7 +63,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
     let time: jiff::Timestamp = text
         .parse()
-        .map_err(|_| "expected a time with its offset, such as 2027-01-31T00:00:00Z".to_owned())?;
+        .map_err(|_| "expected a time with a UTC offset, such as 2027-01-31T00:00:00Z".to_owned())?;
     Ok(Timestamp {
         seconds: time.as_second(),
         nanos: time.subsec_nanosecond(),
@@ -93,8 +93,7 @@ pub(crate) fn moment(text: &str) -> Result<Timestamp, String> {
             nanos: 0,
         }),
         None => time(text).map_err(|_| {
-            "expected how long ago, such as 30m, 12h or 7d, or a time, such as 2027-01-31T00:00:00Z"
-                .to_owned()
+            "expected an age, such as 30m, 12h or 7d, or a time, such as 2027-01-31T00:00:00Z".to_owned()
         }),
     }
 }

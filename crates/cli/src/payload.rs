@@ -61,7 +61,7 @@ pub(crate) fn not_both_from_standard_input(inputs: [(&str, &Path); 2]) -> Result
     let [(first, one), (second, other)] = inputs;
     if is_standard(one) && is_standard(other) {
         return Err(Failure::Usage(format!(
-            "{first} and {second} cannot both be standard input: give one of them a FILE"
+            "{first} and {second} cannot both be standard input: give a file for one of them"
         )));
     }
     Ok(())
@@ -148,7 +148,10 @@ pub(crate) fn check_place(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     match fs::metadata(path) {
-        Ok(found) if found.is_dir() => Err(Failure::Usage(format!("{} is a folder", path.display()))),
+        Ok(found) if found.is_dir() => Err(Failure::Usage(format!(
+            "cannot write {}: it is a directory",
+            path.display()
+        ))),
         Ok(found) if !found.is_file() => Ok(()),
         _ => new_beside(path).map(drop),
     }
@@ -252,7 +255,10 @@ mod tests {
             "import parameters --token-out",
         );
         fs::write(&path, [7; 6_145]).unwrap();
-        refused(blob(&SIGNATURE, Encoding::Raw), "a signature can be (6144 bytes)");
+        refused(
+            blob(&SIGNATURE, Encoding::Raw),
+            "a signature can have at most 6144 bytes",
+        );
     }
 
     #[test]

@@ -24,7 +24,7 @@ impl<'a> WholeFile<'a> {
     pub(crate) fn begin(name: &'a Path, prefix: &str) -> Result<Self, Failure> {
         if name.exists() {
             return Err(Failure::Usage(format!(
-                "{} exists; it is not overwritten",
+                "{} already exists: remove it or choose another file name",
                 name.display()
             )));
         }

@@ -25,29 +25,29 @@ use crate::{json as message, output, payload};
 /// Commands on access keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessKeysCommand {
-    /// Make an access key in its account's home region, and write its secret, which is never shown again
+    /// Create an access key and save its secret, which cannot be retrieved later
     Create(Create),
-    /// List access keys, never their secrets
+    /// List access keys, without their secrets
     List {
-        /// Only those of this account
-        #[arg(long, value_name = "ACCOUNT ID")]
+        /// List only the access keys of this account
+        #[arg(long, value_name = "ACCOUNT_ID")]
         account: Option<String>,
         #[command(flatten)]
         page: Page,
     },
-    /// Let requests that are signed with an access key in again
+    /// Enable a disabled access key
     Enable {
-        /// Its id
+        /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
     },
-    /// Refuse requests that are signed with an access key
+    /// Disable an access key, so that requests signed with it are rejected
     Disable {
-        /// Its id
+        /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
     },
-    /// Delete an access key and its secret for good
+    /// Permanently delete an access key and its secret
     Delete {
-        /// Its id
+        /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
         /// Do not ask for confirmation
         #[arg(long, short)]
@@ -58,20 +58,23 @@ pub(crate) enum AccessKeysCommand {
 /// Arguments of `kmsctl access-keys create`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
+Run this in the account's home region.
+
+Examples:
   kmsctl access-keys create 111122223333 app --secret-out app.secret
   kmsctl access-keys create 111122223333 app --credentials-out ~/.aws/credentials --profile concord")]
 pub(crate) struct Create {
-    /// The account, 12 decimal digits; it must have been made with `kmsctl accounts create`
+    /// 12-digit ID of an account that was created with `kmsctl accounts create`
     account_id: String,
-    /// The user whom the access key proves; at most 2 access keys each
+    /// Name of the user that the access key authenticates; a user can have at most 2 access keys
     user: String,
-    /// Where the secret goes, with mode 0600; - is standard output
+    /// Write the secret to this file (mode 0600); - is standard output
     #[arg(long, value_name = "FILE", required_unless_present = "credentials_out")]
     secret_out: Option<PathBuf>,
-    /// AWS credentials file to which the access key and its secret are added as a profile, with mode 0600
+    /// Add the access key and its secret as a profile to this AWS credentials file (mode 0600)
     #[arg(long, value_name = "FILE", conflicts_with = "secret_out")]
     credentials_out: Option<PathBuf>,
-    /// The profile's name [default: default]
+    /// Name of the profile to add to the credentials file [default: default]
     #[arg(long, value_name = "NAME", conflicts_with = "secret_out")]
     profile: Option<ProfileName>,
 }
@@ -82,8 +85,8 @@ const COLUMNS: &[Column] = &[
     ("STATUS", "/Status"),
     ("CREATED", "/CreationDate"),
     ("HOME", "/HomeRegion"),
-    ("REV", "/Revision"),
-    ("NOT YET IN", "/NotYetIn"),
+    ("REVISION", "/Revision"),
+    ("NOT REPLICATED TO", "/NotYetIn"),
 ];
 
 const LINES: &[Column] = &[
@@ -200,7 +203,7 @@ async fn set_status(session: &Session, access_key_id: &str, enabled: bool) -> Re
 
 async fn delete(session: &Session, access_key_id: &str, yes: bool) -> Result<(), Failure> {
     confirm(
-        &format!("Access key {access_key_id} will be deleted for good, and its secret with it."),
+        &format!("Access key {access_key_id} and its secret will be permanently deleted."),
         yes,
     )?;
     let request = DeleteAccessKeyRequest {

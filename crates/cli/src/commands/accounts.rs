@@ -18,32 +18,35 @@ use crate::{json as message, output};
 /// Commands on accounts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccountsCommand {
-    /// Make an account in this region, which becomes its home: only here can it be changed
+    /// Create an account; this region becomes its home, the only region that can change it
+    #[command(after_help = "\
+Example:
+  kmsctl accounts create 111122223333 --name Payroll")]
     Create {
-        /// Its id, 12 decimal digits; never used again, not even after deletion
+        /// 12-digit account ID; it can never be reused, even after the account is deleted
         account_id: String,
-        /// What operators call it
+        /// Display name of the account
         #[arg(long)]
         name: String,
     },
-    /// List the accounts that were made in any region
+    /// List the accounts of all regions
     List {
         #[command(flatten)]
         page: Page,
     },
-    /// Let an account's callers in again
+    /// Enable a disabled account
     Enable {
-        /// Its id
+        /// 12-digit account ID
         account_id: String,
     },
-    /// Refuse everything that an account's callers ask for, by access key or certificate
+    /// Disable an account, so that all of its requests are rejected
     Disable {
-        /// Its id
+        /// 12-digit account ID
         account_id: String,
     },
-    /// Delete an account for good; refused while it owns keys or active access keys in this region
+    /// Permanently delete an account that has no keys or active access keys in this region
     Delete {
-        /// Its id
+        /// 12-digit account ID
         account_id: String,
         /// Do not ask for confirmation
         #[arg(long, short)]
@@ -57,8 +60,8 @@ const COLUMNS: &[Column] = &[
     ("STATUS", "/Status"),
     ("CREATED", "/CreationDate"),
     ("HOME", "/HomeRegion"),
-    ("REV", "/Revision"),
-    ("NOT YET IN", "/NotYetIn"),
+    ("REVISION", "/Revision"),
+    ("NOT REPLICATED TO", "/NotYetIn"),
 ];
 
 const LINES: &[Column] = &[
@@ -123,7 +126,7 @@ async fn set_status(session: &Session, account_id: &str, enabled: bool) -> Resul
 
 async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Failure> {
     confirm(
-        &format!("Account {account_id} will be deleted for good; its id can never be used again."),
+        &format!("Account {account_id} will be permanently deleted. Its ID can never be reused."),
         yes,
     )?;
     let request = DeleteAccountRequest {

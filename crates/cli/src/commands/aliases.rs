@@ -14,28 +14,28 @@ use crate::{json, output};
 /// Commands on aliases.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AliasesCommand {
-    /// Give a key a name
+    /// Create an alias for a key
     Create {
-        /// The name, such as alias/orders
+        /// Alias name, such as alias/orders
         alias: String,
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
     },
-    /// Move a name to another key
+    /// Point an alias at another key
     Update {
-        /// The name
+        /// Alias name, such as alias/orders
         alias: String,
-        /// Key id or key ARN
+        /// Key ID or key ARN of the new target
         key: String,
     },
-    /// Remove a name; the key stays
+    /// Delete an alias; the key is not affected
     Delete {
-        /// The name
+        /// Alias name, such as alias/orders
         alias: String,
     },
-    /// List the names of this region
+    /// List the aliases in this region
     List {
-        /// Only those of this key (key id or key ARN)
+        /// List only the aliases of this key (key ID or key ARN)
         #[arg(long)]
         key: Option<String>,
         #[command(flatten)]
@@ -73,7 +73,7 @@ async fn create(session: &Session, alias: &str, key: &str) -> Result<(), Failure
             KmsClient::new(channel).create_alias(request).await
         })
         .await?;
-    output::done(session.format(), &format!("{alias} names {key}"))
+    output::done(session.format(), &format!("created {alias} for key {key}"))
 }
 
 async fn update(session: &Session, alias: &str, key: &str) -> Result<(), Failure> {
@@ -87,7 +87,7 @@ async fn update(session: &Session, alias: &str, key: &str) -> Result<(), Failure
             KmsClient::new(channel).update_alias(request).await
         })
         .await?;
-    output::done(session.format(), &format!("{alias} names {key} now"))
+    output::done(session.format(), &format!("{alias} now points to key {key}"))
 }
 
 async fn delete(session: &Session, alias: &str) -> Result<(), Failure> {
@@ -100,7 +100,7 @@ async fn delete(session: &Session, alias: &str) -> Result<(), Failure> {
             KmsClient::new(channel).delete_alias(request).await
         })
         .await?;
-    output::done(session.format(), &format!("{alias} is gone"))
+    output::done(session.format(), &format!("deleted {alias}"))
 }
 
 async fn list(session: &Session, key: Option<&String>, page: &Page) -> Result<(), Failure> {

@@ -35,55 +35,66 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Commands on audit trails.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Show what became of calls, newest first, on all nodes of the region
+    /// Search the audit events of all nodes of the region, newest first
+    #[command(after_help = "\
+Examples:
+  kmsctl audit search --event Decrypt --user app --since 12h
+  kmsctl audit search --changes --since 7d --limit 1000 --lines")]
     Search {
         #[command(flatten)]
         wanted: Wanted,
-        /// At most as many
-        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+        /// Maximum number of events to show
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), value_name = "EVENTS")]
         limit: u32,
-        /// Up to this time, or so long ago
-        #[arg(long, value_parser = parse::moment)]
+        /// Only events up to this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
+        #[arg(long, value_parser = parse::moment, value_name = "TIME")]
         until: Option<Timestamp>,
-        /// Whole records, one line of JSON each
+        /// Print complete records as JSON, one per line
         #[arg(long)]
         lines: bool,
     },
-    /// Show what becomes of calls from now on, until Ctrl-C
+    /// Print new audit events as they occur, until Ctrl-C
     Tail {
         #[command(flatten)]
         wanted: Wanted,
-        /// Whole records, one line of JSON each
+        /// Print complete records as JSON, one per line
         #[arg(long)]
         lines: bool,
     },
-    /// Check that no line was changed, taken out or cut off: of all nodes of the region, or of files that `export` has written. Ends with 8
-    /// if one was, and with 3 if a former node's trail was lost with its disk
+    /// Verify that no audit record was changed, removed or truncated
+    #[command(after_help = "\
+Exits with status 8 if a trail was altered, and with status 3 if the trail of a former node was lost with
+its disk. Verifying files needs neither a running region nor a configuration.
+
+Examples:
+  kmsctl audit verify --witness eu-west-1
+  kmsctl audit verify november.jsonl december.jsonl --signed-by PUBLIC_KEY")]
     Verify {
-        /// Files; of one node's, the oldest first
-        #[arg(conflicts_with = "witness")]
+        /// Exported files to verify, oldest first [default: verify the trails on the region's nodes]
+        #[arg(conflicts_with = "witness", value_name = "FILE")]
         files: Vec<PathBuf>,
-        /// The region's key, as `export` has shown it: anybody can sign a file with another one
-        #[arg(long, value_name = "KEY", requires = "files")]
+        /// Require signatures by this region key, as printed by `kmsctl audit export`. Without it, any key is
+        /// accepted, including a forger's
+        #[arg(long, requires = "files", value_name = "PUBLIC_KEY")]
         signed_by: Option<String>,
         #[command(flatten)]
         sources: checking::Sources,
     },
-    /// Save the trails of all nodes, as JSON lines that `verify` checks without the region
+    /// Export the audit trails of all nodes as JSON lines that can be verified offline
     Export {
-        /// The file; it must not exist, and is there only when it is whole
-        #[arg(long)]
+        /// File to create; it must not exist, and appears only when it is complete
+        #[arg(long, value_name = "FILE")]
         out: PathBuf,
         #[command(flatten)]
         sources: checking::Sources,
     },
-    /// Record that the trails of former nodes were lost with their disks, so that `verify` succeeds again
+    /// Acknowledge that the trails of former nodes were lost, so that `verify` succeeds again
     AcknowledgeLoss {
-        /// The ids of the former nodes
-        #[arg(required = true, value_name = "NODE")]
+        /// IDs of the former nodes whose disks were lost
+        #[arg(required = true, value_name = "NODE_ID")]
         nodes: Vec<u64>,
-        /// The explanation for auditors, such as an incident number
-        #[arg(long)]
+        /// Explanation for auditors, such as an incident number
+        #[arg(long, value_name = "TEXT")]
         reason: String,
         #[command(flatten)]
         sources: checking::Sources,
@@ -93,40 +104,40 @@ pub(crate) enum AuditCommand {
 /// Which calls.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Wanted {
-    /// By this user, or in a session of this name
-    #[arg(long)]
+    /// Only requests by this user, or in a role session with this name
+    #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Of this account, or on what it owns
-    #[arg(long)]
+    /// Only requests by this account or on its resources
+    #[arg(long, value_name = "ACCOUNT_ID")]
     account: Option<String>,
-    /// Signed with this access key
-    #[arg(long)]
+    /// Only requests signed with this access key
+    #[arg(long, value_name = "ACCESS_KEY_ID")]
     access_key: Option<String>,
-    /// On this key, user, role or policy: an id, a name or an ARN
-    #[arg(long)]
+    /// Only requests on this key, user, role or policy (ID, name or ARN)
+    #[arg(long, value_name = "RESOURCE")]
     on: Option<String>,
-    /// Of this operation, such as Decrypt
-    #[arg(long)]
+    /// Only this operation, such as Decrypt
+    #[arg(long, value_name = "OPERATION")]
     event: Option<String>,
-    /// One event
-    #[arg(long)]
+    /// Only the event with this ID
+    #[arg(long, value_name = "EVENT_ID")]
     id: Option<String>,
-    /// Only those that could change something
+    /// Only operations that can change state
     #[arg(long)]
     changes: bool,
-    /// From this time on, or since so long ago, such as 7d
-    #[arg(long, value_parser = parse::moment)]
+    /// Only events since this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
+    #[arg(long, value_parser = parse::moment, value_name = "TIME")]
     since: Option<Timestamp>,
 }
 
 const EVENTS: &[Column] = &[
     ("TIME", "/Time"),
-    ("WHO", "/Who"),
-    ("WHAT", "/EventName"),
-    ("ON", "/Resources"),
-    ("FROM", "/Source"),
+    ("CALLER", "/Who"),
+    ("OPERATION", "/EventName"),
+    ("RESOURCES", "/Resources"),
+    ("SOURCE", "/Source"),
     ("OUTCOME", "/Outcome"),
-    ("WHY", "/DecidedBy"),
+    ("DECIDED BY", "/DecidedBy"),
 ];
 
 impl AuditCommand {
@@ -222,7 +233,7 @@ async fn search(
         take(answer.events)?;
         marker = answer.next_marker;
         if marker.is_some() && left == 0 {
-            output::tell("there may be older events: give a higher --limit");
+            output::tell("there may be older events: raise --limit to see them");
         }
         if marker.is_none() || left == 0 {
             return Ok(());

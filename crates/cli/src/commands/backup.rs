@@ -26,15 +26,24 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Commands on backups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Save the region's state, while calls go on. It opens with the region's root key alone: keep that, too
+    /// Back up the region's state to a file while the region keeps serving requests
+    #[command(after_help = "\
+The backup can be decrypted only with the region's root key, so keep a copy of that key as well.
+`kmsd restore` restores a region from the backup.
+
+Example:
+  kmsctl -c us-east-1 backup create --out us-east-1.backup")]
     Create {
-        /// The file; it must not exist, and is there only when it is whole
-        #[arg(long)]
+        /// File to create; it must not exist, and appears only when it is complete
+        #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Check that a backup is whole and signed by its region. Needs no secret; `kmsd verify-backup` opens all that is in it
+    /// Verify that a backup is complete and signed by its region
+    #[command(after_help = "\
+This needs no root key. To check that the contents can also be decrypted, run `kmsd verify-backup`.
+Exits with status 8 if the backup is damaged.")]
     Verify {
-        /// The backup
+        /// Backup file
         file: PathBuf,
     },
 }
@@ -42,7 +51,7 @@ pub(crate) enum BackupCommand {
 const BACKUP: &[Column] = &[
     ("region", "/Region"),
     ("cluster", "/Cluster"),
-    ("made at", "/MadeAt"),
+    ("created at", "/MadeAt"),
     ("keys", "/Keys"),
     ("rows", "/Rows"),
     ("size (B)", "/Bytes"),

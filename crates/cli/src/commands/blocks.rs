@@ -13,27 +13,35 @@ use crate::{json as message, output, pages};
 /// Commands on blocks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BlocksCommand {
-    /// Refuse everything that somebody asks this region for, also while the home of their account cannot be reached
+    /// Reject all requests of an identity in this region
+    #[command(after_help = "\
+A block applies to this region only. It takes effect immediately, even if the home region of the
+identity's account is unreachable.
+
+Example:
+  kmsctl -c eu-west-1 blocks add AKIAIOSFODNN7EXAMPLE --reason INC-4211")]
     Add {
-        /// An account's id, an access key's id, or a user's or role's ARN
+        /// Account ID, access key ID, or ARN of a user or role
+        #[arg(value_name = "IDENTITY")]
         who: String,
-        /// Why; put on record
-        #[arg(long)]
+        /// Reason to write to the audit trail, such as an incident number
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
-    /// Let somebody in again
+    /// Unblock an identity
     Remove {
-        /// As it was given
+        /// The identity, as `kmsctl blocks list` shows it
+        #[arg(value_name = "IDENTITY")]
         who: String,
     },
-    /// List whom this region has blocked
+    /// List the identities that this region blocks
     List,
 }
 
 const COLUMNS: &[Column] = &[
-    ("WHO", "/Who"),
+    ("IDENTITY", "/Who"),
     ("SINCE", "/Since"),
-    ("BY", "/Operator"),
+    ("OPERATOR", "/Operator"),
     ("REASON", "/Reason"),
 ];
 
@@ -57,14 +65,14 @@ impl BlocksCommand {
                     ));
                 }
                 output::print(session.format(), &message::of(&answer), || {
-                    format!("{who} is blocked in this region, and in no other")
+                    format!("{who} is blocked in this region only")
                 })
             }
             Self::Remove { who } => {
                 let request = UnblockIdentityRequest { who: who.clone() };
                 let send = async |channel, request| AdminClient::new(channel).unblock_identity(request).await;
                 connection.call(Repeat::Safe, request, send).await?;
-                output::done(session.format(), &format!("{who} is not blocked any more"))
+                output::done(session.format(), &format!("{who} is no longer blocked"))
             }
             Self::List => {
                 let send = async |channel, request| AdminClient::new(channel).list_blocks(request).await;

@@ -9,9 +9,11 @@ use crate::output;
 
 /// Arguments of `kmsctl completions`.
 #[derive(Args, Debug)]
-#[command(after_help = "For bash: source <(kmsctl completions bash)")]
+#[command(after_help = "\
+Example:
+  source <(kmsctl completions bash)")]
 pub(crate) struct Completions {
-    /// The shell
+    /// Shell to generate the script for
     shell: Shell,
 }
 

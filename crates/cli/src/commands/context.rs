@@ -14,11 +14,12 @@ use crate::session::Session;
 /// Commands on contexts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// List the contexts of the configuration
+    /// List the contexts in the configuration file
     List,
-    /// Make a context the default one, in the configuration file
+    /// Set the default context in the configuration file
     Use {
-        /// The context's name
+        /// Context name, as `kmsctl context list` shows it
+        #[arg(value_name = "CONTEXT")]
         name: String,
     },
 }
@@ -31,7 +32,7 @@ impl ContextCommand {
             Self::Use { name } => {
                 session.config().context(Some(name))?;
                 set_default(session.config_path(), name)?;
-                output::done(session.format(), &format!("{name} is the default context now"))
+                output::done(session.format(), &format!("the default context is now {name}"))
             }
         }
     }
@@ -55,7 +56,7 @@ fn list(session: &Session) -> Result<(), Failure> {
     output::print(session.format(), &json!({ "Contexts": contexts }), || {
         let columns = [
             ("CONTEXT", "/Name"),
-            ("USED", "/Used"),
+            ("CURRENT", "/Used"),
             ("ENDPOINTS", "/Endpoints"),
             ("ADMIN ENDPOINTS", "/AdminEndpoints"),
         ];
@@ -72,7 +73,7 @@ fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
         Config::parse(&changed).is_ok_and(|config| config.default_context.as_deref() == Some(name));
     if !understood {
         let message = format!(
-            "cannot change {} without damaging it: edit default_context by hand",
+            "cannot update {} safely: edit default_context manually",
             path.display()
         );
         return Err(Failure::Usage(message));

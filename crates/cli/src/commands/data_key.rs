@@ -19,34 +19,35 @@ use crate::{json, parse};
 /// Arguments of `kmsctl data-key`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Without --plaintext-out the data key is made encrypted only, for later use with `kmsctl decrypt`.
+Without --plaintext-out, only the encrypted data key is returned. `kmsctl decrypt` recovers the plaintext.
 
+Example:
   kmsctl data-key alias/backup --ciphertext-out key.kms --plaintext-out key.bin")]
 pub(crate) struct DataKey {
-    /// Key id, key ARN, alias name or alias ARN of a symmetric key
+    /// Symmetric key that encrypts the data key: key ID, key ARN, alias name or alias ARN
     key: String,
-    /// AES_256 or AES_128 [default: AES_256]
+    /// Type of the data key: AES_256 or AES_128 [default: AES_256]
     #[arg(long, conflicts_with = "bytes")]
     spec: Option<String>,
-    /// Length of the data key instead of a spec, 1 to 1024
+    /// Length of the data key in bytes, 1 to 1024, instead of --spec
     #[arg(long)]
     bytes: Option<i32>,
-    /// Where the data key goes, with mode 0600; - is standard output
+    /// Write the plaintext data key to this file (binary, mode 0600), or as base64 to standard output with -
     #[arg(long, value_name = "FILE")]
     plaintext_out: Option<PathBuf>,
-    /// Where the encrypted data key goes [default: shown in the answer]
+    /// Write the encrypted data key to this file [default: print it in the response]
     #[arg(long, value_name = "FILE")]
     ciphertext_out: Option<PathBuf>,
-    /// Write both as they are instead of base64 (the data key in a file is always as it is)
+    /// Write binary instead of base64 (a plaintext data key in a file is always binary)
     #[arg(long)]
     raw: bool,
-    /// Encryption context; may be repeated
+    /// Encryption context pair; may be repeated
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::pair)]
     encryption_context: Vec<(String, String)>,
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and make nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

@@ -21,39 +21,40 @@ use crate::{json, parse};
 /// Arguments of `kmsctl data-key-pair`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Without --private-key-out the private key is made encrypted only, for later use with `kmsctl decrypt`, which
-gives its DER.
+Without --private-key-out, the private key is returned only in encrypted form. `kmsctl decrypt` recovers
+it as DER.
 
-  kmsctl data-key-pair alias/backup --spec ECC_NIST_P256 --ciphertext-out key.kms --public-key-out public.pem")]
+Example:
+  kmsctl data-key-pair alias/backup --spec ECC_NIST_P256 --ciphertext-out key.kms --public-key-out key.pem")]
 pub(crate) struct DataKeyPair {
-    /// Key id, key ARN, alias name or alias ARN of a symmetric key
+    /// Symmetric key that encrypts the private key: key ID, key ARN, alias name or alias ARN
     key: String,
-    /// RSA_2048, RSA_3072, RSA_4096, ECC_NIST_P256, ECC_NIST_P384, ECC_NIST_P521, ECC_SECG_P256K1,
-    /// ECC_NIST_EDWARDS25519, ML_KEM_512, ML_KEM_768 or ML_KEM_1024
+    /// Type of the key pair: RSA_2048, RSA_3072, RSA_4096, ECC_NIST_P256, ECC_NIST_P384, ECC_NIST_P521,
+    /// ECC_SECG_P256K1, ECC_NIST_EDWARDS25519, ML_KEM_512, ML_KEM_768 or ML_KEM_1024
     #[arg(long)]
     spec: String,
-    /// Where the private key goes (PKCS #8), with mode 0600; - is standard output
+    /// Write the plaintext private key (PKCS #8) to this file (mode 0600); - is standard output
     #[arg(long, value_name = "FILE")]
     private_key_out: Option<PathBuf>,
-    /// Where the encrypted private key goes [default: shown in the answer]
+    /// Write the encrypted private key to this file [default: print it in the response]
     #[arg(long, value_name = "FILE")]
     ciphertext_out: Option<PathBuf>,
-    /// Where the public key goes (SubjectPublicKeyInfo) [default: shown in the answer]
+    /// Write the public key (SubjectPublicKeyInfo) to this file [default: print it in the response]
     #[arg(long, value_name = "FILE")]
     public_key_out: Option<PathBuf>,
-    /// Write both keys as DER instead of PEM
+    /// Write the private and public keys as DER instead of PEM
     #[arg(long)]
     der: bool,
-    /// Write the encrypted private key as it is instead of base64
+    /// Write the encrypted private key as binary instead of base64
     #[arg(long)]
     raw: bool,
-    /// Encryption context; may be repeated
+    /// Encryption context pair; may be repeated
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::pair)]
     encryption_context: Vec<(String, String)>,
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and make nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

@@ -15,20 +15,21 @@ use crate::{answer, input};
 /// Arguments of `kmsctl decapsulate`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-An encapsulation that is not of this key, or was changed, gives another secret and no error (FIPS 203): only what
-is done with the secret shows it.
+If the encapsulation was modified or belongs to another key, the result is a different secret and not an
+error (FIPS 203). The mismatch shows only when the secret is used.
 
+Example:
   kmsctl decapsulate alias/channel --in secret.enc --out secret.bin")]
 pub(crate) struct Decapsulate {
-    /// Key id, key ARN, alias name or alias ARN
+    /// Key ID, key ARN, alias name or alias ARN
     key: String,
-    /// Encapsulated shared secret, base64 or (with --raw) as it is; - is standard input
+    /// File with the encapsulated shared secret, as base64; - is standard input
     #[arg(long = "in", default_value = "-", value_name = "FILE")]
     input: PathBuf,
-    /// Where the shared secret goes, as it is and with mode 0600; - is standard output, as base64
+    /// Write the shared secret to this file (binary, mode 0600), or as base64 to standard output with -
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     out: Option<PathBuf>,
-    /// Read the encapsulation, and write the shared secret to standard output, as they are instead of base64
+    /// Use binary instead of base64 for the input, and for a secret on standard output
     #[arg(long)]
     raw: bool,
     /// Encapsulation algorithm
@@ -37,7 +38,7 @@ pub(crate) struct Decapsulate {
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and decapsulate nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

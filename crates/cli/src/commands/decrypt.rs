@@ -17,36 +17,37 @@ use crate::{input, json, output, parse};
 /// Arguments of `kmsctl decrypt`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The plaintext is written as it is, to standard output or to a file with mode 0600. With --output json and
-without --out it is the member Plaintext of the answer, as base64.
+The plaintext is written unchanged. With --output json and without --out, it is printed as base64 in the
+Plaintext member of the response.
 
+Examples:
   kmsctl decrypt --in secret.kms -e tenant=7
   kmsctl decrypt --in secret.kms --key alias/rsa --algorithm RSAES_OAEP_SHA_256")]
 pub(crate) struct Decrypt {
-    /// Ciphertext, base64 or (with --raw) as it is; - is standard input
+    /// File with the ciphertext, as base64; - is standard input
     #[arg(long = "in", default_value = "-", value_name = "FILE")]
     input: PathBuf,
-    /// Where the plaintext goes [default: standard output]
+    /// Write the plaintext to this file (mode 0600) [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Read the ciphertext as it is instead of base64
+    /// Read the ciphertext as binary instead of base64
     #[arg(long)]
     raw: bool,
-    /// Insist on this key (key id, key ARN, alias name or alias ARN). An RSA key must be named: its ciphertexts do
-    /// not tell it
+    /// Decrypt only with this key (key ID, key ARN, alias name or alias ARN). Required for RSA keys, whose
+    /// ciphertexts do not identify the key
     #[arg(long)]
     key: Option<String>,
-    /// Encryption context; may be repeated
+    /// Encryption context pair that was used to encrypt; may be repeated
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::pair)]
     encryption_context: Vec<(String, String)>,
-    /// The algorithm that encrypted: SYMMETRIC_DEFAULT, RSAES_OAEP_SHA_1 or RSAES_OAEP_SHA_256
+    /// Algorithm that was used to encrypt: SYMMETRIC_DEFAULT, RSAES_OAEP_SHA_1 or RSAES_OAEP_SHA_256
     /// [default: SYMMETRIC_DEFAULT]
     #[arg(long)]
     algorithm: Option<String>,
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and decrypt nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

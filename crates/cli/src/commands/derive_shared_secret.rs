@@ -15,19 +15,20 @@ use crate::{answer, key_file};
 /// Arguments of `kmsctl derive-shared-secret`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The shared secret is no key yet: derive keys from it (HKDF, for one).
+Do not use the shared secret directly as a key. Derive keys from it, for example with HKDF.
 
+Example:
   kmsctl derive-shared-secret alias/agreement --public-key theirs.pem --out secret.bin")]
 pub(crate) struct DeriveSharedSecret {
-    /// Key id, key ARN, alias name or alias ARN
+    /// Key ID, key ARN, alias name or alias ARN
     key: String,
-    /// The other party's public key on the key's curve, PEM or DER; - is standard input
+    /// File with the other party's public key on the same curve, as PEM or DER; - is standard input
     #[arg(long, value_name = "FILE")]
     public_key: PathBuf,
-    /// Where the shared secret goes, as it is and with mode 0600; - is standard output, as base64
+    /// Write the shared secret to this file (binary, mode 0600), or as base64 to standard output with -
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     out: Option<PathBuf>,
-    /// Write the shared secret to standard output as it is instead of base64
+    /// Write binary instead of base64 to standard output
     #[arg(long)]
     raw: bool,
     /// Key agreement algorithm
@@ -36,7 +37,7 @@ pub(crate) struct DeriveSharedSecret {
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and derive nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

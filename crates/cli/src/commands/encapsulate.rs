@@ -18,19 +18,20 @@ use crate::session::Session;
 /// Arguments of `kmsctl encapsulate`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Whoever may decapsulate with the key gets the same secret from the encapsulation.
+A caller with permission to decapsulate with the key can recover the same secret from the encapsulation.
 
+Example:
   kmsctl encapsulate alias/channel --shared-secret-out secret.bin --ciphertext-out secret.enc")]
 pub(crate) struct Encapsulate {
-    /// Key id, key ARN, alias name or alias ARN
+    /// Key ID, key ARN, alias name or alias ARN
     key: String,
-    /// Where the shared secret goes, as it is and with mode 0600; - is standard output, as base64
+    /// Write the shared secret to this file (binary, mode 0600), or as base64 to standard output with -
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     shared_secret_out: Option<PathBuf>,
-    /// Where the encapsulation goes [default: shown in the answer]
+    /// Write the encapsulation to this file [default: print it in the response]
     #[arg(long, value_name = "FILE")]
     ciphertext_out: Option<PathBuf>,
-    /// Write both as they are instead of base64 (the shared secret in a file is always as it is)
+    /// Write binary instead of base64 (a shared secret in a file is always binary)
     #[arg(long)]
     raw: bool,
     /// Encapsulation algorithm
@@ -39,7 +40,7 @@ pub(crate) struct Encapsulate {
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and make nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

@@ -15,33 +15,34 @@ use crate::{answer, input, parse};
 /// Arguments of `kmsctl encrypt`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The ciphertext is written as base64, or as it is with --raw. With --output json and without --out it is the
-member CiphertextBlob of the answer.
+With --output json and without --out, the ciphertext is the CiphertextBlob member of the response.
+For larger data, use `kmsctl data-key`.
 
+Example:
   echo -n secret | kmsctl encrypt alias/orders -e tenant=7 --out secret.kms")]
 pub(crate) struct Encrypt {
-    /// Key id, key ARN, alias name or alias ARN
+    /// Key ID, key ARN, alias name or alias ARN
     key: String,
-    /// Plaintext, 1 to 4,096 bytes; - is standard input
+    /// File with the plaintext, 1 to 4,096 bytes; - is standard input
     #[arg(long = "in", default_value = "-", value_name = "FILE")]
     input: PathBuf,
-    /// Where the ciphertext goes [default: standard output]
+    /// Write the ciphertext to this file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Write the ciphertext as it is instead of base64
+    /// Write the ciphertext as binary instead of base64
     #[arg(long)]
     raw: bool,
-    /// Encryption context; may be repeated. Decrypting needs the same. Not with an RSA key
+    /// Encryption context pair, also required to decrypt; may be repeated. Symmetric keys only
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::pair)]
     encryption_context: Vec<(String, String)>,
     /// SYMMETRIC_DEFAULT, or RSAES_OAEP_SHA_1 or RSAES_OAEP_SHA_256 for an RSA key, whose size limits the
-    /// plaintext [default: SYMMETRIC_DEFAULT]
+    /// plaintext length [default: SYMMETRIC_DEFAULT]
     #[arg(long)]
     algorithm: Option<String>,
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and encrypt nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

@@ -17,37 +17,38 @@ use crate::{json, output, parse};
 /// Commands on grants.
 #[derive(Debug, Subcommand)]
 pub(crate) enum GrantsCommand {
-    /// Let a user, role or account use a key, from now on
+    /// Allow a user, role or account to use a key
     Create(Create),
     /// List the grants on a key
     List {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
-        /// Only those for this ARN
+        /// List only the grants to this principal
         #[arg(long, value_name = "ARN")]
         grantee: Option<String>,
         #[command(flatten)]
         page: Page,
     },
-    /// List the grants that somebody of the account may end
+    /// List the grants that a principal can retire
     Retirable {
-        /// ARN of the user or role
+        /// ARN of the retiring principal, a user or role of your account
+        #[arg(value_name = "PRINCIPAL_ARN")]
         principal: String,
         #[command(flatten)]
         page: Page,
     },
-    /// End a grant, as whoever administers the key
+    /// Delete a grant as the key's administrator
     Revoke {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
-        /// Its id
+        /// Grant ID, as `kmsctl grants list` shows it
         grant_id: String,
     },
-    /// End a grant, as whoever it is for
+    /// Delete a grant as its grantee or retiring principal
     Retire {
         /// Key ARN
         key: String,
-        /// Its id
+        /// Grant ID, as `kmsctl grants list` shows it
         grant_id: String,
     },
 }
@@ -55,26 +56,27 @@ pub(crate) enum GrantsCommand {
 /// Arguments of `kmsctl grants create`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-  kmsctl grants create KEY --to arn:aws:iam::111122223333:user/backup --operation Decrypt --operation DescribeKey")]
+Example:
+  kmsctl grants create KEY --to arn:aws:iam::111122223333:user/backup --operation Decrypt")]
 pub(crate) struct Create {
-    /// Key id or key ARN
+    /// Key ID or key ARN
     key: String,
-    /// ARN of the user, role or account that is to use the key
+    /// Grantee: ARN of the user, role or account that may use the key
     #[arg(long, value_name = "ARN")]
     to: String,
-    /// What it may do, such as Encrypt or Decrypt; may be repeated
+    /// Operation to allow, such as Encrypt or Decrypt; may be repeated
     #[arg(long = "operation", value_name = "OPERATION", required = true)]
     operations: Vec<String>,
-    /// ARN of somebody who may end the grant
+    /// ARN of a principal that may retire the grant
     #[arg(long, value_name = "ARN")]
     retiring: Option<String>,
-    /// With a name, the same grant is made once, however often it is asked for
+    /// Grant name; repeating the command with the same name and parameters creates no duplicate
     #[arg(long)]
     name: Option<String>,
-    /// Only with exactly this encryption context; may be repeated
+    /// Allow only requests whose encryption context is exactly these pairs; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::pair, conflicts_with = "context_subset")]
     context_equals: Vec<(String, String)>,
-    /// Only with this in the encryption context; may be repeated
+    /// Allow only requests whose encryption context includes these pairs; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::pair)]
     context_subset: Vec<(String, String)>,
 }

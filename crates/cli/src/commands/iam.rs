@@ -16,20 +16,23 @@ use crate::session::Session;
 /// Arguments of `kmsctl iam`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
+The response is always printed as JSON. docs/reference/iam.md lists the supported operations.
+
+Examples:
   kmsctl iam CreateUser UserName=app
   kmsctl iam PutUserPolicy UserName=app PolicyName=decrypts PolicyDocument=@policy.json
   kmsctl iam TagUser UserName=app Tags.member.1.Key=team Tags.member.1.Value=payroll
   kmsctl iam ListUsers")]
 pub(crate) struct Iam {
-    /// An operation of AWS IAM, such as CreateUser
+    /// Name of an AWS IAM operation, such as CreateUser
     operation: String,
-    /// Its parameters; a value that begins with @ is read from that file
+    /// Parameters, named as in the AWS IAM API reference; NAME=@FILE reads the value from a file
     #[arg(value_name = "NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
 }
 
 fn parameter(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("a parameter is NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = match value.strip_prefix('@') {
         Some(file) => kms_text::read(file).map_err(|error| format!("{file}: {error}"))?,
         None => value.to_owned(),

@@ -22,42 +22,41 @@ use crate::{input, json, output, parse};
 /// Commands on imported key material.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A 32-byte AES key, wrapped with OpenSSL:
-
-  kmsctl keys create --origin EXTERNAL --description 'made elsewhere'
+Example: import a 32-byte AES key from key.bin, wrapped with OpenSSL:
+  kmsctl keys create --origin EXTERNAL --description 'imported key'
   kmsctl import parameters KEY --wrapping-algorithm RSAES_OAEP_SHA_256 --wrapping-key-spec RSA_4096 \\
     --public-key-out wrap.pem --token-out token
-  openssl pkeyutl -encrypt -pubin -inkey wrap.pem -pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256 \\
-    -pkeyopt rsa_mgf1_md:sha256 -in key.bin -out key.wrapped
+  openssl pkeyutl -encrypt -pubin -inkey wrap.pem -pkeyopt rsa_padding_mode:oaep \\
+    -pkeyopt rsa_oaep_md:sha256 -pkeyopt rsa_mgf1_md:sha256 -in key.bin -out key.wrapped
   kmsctl import material KEY --token token --encrypted-material key.wrapped --raw --no-expiry")]
 pub(crate) enum ImportCommand {
-    /// Get a public key to wrap key material with, and the token that belongs to it; both are good for 24 hours
+    /// Get a wrapping public key and an import token; both are valid for 24 hours
     Parameters(ImportParameters),
-    /// Import wrapped key material, or import it again
+    /// Import or reimport wrapped key material
     Material(Box<ImportMaterial>),
-    /// Delete imported key material: the key is unusable until the same material is imported again
+    /// Delete imported key material; the key is unusable until that material is reimported
     Delete(DeleteMaterial),
 }
 
 /// Arguments of `kmsctl import parameters`.
 #[derive(Args, Debug)]
 pub(crate) struct ImportParameters {
-    /// Key id or key ARN
+    /// Key ID or key ARN
     key: String,
-    /// RSAES_OAEP_SHA_1, RSAES_OAEP_SHA_256, RSA_AES_KEY_WRAP_SHA_1 or RSA_AES_KEY_WRAP_SHA_256 (RSA keys need one
-    /// of the last two)
+    /// RSAES_OAEP_SHA_1, RSAES_OAEP_SHA_256, RSA_AES_KEY_WRAP_SHA_1 or RSA_AES_KEY_WRAP_SHA_256; importing an
+    /// RSA key requires one of the last two
     #[arg(long, value_name = "ALGORITHM")]
     wrapping_algorithm: String,
-    /// RSA_2048, RSA_3072 or RSA_4096
+    /// Type of the wrapping key: RSA_2048, RSA_3072 or RSA_4096
     #[arg(long, value_name = "SPEC")]
     wrapping_key_spec: String,
-    /// Where the public key goes (SubjectPublicKeyInfo) [default: shown in the answer]
+    /// Write the public key (SubjectPublicKeyInfo) to this file [default: print it in the response]
     #[arg(long, value_name = "FILE")]
     public_key_out: Option<PathBuf>,
     /// Write the public key as DER instead of PEM
     #[arg(long)]
     der: bool,
-    /// Where the import token goes, as base64 [default: shown in the answer]
+    /// Write the import token to this file, as base64 [default: print it in the response]
     #[arg(long, value_name = "FILE")]
     token_out: Option<PathBuf>,
 }
@@ -66,30 +65,31 @@ pub(crate) struct ImportParameters {
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("expiration").required(true))]
 pub(crate) struct ImportMaterial {
-    /// Key id or key ARN
+    /// Key ID or key ARN
     key: String,
-    /// Import token, as `kmsctl import parameters` wrote it; good for one import
+    /// File with the import token from `kmsctl import parameters`; a token is valid for one import
     #[arg(long, value_name = "FILE")]
     token: PathBuf,
-    /// Key material, wrapped with the public key of the token: base64 or (with --raw) as it is; - is standard input
+    /// File with the key material, wrapped with the token's public key, as base64; - is standard input
     #[arg(long, value_name = "FILE")]
     encrypted_material: PathBuf,
-    /// Read the encrypted material as it is, which is how OpenSSL writes it, instead of base64
+    /// Read the wrapped material as binary, as OpenSSL writes it, instead of base64
     #[arg(long)]
     raw: bool,
-    /// When the material expires and is deleted, such as 2027-01-31T00:00:00Z; at most 365 days ahead
+    /// Time at which the material expires and is deleted, such as 2027-01-31T00:00:00Z; at most 365 days from
+    /// now
     #[arg(long, group = "expiration", value_name = "TIME", value_parser = parse::time)]
     expires_at: Option<Timestamp>,
-    /// The material does not expire
+    /// Import the material without an expiry time
     #[arg(long, group = "expiration")]
     no_expiry: bool,
-    /// Whether the key had this material before; symmetric keys only [default: NEW while nothing was ever imported]
+    /// Whether the material is new or reimported; symmetric keys only [default: NEW for the first import]
     #[arg(long = "type", value_enum, ignore_case = true, value_name = "TYPE")]
     import_type: Option<ImportType>,
     /// Description of the material; symmetric keys only
-    #[arg(long)]
+    #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// Insist that it is this material again, as `kmsctl rotation list --all-materials` shows it
+    /// Fail unless the reimported material has this ID, as `kmsctl rotation list --all-materials` shows it
     #[arg(long, value_name = "ID")]
     material_id: Option<String>,
 }
@@ -97,9 +97,9 @@ pub(crate) struct ImportMaterial {
 /// Arguments of `kmsctl import delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteMaterial {
-    /// Key id or key ARN
+    /// Key ID or key ARN
     key: String,
-    /// The material, as `kmsctl rotation list --all-materials` shows it [default: the current one]
+    /// ID of the material, as `kmsctl rotation list --all-materials` shows it [default: the current material]
     #[arg(long, value_name = "ID")]
     material_id: Option<String>,
     /// Do not ask for confirmation
@@ -111,10 +111,10 @@ pub(crate) struct DeleteMaterial {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 #[value(rename_all = "UPPER")]
 pub(crate) enum ImportType {
-    /// Material that the key never had: its first, or one that `kmsctl rotation rotate-now` is to make current
+    /// The key's first material, or material that `kmsctl rotation rotate-now` will make current
     #[value(alias = "NEW_KEY_MATERIAL")]
     New,
-    /// Material that the key had before
+    /// Material that was imported into this key before
     #[value(alias = "EXISTING_KEY_MATERIAL")]
     Existing,
 }
@@ -219,8 +219,8 @@ async fn delete(session: &Session, arguments: &DeleteMaterial) -> Result<(), Fai
         None => "the current key material".to_owned(),
     };
     let question = format!(
-        "This deletes {what} of {key} in this region. What was encrypted with it cannot be decrypted until the same \
-         bytes are imported again, and the service has no copy of them."
+        "This deletes {what} of {key} in this region. Data encrypted with it cannot be decrypted until \
+         you reimport the same material. The service keeps no copy."
     );
     confirm(&question, *yes)?;
     let request = DeleteImportedKeyMaterialRequest {

@@ -18,7 +18,7 @@ const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
 
 const REPLICAS: &[Column] = &[
     ("LINKED IN", "/Region"),
-    ("ALIASES THAT OTHER KEYS HAVE THERE", "/AliasesTaken"),
+    ("ALIASES IN USE BY OTHER KEYS", "/AliasesTaken"),
 ];
 
 /// Links every copy of a key, each through the context that is named like its region. The primary is last: it then tells all.
@@ -28,14 +28,15 @@ pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
     let regions: Vec<&str> = primary.peers.iter().map(|peer| peer.region.as_str()).collect();
     if primary.role != "PRIMARY" {
         return Err(Failure::Usage(format!(
-            "this is a replica: ask the region of its primary, {}",
+            "{key} is a replica in this region: run the command in the region of its primary, {}",
             regions.join(", ")
         )));
     }
     let replicas = regions.iter().map(|region| session.admin_of(region, TIMEOUT));
     let replicas: Vec<Connection> = replicas.collect::<Result<_, _>>()?;
     let question = format!(
-        "The replicas ({}) lose their own policies and tags, and get those of the primary, its aliases and its enabled state.",
+        "The replicas in {} will lose their own policies and tags. They will follow the primary's policy, \
+         tags, aliases and enabled state.",
         regions.join(", ")
     );
     confirm(&question, yes)?;
@@ -49,7 +50,9 @@ pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
             let copy = copy_in(connection, &primary.key_id).await?;
             match copy.link.as_deref() {
                 Some("LINKED") if copy.shared_revision >= told => Ok(copy),
-                _ => Err(Failure::NotYet("it does not follow yet".to_owned())),
+                _ => Err(Failure::NotYet(
+                    "it has not received the primary's settings yet".to_owned(),
+                )),
             }
         };
         let copy = until(&format!("the replica in {region}"), FOLLOWS_WITHIN, follows).await?;
@@ -67,7 +70,7 @@ pub(super) async fn unlink(session: &Session, key: &str) -> Result<(), Failure> 
     set(&here, &copy, true).await?;
     output::print(session.format(), &json!({ "Unlinked": copy.arn }), || {
         format!(
-            "{} keeps what it has, and is changed by itself from now on",
+            "{} is unlinked: it keeps its current settings and is managed independently",
             copy.arn
         )
     })
@@ -80,7 +83,7 @@ async fn copy_in(region: &Connection, key: &str) -> Result<KeyReplication, Failu
     };
     let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
     let copy = region.call(Repeat::Reads, request, send).await?.keys.pop();
-    copy.ok_or_else(|| Failure::Usage(format!("{key} is no multi-Region key of this region")))
+    copy.ok_or_else(|| Failure::Usage(format!("{key} is not a multi-Region key in this region")))
 }
 
 async fn set(region: &Connection, copy: &KeyReplication, unlink: bool) -> Result<(), Failure> {

@@ -15,21 +15,21 @@ use crate::{answer, input, json, output};
 /// Commands on MACs.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MacCommand {
-    /// Make the MAC of a message
+    /// Generate the MAC of a message
     Generate(GenerateMac),
-    /// Check the MAC of a message
+    /// Verify the MAC of a message
     Verify(VerifyMac),
 }
 
 /// What both commands take.
 #[derive(Args, Debug)]
 struct Authenticated {
-    /// Key id, key ARN, alias name or alias ARN
+    /// Key ID, key ARN, alias name or alias ARN
     key: String,
-    /// HMAC_SHA_224, HMAC_SHA_256, HMAC_SHA_384 or HMAC_SHA_512
+    /// MAC algorithm: HMAC_SHA_224, HMAC_SHA_256, HMAC_SHA_384 or HMAC_SHA_512
     #[arg(long)]
     algorithm: String,
-    /// Message, 1 to 4,096 bytes as they are; - is standard input
+    /// File with the message, 1 to 4,096 bytes; - is standard input
     #[arg(long = "in", default_value = "-", value_name = "FILE")]
     input: PathBuf,
     /// Grant token; may be repeated
@@ -40,20 +40,20 @@ struct Authenticated {
 /// Arguments of `kmsctl mac generate`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The MAC is written as base64, or as it is with --raw. With --output json and without --out it is the member Mac
-of the answer.
+With --output json and without --out, the MAC is the Mac member of the response.
 
+Example:
   kmsctl mac generate alias/cookies --algorithm HMAC_SHA_256 --in cookie --out cookie.mac")]
 pub(crate) struct GenerateMac {
     #[command(flatten)]
     authenticated: Authenticated,
-    /// Where the MAC goes [default: standard output]
+    /// Write the MAC to this file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Write the MAC as it is instead of base64
+    /// Write the MAC as binary instead of base64
     #[arg(long)]
     raw: bool,
-    /// Check everything and make nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }
@@ -61,20 +61,21 @@ pub(crate) struct GenerateMac {
 /// Arguments of `kmsctl mac verify`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Ends with 0 if the MAC is valid, and with 8 if it is not. Every other exit code says nothing about it, nor
-does a dry run.
+Exits with status 0 if the MAC is valid and 8 if it is not. With any other status, or with --dry-run, the
+MAC was not verified.
 
+Example:
   kmsctl mac verify alias/cookies --algorithm HMAC_SHA_256 --in cookie --mac cookie.mac")]
 pub(crate) struct VerifyMac {
     #[command(flatten)]
     authenticated: Authenticated,
-    /// MAC, base64 or (with --raw) as it is; - is standard input
+    /// File with the MAC, as base64; - is standard input
     #[arg(long, value_name = "FILE")]
     mac: PathBuf,
-    /// Read the MAC as it is instead of base64
+    /// Read the MAC as binary instead of base64
     #[arg(long)]
     raw: bool,
-    /// Check everything but the MAC
+    /// Only check permissions and parameters; do not verify the MAC
     #[arg(long)]
     dry_run: bool,
 }

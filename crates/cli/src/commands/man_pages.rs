@@ -10,14 +10,17 @@ use crate::failure::Failure;
 /// Arguments of `kmsctl man-pages`.
 #[derive(Args, Debug)]
 pub(crate) struct ManPages {
-    /// An existing folder, such as /usr/local/share/man/man1
+    /// Existing directory for the pages, such as /usr/local/share/man/man1
+    #[arg(value_name = "DIRECTORY")]
     folder: PathBuf,
 }
 
 impl ManPages {
     /// Writes them.
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        clap_mangen::generate_to(Arguments::command(), &self.folder)
-            .map_err(Failure::local("no manual pages"))
+        clap_mangen::generate_to(Arguments::command(), &self.folder).map_err(Failure::local(format!(
+            "cannot write manual pages to {}",
+            self.folder.display()
+        )))
     }
 }

@@ -24,34 +24,34 @@ use crate::{json, output};
 pub(crate) enum PolicyCommand {
     /// Print a key's policy
     Get {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
     },
     /// Replace a key's policy
     Put {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
-        /// File with the policy
+        /// File with the new key policy (JSON)
         file: PathBuf,
-        /// Accept a policy that would lock the caller out of changing it
+        /// Accept a policy even if it prevents you from changing the policy again
         #[arg(long)]
         bypass_policy_lockout_safety_check: bool,
     },
-    /// List statements that can never match here, in a file or in all policies of the account
+    /// Find policy statements that can never match, in a file or in the whole account
     Check(check::Check),
-    /// Show whether a user or role could do something with a key, and what decides that
+    /// Show whether a user or role may perform actions on a key, and why
     Simulate(Simulate),
-    /// Operators: give a key the default policy again, when its own has shut everybody out
+    /// Restore the default policy of a key whose policy locks everyone out (operators only)
     Reset {
         /// Key ARN
         key: String,
-        /// Why; put on record
-        #[arg(long)]
+        /// Reason to write to the audit trail, such as an incident number
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
     /// List the names of a key's policies
     List {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
         #[command(flatten)]
         page: Page,
@@ -76,7 +76,7 @@ impl PolicyCommand {
                 };
                 let send = async |channel, request| KmsClient::new(channel).put_key_policy(request).await;
                 session.kms()?.call(Repeat::Safe, request, send).await?;
-                output::done(session.format(), &format!("{key} has the new policy"))
+                output::done(session.format(), &format!("updated the policy of {key}"))
             }
             Self::Check(check) => check.run(session).await,
             Self::Simulate(simulate) => simulate.run(session).await,
@@ -89,7 +89,7 @@ impl PolicyCommand {
                 session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
                 output::done(
                     session.format(),
-                    &format!("{key} has the default policy: its account decides"),
+                    &format!("{key} now has the default policy, which delegates access to its account"),
                 )
             }
             Self::List { key, page } => list(session, key, page).await,

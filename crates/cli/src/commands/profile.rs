@@ -14,19 +14,19 @@ use crate::session::Session;
 /// Commands on profiles.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProfileCommand {
-    /// Write a profile of the AWS configuration file for the region of the context: its name, endpoint and CA
+    /// Export the context's region, endpoint and CA as a profile for the AWS configuration file
     #[command(after_help = "Examples:
   kmsctl --context us-east-1 profile export --profile concord >> ~/.aws/config
   kmsctl --context us-east-1 profile export --profile concord --config-out ~/.aws/config
   kmsctl access-keys create 111122223333 app --credentials-out ~/.aws/credentials --profile concord")]
     Export {
-        /// The profile's name
+        /// Name of the profile
         #[arg(long, value_name = "NAME", default_value = "default")]
         profile: ProfileName,
-        /// The region's name [default: the context's name]
+        /// Region to put in the profile [default: the context's name]
         #[arg(long, value_name = "REGION")]
         region: Option<String>,
-        /// AWS configuration file to which the profile is added [default: standard output]
+        /// Add the profile to this AWS configuration file [default: standard output]
         #[arg(long, value_name = "FILE")]
         config_out: Option<PathBuf>,
     },
@@ -49,7 +49,7 @@ impl ProfileCommand {
         ProfilesFile::open(path, Kind::Configuration, profile.clone())?.add(&settings)?;
         output::done(
             session.format(),
-            &format!("{} has the profile now", path.display()),
+            &format!("added the profile to {}", path.display()),
         )
     }
 }
@@ -57,13 +57,14 @@ impl ProfileCommand {
 fn settings(name: &str, context: &Context, region: &str) -> Result<Vec<(&'static str, String)>, Failure> {
     let Some(endpoint) = &context.http_endpoint else {
         return Err(Failure::Usage(format!(
-            "context {name} does not say where AWS clients reach its region: set http_endpoint = \
+            "context {name} has no endpoint for AWS clients: set http_endpoint = \
              \"https://host:port\" in the configuration"
         )));
     };
     let mut settings = vec![("region", region.to_owned()), ("endpoint_url", endpoint.clone())];
     if let Some(ca) = &context.http_server_ca {
-        let ca = std::path::absolute(ca).map_err(Failure::local("the CA has no path"))?;
+        let ca =
+            std::path::absolute(ca).map_err(Failure::local("cannot resolve the path of http_server_ca"))?;
         settings.push(("ca_bundle", ca.display().to_string()));
     }
     Ok(settings)

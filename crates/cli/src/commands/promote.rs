@@ -12,13 +12,16 @@ use crate::session::Session;
 
 /// Arguments of `kmsctl promote`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Run it in the context of the present primary region. Encrypting and decrypting go on meanwhile."
-)]
+#[command(after_help = "\
+Run this in the region of the current primary. Encrypt and Decrypt keep working during the move.
+If the primary's region is down, use `kmsctl disaster failover` instead.
+
+Example:
+  kmsctl -c us-east-1 promote KEY eu-west-1 --wait")]
 pub(crate) struct Promote {
-    /// Key id or key ARN of a multi-Region primary key
+    /// Key ID or key ARN of a multi-Region primary key
     key: String,
-    /// The region of the replica that is to become primary
+    /// Region of the replica that becomes the primary
     region: String,
     #[command(flatten)]
     wait: Wait,
@@ -40,12 +43,12 @@ impl Promote {
         let other = OtherRegion {
             name: &self.region,
             key: &self.key,
-            until_then: "The move goes on by itself when it does; until then the key is Updating, its configuration cannot \
-                         be changed, and encrypting and decrypting go on",
+            until_then: "The move resumes automatically when the region is reachable. Until then the key is \
+                         Updating: Encrypt and Decrypt work, but its configuration cannot be changed",
         };
         self.wait.for_region(&other, session, waiting).await?;
         let sentence = match self.wait.is_wanted() {
-            true => format!("the primary of {} is in {} now", self.key, self.region),
+            true => format!("the primary of {} is now in {}", self.key, self.region),
             false => format!("the primary of {} is moving to {}", self.key, self.region),
         };
         output::done(session.format(), &sentence)

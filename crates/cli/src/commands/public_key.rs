@@ -15,15 +15,16 @@ use crate::session::Session;
 /// Arguments of `kmsctl public-key`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The key is a SubjectPublicKeyInfo (RFC 5280). With --output json and without --out it is the member PublicKey of
-the answer: its DER as base64, with the algorithms that the key is for.
+The format is SubjectPublicKeyInfo (RFC 5280). With --output json and without --out, the PublicKey member
+of the response holds the DER as base64, next to the algorithms that the key supports.
 
+Example:
   kmsctl public-key alias/release --out release.pem
   openssl dgst -sha256 -verify release.pem -signature release.sig release.tar")]
 pub(crate) struct PublicKey {
-    /// Key id, key ARN, alias name or alias ARN of an asymmetric key
+    /// Key ID, key ARN, alias name or alias ARN of an asymmetric key
     key: String,
-    /// Where the public key goes [default: standard output]
+    /// Write the public key to this file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Write the public key as DER instead of PEM

@@ -17,13 +17,13 @@ use crate::{json, output};
 /// Arguments of `kmsctl random`.
 #[derive(Args, Debug)]
 pub(crate) struct Random {
-    /// How many, 1 to 1024
+    /// Number of bytes, 1 to 1024
     #[arg(value_parser = clap::value_parser!(i32).range(1..=1024))]
     bytes: i32,
-    /// Write them as they are instead of base64
+    /// Write binary instead of base64
     #[arg(long)]
     raw: bool,
-    /// Write them to a file with mode 0600
+    /// Write the bytes to this file (mode 0600) [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

@@ -15,44 +15,46 @@ use crate::{answer, input, parse};
 /// Arguments of `kmsctl re-encrypt`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Ciphertexts are read and written as base64, or as they are with --raw. With --output json and without --out the
-new one is the member CiphertextBlob of the answer. The ciphertext of an RSA key needs --from and
---source-algorithm, because it does not tell them itself:
+The plaintext never leaves the service. With --output json and without --out, the new ciphertext is the
+CiphertextBlob member of the response. An RSA ciphertext does not identify its key or algorithm, so it
+needs --from and --source-algorithm.
 
+Examples:
+  kmsctl re-encrypt --in old.kms --to alias/new --out new.kms
   kmsctl re-encrypt --in old.kms --from alias/rsa --source-algorithm RSAES_OAEP_SHA_256 --to alias/new")]
 pub(crate) struct ReEncrypt {
-    /// The key to encrypt with (key id, key ARN, alias name or alias ARN)
+    /// Destination key: key ID, key ARN, alias name or alias ARN
     #[arg(long, value_name = "KEY")]
     to: String,
-    /// Insist that the ciphertext is of this key; an RSA key must be named
+    /// Decrypt only with this source key; required for RSA keys
     #[arg(long, value_name = "KEY")]
     from: Option<String>,
-    /// Ciphertext; - is standard input
+    /// File with the ciphertext, as base64; - is standard input
     #[arg(long = "in", default_value = "-", value_name = "FILE")]
     input: PathBuf,
-    /// Where the new ciphertext goes [default: standard output]
+    /// Write the new ciphertext to this file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Read and write ciphertexts as they are instead of base64
+    /// Read and write ciphertexts as binary instead of base64
     #[arg(long)]
     raw: bool,
-    /// Encryption context of the ciphertext; may be repeated
+    /// Encryption context pair of the existing ciphertext; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::pair)]
     source_encryption_context: Vec<(String, String)>,
-    /// Encryption context for the new ciphertext; may be repeated
+    /// Encryption context pair for the new ciphertext; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::pair)]
     destination_encryption_context: Vec<(String, String)>,
-    /// Algorithm of the ciphertext: SYMMETRIC_DEFAULT, RSAES_OAEP_SHA_1 or RSAES_OAEP_SHA_256
+    /// Algorithm of the existing ciphertext: SYMMETRIC_DEFAULT, RSAES_OAEP_SHA_1 or RSAES_OAEP_SHA_256
     /// [default: SYMMETRIC_DEFAULT]
     #[arg(long, value_name = "ALGORITHM")]
     source_algorithm: Option<String>,
-    /// Algorithm for the new ciphertext, of the same ones [default: SYMMETRIC_DEFAULT]
+    /// Algorithm for the new ciphertext, with the same choices [default: SYMMETRIC_DEFAULT]
     #[arg(long, value_name = "ALGORITHM")]
     destination_algorithm: Option<String>,
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and encrypt nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

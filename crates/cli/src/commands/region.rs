@@ -20,23 +20,34 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 /// Commands on a region.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegionCommand {
-    /// Show the region and each of its nodes
+    /// Show the state of the region and of each node
     Status,
-    /// Make a region out of fresh nodes, once in its life
+    /// Create a region from new, empty nodes; run this only once per region
+    #[command(after_help = "\
+To rebuild a region that has existed before, see docs/runbooks/lost-disks.md instead.
+
+Example:
+  kmsctl -c us-east-1 region bootstrap --member 1=kms-1:7103 --member 2=kms-2:7103 --member 3=kms-3:7103")]
     Bootstrap {
-        /// The first voters as ID=HOST:PORT of the raft listener, with ,STORE_ID to pin the disk; repeat for each
+        /// Initial voter: node ID and Raft address, optionally followed by ,STORE_ID to require a specific
+        /// disk; repeat for each node
         #[arg(long = "member", required = true, value_name = "ID=HOST:PORT", value_parser = parse::member)]
         members: Vec<NodeAddress>,
-        /// The region's name [default: the context's name]
+        /// Name of the region [default: the context's name]
         #[arg(long)]
         region: Option<String>,
     },
-    /// Trust another region: fetch its identity with its own context and pin it in this one
+    /// Trust another region by pinning its identity in this region
+    #[command(after_help = "\
+Keys and accounts replicate only between regions that have pinned each other.
+
+Example:
+  kmsctl -c us-east-1 region pair --with eu-west-1 --mutual")]
     Pair {
-        /// The context of the other region
+        /// Context of the other region, through which its identity is fetched
         #[arg(long, value_name = "CONTEXT")]
         with: String,
-        /// Pin this region in the other one too
+        /// Also pin this region's identity in the other region
         #[arg(long)]
         mutual: bool,
         /// Do not ask for confirmation
@@ -45,7 +56,7 @@ pub(crate) enum RegionCommand {
     },
     /// Stop trusting another region
     Unpair {
-        /// The region's name
+        /// Name of the paired region
         region: String,
         /// Do not ask for confirmation
         #[arg(long, short)]
@@ -53,45 +64,51 @@ pub(crate) enum RegionCommand {
     },
     /// Show this region's identity and its fingerprints
     Identity,
-    /// List the regions that this one is paired with, and whether they answer
+    /// List the paired regions and whether they are reachable
     Peers,
-    /// Add a node: a learner until it has caught up, then a voter
+    /// Add a node; it joins as a learner and becomes a voter when it has caught up
+    #[command(after_help = "\
+Example:
+  kmsctl region add-node 4=kms-4:7103")]
     AddNode {
-        /// ID=HOST:PORT of its raft listener, with ,STORE_ID to pin the disk
+        /// Node ID and Raft address, optionally followed by ,STORE_ID to require a specific disk
         #[arg(value_name = "ID=HOST:PORT", value_parser = parse::member)]
         node: NodeAddress,
     },
-    /// Tell the region where a member is that has moved: it must run there already
+    /// Change the Raft address of a node; the node must already be running at the new address
     SetAddress {
-        /// ID=HOST:PORT of its raft listener, as the other nodes reach it
+        /// Node ID and the new Raft address, as the other nodes reach it
         #[arg(value_name = "ID=HOST:PORT", value_parser = parse::member)]
         node: NodeAddress,
     },
-    /// Remove a node for good: neither its id nor its disk can come back
+    /// Permanently remove a node; its ID and its disk cannot be used again
     RemoveNode {
-        /// The node's id
+        /// ID of the node to remove
         node_id: u64,
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
-    /// Make another voter the leader
+    /// Transfer Raft leadership to another voter
     TransferLeader {
-        /// The voter's id [default: the one that has caught up furthest]
-        #[arg(long = "to", value_name = "NODE ID")]
+        /// ID of the new leader [default: the most up-to-date voter]
+        #[arg(long = "to", value_name = "NODE_ID")]
         target_node_id: Option<u64>,
     },
-    /// Let the region write what earlier versions do not read, once all nodes run a new one; it does so by itself after a day
+    /// Finish an upgrade by enabling the features of the new version
+    #[command(after_help = "\
+All nodes must be reachable and run the new version. This cannot be undone: earlier versions cannot read
+what the region writes afterwards. Without this command, the region raises the level after one day.")]
     RaiseFeatureLevel {
-        /// The new level [default: the newest that all nodes know]
+        /// Feature level to enable [default: the highest level that all nodes support]
         #[arg(long = "to", value_name = "LEVEL")]
         feature_level: Option<u32>,
     },
-    /// Let a region that was restored use its keys again, or show what it waits for
+    /// Let a fenced (restored or rolled-back) region use its keys again
     Unfence(super::recovery::unfence::Unfence),
-    /// Make a snapshot and purge the log behind it, on each node that runs (or on the one of --endpoint)
+    /// Take a snapshot and purge the Raft log on every running node, or only on --endpoint
     Snapshot,
-    /// List the keys that wrap key material at rest
+    /// List the wrapping keys, which encrypt key material at rest
     WrappingKeys,
 }
 

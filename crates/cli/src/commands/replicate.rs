@@ -16,23 +16,26 @@ use crate::{json, output, parse};
 /// Arguments of `kmsctl replicate`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Policy, description and tags are the replica's own; none are copied. With --wait the region's name must also be
-the name of a context, where the replica is looked at.")]
+The policy, description and tags are not copied from the primary. --wait queries the replica, so it needs
+a context with the same name as REGION.
+
+Example:
+  kmsctl -c us-east-1 replicate KEY eu-west-1 --wait")]
 pub(crate) struct Replicate {
-    /// Key id or key ARN of a multi-Region primary key
+    /// Key ID or key ARN of a multi-Region primary key
     key: String,
-    /// The paired region that is to get a replica
+    /// Paired region in which to create the replica
     region: String,
-    /// The replica's description
-    #[arg(long)]
+    /// Description of the replica
+    #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// File with the replica's key policy
+    /// File with the replica's key policy (JSON)
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
-    /// Accept a policy that would lock the caller out of changing it
+    /// Accept a policy even if it prevents you from changing the policy again
     #[arg(long)]
     bypass_policy_lockout_safety_check: bool,
-    /// Tag of the replica as KEY=VALUE; may be repeated
+    /// Tag to add to the replica; may be repeated
     #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = parse::tag)]
     tags: Vec<Tag>,
     #[command(flatten)]
@@ -70,8 +73,8 @@ impl Replicate {
         let other = OtherRegion {
             name: &self.region,
             key: &key_id,
-            until_then: "The replica is made when it does; until then the key has none there, and can be used and changed \
-                         here",
+            until_then: "The replica is created when the region is reachable. Until then the key can still \
+                         be used and changed in this region",
         };
         let what = format!("the replica in {}", self.region);
         let waiting = async {

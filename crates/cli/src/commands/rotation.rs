@@ -17,34 +17,34 @@ use crate::{json, output};
 /// Commands on rotation.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RotationCommand {
-    /// Turn automatic rotation on, or change its period
+    /// Enable automatic rotation, or change its period
     Enable {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
         /// Days between rotations, 90 to 2560 [default: 365]
         #[arg(long)]
         days: Option<i32>,
     },
-    /// Turn automatic rotation off
+    /// Disable automatic rotation
     Disable {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
     },
-    /// Show whether a key rotates and when next
+    /// Show whether automatic rotation is enabled, and the next rotation date
     Status {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
     },
-    /// Rotate now; old ciphertexts stay readable
+    /// Rotate the key material now; existing ciphertexts can still be decrypted
     RotateNow {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
     },
     /// List a key's rotations
     List {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
-        /// Show the first and the pending materials too
+        /// Also show the key's first material and any material that is pending rotation
         #[arg(long)]
         all_materials: bool,
         #[command(flatten)]
@@ -94,7 +94,7 @@ async fn enable(session: &Session, key: &str, days: Option<i32>) -> Result<(), F
     };
     let send = async |channel, request| KmsClient::new(channel).enable_key_rotation(request).await;
     session.kms()?.call(Repeat::Safe, request, send).await?;
-    output::done(session.format(), &format!("{key} rotates automatically"))
+    output::done(session.format(), &format!("enabled automatic rotation of {key}"))
 }
 
 async fn disable(session: &Session, key: &str) -> Result<(), Failure> {
@@ -103,10 +103,7 @@ async fn disable(session: &Session, key: &str) -> Result<(), Failure> {
     };
     let send = async |channel, request| KmsClient::new(channel).disable_key_rotation(request).await;
     session.kms()?.call(Repeat::Safe, request, send).await?;
-    output::done(
-        session.format(),
-        &format!("{key} does not rotate automatically any more"),
-    )
+    output::done(session.format(), &format!("disabled automatic rotation of {key}"))
 }
 
 async fn status(session: &Session, key: &str) -> Result<(), Failure> {

@@ -15,36 +15,37 @@ use crate::{answer, input};
 /// Arguments of `kmsctl sign`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The signature is written as base64, or as it is with --raw. With --output json and without --out it is the
-member Signature of the answer. What is longer than 4,096 bytes is signed by its digest; --raw is for OpenSSL,
-which verifies it with what `kmsctl public-key` writes:
+With --output json and without --out, the signature is the Signature member of the response. To sign more
+than 4,096 bytes, sign their digest. OpenSSL can verify a --raw signature with the key from
+`kmsctl public-key`.
 
+Example:
   openssl dgst -sha256 -binary release.tar |
     kmsctl sign alias/release --algorithm ECDSA_SHA_256 --message-type DIGEST --raw --out release.sig")]
 pub(crate) struct Sign {
-    /// Key id, key ARN, alias name or alias ARN
+    /// Key ID, key ARN, alias name or alias ARN
     key: String,
-    /// RSASSA_PSS_SHA_256, RSASSA_PKCS1_V1_5_SHA_256 or ECDSA_SHA_256 (or _384, _512), ED25519_SHA_512,
-    /// ED25519_PH_SHA_512 or ML_DSA_SHAKE_256
+    /// Signing algorithm: RSASSA_PSS_SHA_256, RSASSA_PKCS1_V1_5_SHA_256 or ECDSA_SHA_256 (each also with _384
+    /// or _512), ED25519_SHA_512, ED25519_PH_SHA_512 or ML_DSA_SHAKE_256
     #[arg(long)]
     algorithm: String,
-    /// What the input is: RAW, the message; DIGEST, its digest; or EXTERNAL_MU, its representative for ML-DSA
-    /// [default: RAW]
+    /// Type of the input: RAW (the message), DIGEST (its hash) or EXTERNAL_MU (its ML-DSA message
+    /// representative) [default: RAW]
     #[arg(long, value_name = "TYPE")]
     message_type: Option<String>,
-    /// Message or digest, 1 to 4,096 bytes as they are; - is standard input
+    /// File with the message or digest, 1 to 4,096 bytes; - is standard input
     #[arg(long = "in", default_value = "-", value_name = "FILE")]
     input: PathBuf,
-    /// Where the signature goes [default: standard output]
+    /// Write the signature to this file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Write the signature as it is instead of base64
+    /// Write the signature as binary instead of base64
     #[arg(long)]
     raw: bool,
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything and sign nothing
+    /// Only check permissions and parameters; do not run the operation
     #[arg(long)]
     dry_run: bool,
 }

@@ -13,24 +13,28 @@ use crate::{output, parse};
 const RESULTS: &[Column] = &[
     ("ACTION", "/EvalActionName"),
     ("DECISION", "/EvalDecision"),
-    ("WHY", "/DecidedBy"),
+    ("DECIDED BY", "/DecidedBy"),
 ];
 
 /// Arguments of `kmsctl policy simulate`.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  kmsctl policy simulate alias/orders Encrypt Decrypt --as arn:aws:iam::111122223333:user/app -e tenant=7")]
 pub(crate) struct Simulate {
-    /// Key id, key ARN or alias
+    /// Key ID, key ARN or alias
     key: String,
-    /// Such as Decrypt or kms:ScheduleKeyDeletion
-    #[arg(required = true)]
+    /// Actions to evaluate, such as Decrypt or kms:ScheduleKeyDeletion
+    #[arg(required = true, value_name = "ACTION")]
     actions: Vec<String>,
-    /// The ARN of a user or role of the account
+    /// ARN of the user or role to simulate; it must be in your account
     #[arg(long = "as", value_name = "ARN")]
     principal: String,
-    /// Encryption context; may be repeated
+    /// Encryption context pair; may be repeated
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::pair)]
     encryption_context: Vec<(String, String)>,
-    /// What conditions read, such as aws:SourceIp=10.0.0.7; may be repeated. Otherwise address and time are those of this call
+    /// Value of a condition key, such as aws:SourceIp=10.0.0.7; may be repeated [default: the address and
+    /// time of this request]
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::pair)]
     given: Vec<(String, String)>,
 }

@@ -3,6 +3,7 @@
 use clap::Subcommand;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{ListResourceTagsRequest, Tag, TagResourceRequest, UntagResourceRequest};
+use kms_text::count;
 
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -15,23 +16,23 @@ use crate::{json, output, parse};
 pub(crate) enum TagsCommand {
     /// Add tags to a key, or replace their values
     Add {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
-        /// Tags as KEY=VALUE
+        /// Tags to add, such as team=payroll
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse::tag)]
         tags: Vec<Tag>,
     },
     /// Remove tags from a key
     Remove {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
-        /// Tag keys
-        #[arg(required = true, value_name = "TAG KEY")]
+        /// Keys of the tags to remove
+        #[arg(required = true, value_name = "TAG_KEY")]
         tag_keys: Vec<String>,
     },
     /// List a key's tags
     List {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
         #[command(flatten)]
         page: Page,
@@ -60,7 +61,10 @@ async fn add(session: &Session, key: &str, tags: &[Tag]) -> Result<(), Failure> 
             KmsClient::new(channel).tag_resource(request).await
         })
         .await?;
-    output::done(session.format(), &format!("{key} has the tags"))
+    output::done(
+        session.format(),
+        &format!("set {} on {key}", count(tags.len(), "tag")),
+    )
 }
 
 async fn remove(session: &Session, key: &str, tag_keys: &[String]) -> Result<(), Failure> {
@@ -72,7 +76,7 @@ async fn remove(session: &Session, key: &str, tag_keys: &[String]) -> Result<(),
     session.kms()?.call(Repeat::Safe, request, send).await?;
     output::done(
         session.format(),
-        &format!("{key} does not have the tags any more"),
+        &format!("removed {} from {key}", count(tag_keys.len(), "tag")),
     )
 }
 

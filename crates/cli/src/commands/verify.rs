@@ -15,32 +15,33 @@ use crate::{input, json, output};
 /// Arguments of `kmsctl verify`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Ends with 0 if the signature is valid, and with 8 if it is not. Every other exit code says nothing about it, nor
-does a dry run.
+Exits with status 0 if the signature is valid and 8 if it is not. With any other status, or with
+--dry-run, the signature was not verified.
 
+Example:
   kmsctl verify alias/release --algorithm ECDSA_SHA_256 --in notes.txt --signature notes.sig")]
 pub(crate) struct Verify {
-    /// Key id, key ARN, alias name or alias ARN
+    /// Key ID, key ARN, alias name or alias ARN
     key: String,
-    /// The algorithm that signed, as for `kmsctl sign`
+    /// Algorithm that was used to sign; see `kmsctl sign --help`
     #[arg(long)]
     algorithm: String,
-    /// What the input is: RAW, DIGEST or EXTERNAL_MU, as for `kmsctl sign` [default: RAW]
+    /// Type of the input: RAW, DIGEST or EXTERNAL_MU; see `kmsctl sign --help` [default: RAW]
     #[arg(long, value_name = "TYPE")]
     message_type: Option<String>,
-    /// Message or digest, 1 to 4,096 bytes as they are; - is standard input
+    /// File with the message or digest, 1 to 4,096 bytes; - is standard input
     #[arg(long = "in", default_value = "-", value_name = "FILE")]
     input: PathBuf,
-    /// Signature, base64 or (with --raw) as it is; - is standard input
+    /// File with the signature, as base64; - is standard input
     #[arg(long, value_name = "FILE")]
     signature: PathBuf,
-    /// Read the signature as it is instead of base64
+    /// Read the signature as binary instead of base64
     #[arg(long)]
     raw: bool,
     /// Grant token; may be repeated
     #[arg(long = "grant-token", value_name = "TOKEN")]
     grant_tokens: Vec<String>,
-    /// Check everything but the signature
+    /// Only check permissions and parameters; do not verify the signature
     #[arg(long)]
     dry_run: bool,
 }

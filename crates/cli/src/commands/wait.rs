@@ -27,7 +27,8 @@ const LOOK_FOR: Duration = Duration::from_secs(2);
 /// `--wait[=TIME]`.
 #[derive(Args, Debug)]
 pub(crate) struct Wait {
-    /// Return only when it has settled; fail with exit code 6 after TIME [default: 30s]
+    /// Wait until the change is complete, and exit with status 6 if it takes longer than TIME (30s if
+    /// omitted)
     #[arg(long = "wait", value_name = "TIME", value_parser = parse::duration, num_args = 0..=1, require_equals = true, default_missing_value = "30s")]
     limit: Option<Duration>,
 }
@@ -91,7 +92,7 @@ pub(crate) async fn until<T>(
             Err(state) => {
                 let seconds = limit.as_secs();
                 return Err(Failure::NotYet(format!(
-                    "{what} did not settle in {seconds} s: {state}"
+                    "timed out after {seconds} s waiting for {what}: {state}"
                 )));
             }
             settled => return settled,

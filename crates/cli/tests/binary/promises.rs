@@ -382,7 +382,11 @@ fn a_promotion_after_a_loss_is_asked_for_and_told() {
         "--yes",
     ];
     let shown = stdout(&regions.kmsctl(&promote, b""));
-    for text in ["resolution 7: 1198 keys", "eu-west-1  1198", "2 keys wait"] {
+    for text in [
+        "resolution 7: 1198 keys",
+        "eu-west-1  1198",
+        "2 keys cannot fail over",
+    ] {
         assert!(shown.contains(text), "{shown}");
     }
     let sent = node.last_request::<PromoteAfterLossRequest>("promote_after_loss");
@@ -438,10 +442,10 @@ fn completions_and_man_pages_cover_the_commands() {
 fn what_a_loss_has_undone_is_reviewed_and_settled() {
     let (regions, node) = one_node(Behaviour::Serve);
     let shown = stdout(&regions.kmsctl(&["disaster", "review"], b""));
-    let changes = "automatic rotation every 200 days, a rotation on demand, a replica in ap-south-1, the move to sa-east-1";
+    let changes = "automatic rotation every 200 days, 1 on-demand rotation, a replica in ap-south-1, the move to sa-east-1";
     assert!(shown.contains(changes) && shown.contains("eu-west-1"), "{shown}");
     let adopted = stdout(&regions.kmsctl(&["disaster", "adopt", "--all"], b""));
-    assert!(adopted.contains("have to ask for themselves"), "{adopted}");
+    assert!(adopted.contains("must repeat themselves"), "{adopted}");
     let sent = node.last_request::<SettleUndoneChangesRequest>("settle_undone_changes");
     assert_eq!((sent.key.as_str(), sent.adopt), ("111122223333/mrk-1", true));
     regions.kmsctl(&["disaster", "discard", "111122223333/mrk-3"], b"");
@@ -464,7 +468,7 @@ fn keys_are_given_back_and_replicas_excluded() {
     let begun = stdout(&begun);
     let excluded = stdout(&regions.kmsctl(&["replication", "exclude", "us-east-1"], b""));
     for (shown, text) in [
-        (&begun, "1198 keys move to us-east-1"),
+        (&begun, "1198 keys moving to us-east-1"),
         (&excluded, "3 rotations go on"),
     ] {
         assert!(

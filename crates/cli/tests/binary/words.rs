@@ -15,10 +15,7 @@ fn wrong_arguments_are_told_in_the_format_that_was_asked_for() {
         ("keys describe -o json", "required arguments"),
         ("keys -ojson", "requires a subcommand"),
         ("-o json keys", "requires a subcommand"),
-        (
-            "keys list --context nowhere -o json",
-            "no context is called nowhere",
-        ),
+        ("keys list --context nowhere -o json", "unknown context nowhere"),
     ] {
         let output = regions.kmsctl(&line.split(' ').collect::<Vec<_>>(), b"");
         assert_eq!(code(&output), 2, "{line}");

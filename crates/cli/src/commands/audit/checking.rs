@@ -36,10 +36,10 @@ const TRAILS: &[Column] = &[
 /// Which trails of a region are read, and what they are held against.
 #[derive(Args, Debug, Default)]
 pub(crate) struct Sources {
-    /// Leave out a node that is down or gone, also one of the witness; may be repeated
+    /// Skip a node that is down or lost, such as us-east-1/2; may be repeated, and may name a witness node
     #[arg(long, value_name = "REGION/NODE", value_parser = node_of_region)]
     without: Vec<(String, u64)>,
-    /// Hold them against what another region has seen of them: that finds it if all disks of this one were put back
+    /// Compare with the trail positions that this peer region recorded, to detect a rollback of all disks
     #[arg(long, value_name = "CONTEXT")]
     witness: Option<String>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Sources {
 fn node_of_region(text: &str) -> Result<(String, u64), &'static str> {
     let parts = text.split_once('/');
     let named = parts.and_then(|(region, node)| Some((region.to_owned(), node.parse().ok()?)));
-    named.ok_or("a node is written like us-east-1/2")
+    named.ok_or("expected REGION/NODE, such as us-east-1/2")
 }
 
 impl Sources {
@@ -143,7 +143,9 @@ pub(crate) fn verify_files(
         .any(|trail| trail.signed > 0 || key.is_none())
     {
         true => Ok(()),
-        false => Err(Failure::Damaged("there is no signed trail in it".to_owned())),
+        false => Err(Failure::Damaged(
+            "the files contain no audit trail that is signed with the --signed-by key".to_owned(),
+        )),
     }
 }
 
@@ -192,7 +194,7 @@ async fn read_all(
     let region = &status.region;
     if witness.is_some_and(|witness| !verifier.hear(witness, region)) {
         return Err(Failure::Usage(format!(
-            "the witness has seen nothing of {region}: name another region that is paired with it"
+            "the witness has no record of the audit trails of {region}: choose another region that is paired with it"
         )));
     }
     let members = || status.members.iter().map(|member| member.node_id);

@@ -51,7 +51,7 @@ impl TrailCopy {
                     code: Code::Unimplemented,
                     ..
                 }) => {
-                    problems.push("the node that answered runs an older version".to_owned());
+                    problems.push("the responding node runs an older version".to_owned());
                     break;
                 }
                 progress => progress?,

@@ -11,6 +11,7 @@ use kms_proto::kms::v1::{
     CreateKeyRequest, DecryptRequest, EnableKeyRotationRequest, EncryptRequest, GetKeyRotationStatusRequest,
     ReplicateKeyRequest, ScheduleKeyDeletionRequest,
 };
+use kms_text::count;
 use serde_json::{Value, json};
 
 use super::failback::give_back;
@@ -40,11 +41,11 @@ const STEP_WITHIN: Duration = Duration::from_secs(60);
 
 const REPORT: &[Column] = &[
     ("resolution", "/Resolution"),
-    ("keys that got another primary", "/Keys"),
-    ("time to a primary (ms)", "/PrimaryAfterMs"),
+    ("keys failed over", "/Keys"),
+    ("failover time (ms)", "/PrimaryAfterMs"),
     ("changes lost", "/ChangesLost"),
-    ("time to return (ms)", "/ReturnedAfterMs"),
-    ("keys given back", "/GivenBack"),
+    ("time to rejoin (ms)", "/ReturnedAfterMs"),
+    ("keys failed back", "/GivenBack"),
 ];
 
 /// One call of the key service.
@@ -58,17 +59,24 @@ macro_rules! kms {
 
 /// Whose loss is tried.
 #[derive(clap::Args, Debug)]
+#[command(after_help = "\
+The drill moves all primary keys of the --lost region, not only the 20 test keys that it creates and
+schedules for deletion afterwards. It needs contexts named after that region and after each region that
+takes over keys. Exits with status 8 if an acknowledged change was lost.
+
+Example:
+  kmsctl disaster drill --lost ap-southeast-1 --to eu-west-1")]
 pub(crate) struct Drill {
-    /// The region that plays the lost one. It, and each that takes keys, needs a context of its name
+    /// Region to treat as lost
     #[arg(long, value_name = "REGION")]
     lost: String,
-    /// The region that is asked first to take the keys, and gets the accounts
+    /// Preferred successor region for the keys; it also becomes the home of the lost region's accounts
     #[arg(long, value_name = "REGION")]
     to: String,
-    /// Go on although accounts have their home in that region: they move, and do not come back
+    /// Proceed even if the --lost region is the home of accounts; they move to --to permanently
     #[arg(long)]
     move_accounts: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -102,9 +110,9 @@ impl Drill {
             session.admin_of(region, PROMOTION_TIMEOUT)?;
         }
         let question = format!(
-            "This is a real promotion: {} keys of {} get another primary, and are given back. Encrypt and Decrypt go on; rotations \
-             and moves of these keys are refused meanwhile.",
-            foretold.values().sum::<u64>(),
+            "This is a real failover and failback of {} in {}. Encrypt and Decrypt keep working, but \
+             rotations and primary moves of the affected keys are rejected during the drill.",
+            count(foretold.values().sum::<u64>(), "primary key"),
             self.lost
         );
         confirm(&question, self.yes)?;
@@ -116,7 +124,7 @@ impl Drill {
         })?;
         match report["ChangesLost"] == 0 {
             true => Ok(()),
-            false => Err(Failure::Damaged("changes that were answered are lost".to_owned())),
+            false => Err(Failure::Damaged("the drill lost acknowledged changes".to_owned())),
         }
     }
 }
@@ -130,7 +138,8 @@ impl Drilling<'_> {
             let page = self.admin.call(Repeat::Reads, asked, send).await?;
             if let Some(account) = page.accounts.iter().find(|account| account.home_region == *lost) {
                 return Err(Failure::Usage(format!(
-                    "account {} has its home in {lost}, and would have it in {to} for good: give --move-accounts, or try another region",
+                    "the drill would permanently move the home of account {} from {lost} to {to}: add \
+                     --move-accounts, or choose another region",
                     account.account_id
                 )));
             }
@@ -256,7 +265,7 @@ impl Drilling<'_> {
                 }
             };
             until(
-                &format!("{key_id} with its primary in {primary}"),
+                &format!("the primary of {key_id} to be in {primary}"),
                 STEP_WITHIN,
                 is_there,
             )
@@ -293,7 +302,7 @@ impl Drilling<'_> {
                 };
                 if let Err(failure) = kms!(region, schedule_key_deletion, request).await {
                     output::tell(&format!(
-                        "note: the drill's key {key_id} is not deleted in {name}: {failure}"
+                        "note: cannot schedule the deletion of test key {key_id} in {name}: {failure}"
                     ));
                 }
             }

@@ -8,6 +8,7 @@ use kms_proto::admin::v1::{
     GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest, SettleLossRequest,
     SettleUndoneChangesRequest, UndoneChanges,
 };
+use kms_text::count;
 use serde_json::{Value, json};
 
 use super::restored_access;
@@ -29,10 +30,10 @@ const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Which keys are settled.
 #[derive(Args, Debug)]
 pub(crate) struct Which {
-    /// ACCOUNT/KEY-ID, as `kmsctl disaster review` shows it
-    #[arg(required_unless_present = "all")]
+    /// Keys as `kmsctl disaster review` shows them
+    #[arg(required_unless_present = "all", value_name = "ACCOUNT/KEY_ID")]
     keys: Vec<String>,
-    /// All that `kmsctl disaster review` shows
+    /// Select all keys that `kmsctl disaster review` shows
     #[arg(long, conflicts_with = "keys")]
     all: bool,
 }
@@ -42,28 +43,40 @@ pub(crate) struct Which {
 pub(crate) struct Discard {
     #[command(flatten)]
     which: Which,
-    /// Do not ask. Without a terminal it never asks
+    /// Do not ask for confirmation (there is no prompt without a terminal)
     #[arg(long)]
     yes: bool,
 }
 
 /// Arguments of `kmsctl disaster give-back`.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+Run this in each region that took over keys. Accounts keep their new home region. Exits with status 5 if
+some keys cannot move, and with status 6 if some moves have not finished; the command is safe to repeat.
+
+Example:
+  kmsctl -c eu-west-1 disaster failback us-east-1")]
 pub(crate) struct GiveBack {
-    /// The region that was lost, and has returned
+    /// Region that was lost and has returned
     region: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
 /// Arguments of `kmsctl disaster settle`.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+Run this in each region that is to give up its own decisions. Key settings that were changed only there
+are rolled back; `kmsctl disaster review` lists them.
+
+Example:
+  kmsctl -c us-east-1 disaster settle --keep eu-west-1")]
 pub(crate) struct Settle {
-    /// The region whose decisions stay
+    /// Region whose decisions are kept
     #[arg(long, value_name = "REGION")]
     keep: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -72,7 +85,7 @@ const UNDONE: &[Column] = &[
     ("KEY", "/Key"),
     ("PRIMARY", "/PrimaryRegion"),
     ("SINCE", "/Since"),
-    ("UNDONE", "/Undone"),
+    ("ROLLED BACK", "/Undone"),
 ];
 
 /// Lists what the loss of the region has undone.
@@ -81,7 +94,7 @@ pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure
     output::print(session.format(), &answer, || {
         let rows: Vec<Value> = pages::rows(&answer, "Keys").iter().map(in_words).collect();
         match (rows.is_empty(), restored_access::report(&answer)) {
-            (true, None) => "nothing was undone, or all of it is settled".to_owned(),
+            (true, None) => "no rolled-back changes to review".to_owned(),
             (true, Some(report)) => report,
             (false, None) => output::list(&rows, UNDONE),
             (false, Some(report)) => format!("{}\n\n{report}", output::list(&rows, UNDONE)),
@@ -109,8 +122,7 @@ fn in_words(row: &Value) -> Value {
     }
     match row["OnDemandRotations"].as_u64() {
         None | Some(0) => {}
-        Some(1) => undone.push("a rotation on demand".to_owned()),
-        Some(count) => undone.push(format!("{count} rotations on demand")),
+        Some(rotations) => undone.push(count(rotations, "on-demand rotation")),
     }
     for region in pages::rows(row, "ReplicaRegions")
         .iter()
@@ -161,7 +173,7 @@ pub(crate) async fn settle(session: &Session, which: &Which, adopt: bool) -> Res
         match rows.is_empty() {
             true => "done".to_owned(),
             false => format!(
-                "done, but for what the owners of these keys have to ask for themselves:\n\n{}",
+                "done, except for these changes, which the key owners must repeat themselves:\n\n{}",
                 output::list(&rows, UNDONE)
             ),
         }
@@ -173,7 +185,7 @@ impl Discard {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         if is_interactive(self.yes) {
             confirm(
-                "The rolled-back changes are forgotten, and cannot be adopted afterwards.",
+                "The rolled-back changes will be discarded, and cannot be adopted afterwards.",
                 false,
             )?;
         }
@@ -186,9 +198,10 @@ impl Settle {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let keep = &self.keep;
         let question = format!(
-            "This region follows {keep} from now on: keys, accounts and access keys are as they are there. Settings of keys that were \
-             changed here alone are kept aside (`disaster review`); access keys that were made here alone become inactive. What was \
-             encrypted here decrypts, unless its key is imported: then its owner may have to import the material again."
+            "This region will take over the state of keys, accounts and access keys from {keep}. Key settings \
+             that were changed only here are rolled back (see `kmsctl disaster review`), and access keys \
+             that were created only here become inactive. Data encrypted here can still be decrypted, but \
+             the owner of an imported key may have to reimport its material."
         );
         confirm(&question, self.yes)?;
         let request = SettleLossRequest { keep: keep.clone() };
@@ -196,7 +209,10 @@ impl Settle {
         let connection = session.admin(SETTLE_TIMEOUT)?;
         let answer = connection.call(Repeat::Safe, request, send).await?;
         output::print(session.format(), &message::of(&answer), || {
-            format!("both hold resolution {} now", answer.resolution)
+            format!(
+                "split brain resolved: this region now follows {keep} (resolution {})",
+                answer.resolution
+            )
         })
     }
 }
@@ -206,31 +222,30 @@ impl GiveBack {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let region = &self.region;
         let question =
-            format!("The primary roles that came here when {region} was lost will move back to it.");
+            format!("The primary keys that this region took over from {region} will move back to it.");
         confirm(&question, self.yes)?;
         let connection = session.admin(GIVE_BACK_TIMEOUT)?;
         let outcome = give_back(&connection, region).await?;
         let value = message::of(&outcome);
         output::print(session.format(), &value, || {
             let done = match outcome.moved {
-                Some(moved) => format!("{moved} keys moved to {region}"),
-                None => format!("{} keys move to {region}", outcome.moving),
+                Some(moved) => format!("{} moved to {region}", count(moved, "key")),
+                None => format!("{} moving to {region}", count(outcome.moving, "key")),
             };
             match pages::rows(&value, "Refused") {
                 [] => done,
-                refused => format!(
-                    "{done}; these stay for now:\n\n{}",
-                    output::list(refused, REFUSED)
-                ),
+                refused => format!("{done}; not moved:\n\n{}", output::list(refused, REFUSED)),
             }
         })?;
         match (outcome.unfinished, outcome.refused.len()) {
             (0, 0) => Ok(()),
             (0, staying) => Err(Failure::PartlyDone(format!(
-                "{staying} keys did not move to {region}: fix the reasons shown, and repeat the command"
+                "{} did not move to {region}: fix the causes shown above, and repeat the command",
+                count(staying, "key")
             ))),
             (unfinished, _) => Err(Failure::NotYet(format!(
-                "{region} has neither accepted nor declined {unfinished} keys yet: repeat the command"
+                "{region} has neither accepted nor declined {} yet: repeat the command",
+                count(unfinished, "key")
             ))),
         }
     }

@@ -7,6 +7,7 @@ use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     GetLossesRequest, PromoteAfterLossRequest, PromoteAfterLossResponse, ReprieveKeyRequest,
 };
+use kms_text::count;
 use serde_json::{Value, json};
 
 use super::drill::Drill;
@@ -27,65 +28,79 @@ pub(crate) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
 /// Commands after the loss of a region.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DisasterCommand {
-    /// Give the primary roles of lost regions to others, by a majority of the council
+    /// Fail over: move the primary keys of lost regions to other regions
     #[command(visible_alias = "failover")]
     Promote(Promote),
-    /// Take a region back that was restored from a backup, and tell it what it has missed. Pair it anew with every region before
+    /// Readmit a region that was restored from a backup to the council
     Readmit(Readmit),
-    /// In a restored region, let the owner of a key cancel its deletion although another region says that it was destroyed after the backup
+    /// Allow the owner of a restored key to cancel its deletion
+    #[command(after_help = "\
+A restored region schedules a key for deletion when a peer reports that the key was destroyed after the
+backup. The owner cannot cancel that deletion. Run this in the restored region if the report is wrong.")]
     Reprieve {
         /// Key ARN
+        #[arg(value_name = "KEY_ARN")]
         key: String,
-        /// Why; put on record
-        #[arg(long)]
+        /// Reason to write to the audit trail, such as an incident number
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
-    /// Show which regions were lost, whether they have returned, and how many keys wait for a primary
+    /// Show which regions were lost, whether they have returned, and how many keys have no primary
     Status,
-    /// Give way to another region after one was named lost with --break-glass; run it in the region that gives way
+    /// Resolve a split brain after --break-glass by following another region
     Settle(Settle),
-    /// List what a loss or a restore of this region has undone, or may have
+    /// List the changes that a failover or restore rolled back in this region
     Review(Page),
-    /// Ask for undone changes again; the keys must have been given back
+    /// Apply rolled-back changes again, after failback
     Adopt(Which),
-    /// Let undone changes go
+    /// Permanently discard rolled-back changes
     Discard(Discard),
-    /// Move the primary roles back that came here when another region was lost
+    /// Fail back: return primary keys to a region that was lost and has returned
     #[command(visible_alias = "failback")]
     GiveBack(GiveBack),
-    /// Try it while all is well: a real promotion, the return, and the keys given back; says how long each took
+    /// Run a real failover and failback on a healthy region, and report the timings
     Drill(Drill),
 }
 
 /// Which regions, and how.
 #[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Run this in a surviving region. A majority of the council must be reachable, and its vote cannot be
+undone. Acknowledged changes to keys are preserved. See docs/runbooks/lost-region.md.
+
+Without a majority, as with two regions, use --break-glass. Any other region that is still running then
+keeps accepting writes (split brain) until you run `kmsctl disaster settle` there.
+
+Examples:
+  kmsctl -c eu-west-1 disaster failover --lost us-east-1 --to eu-west-1 --dry-run
+  kmsctl -c eu-west-1 disaster failover --lost us-east-1 --to eu-west-1 --reason INC-4211")]
 pub(crate) struct Promote {
-    /// A region that is lost; repeat it for each one that is down
+    /// Region that is lost; repeat for each region that is down
     #[arg(long, value_name = "REGION", required = true)]
     lost: Vec<String>,
-    /// Why, at most 256 characters; it is kept for ever
-    #[arg(long, default_value = "")]
+    /// Reason to store permanently in the council's resolution; at most 256 characters
+    #[arg(long, default_value = "", value_name = "TEXT")]
     reason: String,
-    /// Change nothing, and show who would take how many keys; fails where the real command would be refused
+    /// Only show how many keys each region would take over; fails if the real command would be rejected
     #[arg(long)]
     dry_run: bool,
-    /// Go on only if this is still the newest resolution, as a dry run has shown it
+    /// Proceed only if this is still the number of the latest resolution, as shown by --dry-run
     #[arg(long, value_name = "RESOLUTION")]
     expect: Option<u64>,
-    /// Go on although the region answers; its unfinished changes are lost
+    /// Proceed even if the lost region is reachable; its unacknowledged changes may be rolled back
     #[arg(long)]
     although_it_answers: bool,
-    /// The region that is asked first to take the keys; the others follow in order of name
+    /// Preferred successor region; the other regions follow in alphabetical order
     #[arg(long, value_name = "REGION")]
     to: Option<String>,
-    /// Go on alone where no majority is left, as with two regions. Without a value it gives an approval, with which another operator
-    /// repeats the command within 15 minutes. All other regions are lost then, and do not believe it until `disaster settle`
+    /// Fail over without a council majority, declaring all other regions lost. Without a value, prints an
+    /// approval code with which a second operator must repeat the command within 15 minutes
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
     break_glass: Option<String>,
-    /// Show every key, at most 10,000
+    /// List each affected key, up to 10,000
     #[arg(long)]
     keys: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
     #[arg(skip)]
@@ -94,22 +109,29 @@ pub(crate) struct Promote {
 
 /// Which region, and why.
 #[derive(clap::Args, Debug)]
+#[command(after_help = "\
+First pair the restored region with every other region again, then run this in a surviving region. The
+other regions send the restored region the changes that it missed. See docs/runbooks/lost-disks.md.
+
+Example:
+  kmsctl -c eu-west-1 disaster readmit us-east-1 --reason INC-4211")]
 pub(crate) struct Readmit {
-    /// The region that was restored
+    /// Region that was restored
     region: String,
-    /// Why, at most 256 characters; it is kept for ever
-    #[arg(long, default_value = "")]
+    /// Reason to store permanently in the council's resolution; at most 256 characters
+    #[arg(long, default_value = "", value_name = "TEXT")]
     reason: String,
-    /// The region that is asked first to take what the restored one decided for
+    /// Preferred successor region for the restored region's primary keys and accounts
     #[arg(long, value_name = "REGION")]
     to: Option<String>,
-    /// As with `disaster promote`: where no majority is left, as with two regions
+    /// Readmit without a council majority, as with two regions; see `kmsctl disaster promote --help`
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
     break_glass: Option<String>,
-    /// Although the council has it in this life already, as when it was formed after the region was restored
+    /// Proceed even if the restored incarnation is already a member, for example because the council was
+    /// formed after the restore
     #[arg(long)]
     again: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -139,11 +161,11 @@ const KEYS: &[Column] = &[("KEY", "/Key"), ("REGION", "/Region")];
 const LOSS: &[Column] = &[
     ("resolution", "/Resolution"),
     ("decided at", "/Time"),
-    ("asked for by", "/Operator"),
+    ("requested by", "/Operator"),
     ("reason", "/Reason"),
     ("keys without a primary", "/Waiting"),
-    ("silent", "/Silent"),
-    ("not settled with", "/Unsettled"),
+    ("not responding", "/Silent"),
+    ("split brain with", "/Unsettled"),
 ];
 
 const REGIONS: &[Column] = &[
@@ -178,7 +200,7 @@ async fn reprieve(session: &Session, key: &str, reason: &str) -> Result<(), Fail
     let send = async |channel, request| AdminClient::new(channel).reprieve_key(request).await;
     session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
     let told =
-        format!("{key} is still pending deletion: its owner can cancel that now (`keys cancel-deletion`)");
+        format!("{key} is still pending deletion, but its owner can now run `kmsctl keys cancel-deletion`");
     output::done(session.format(), &told)
 }
 
@@ -189,14 +211,17 @@ impl Promote {
             let lost = self.lost.join(", ");
             let question = match self.break_glass {
                 None if self.readmits => format!(
-                    "{lost} gets its place back, and takes over what the others have decided since; its primary roles and accounts are theirs. No vote can be taken back."
+                    "{lost} will rejoin the council and receive the changes that it missed. Its primary keys \
+                     and accounts move to the other regions. The vote cannot be undone."
                 ),
-                Some(_) => "ALL other regions are named lost. Those that live do not know it, and go on changing the same keys, until \
-                            you run `disaster settle` in each."
-                    .to_owned(),
+                Some(_) => {
+                    "ALL other regions will be declared lost. Any that are still running keep accepting \
+                            writes (split brain) until you run `kmsctl disaster settle` in each."
+                        .to_owned()
+                }
                 None => format!(
-                    "{lost} will decide nothing for its keys any more, even if it lives; what it has changed and not told others \
-                     may be undone. No vote can be taken back."
+                    "The primary keys of {lost} will fail over to other regions, even if they are still being \
+                     served there. Unacknowledged changes may be rolled back. The vote cannot be undone."
                 ),
             };
             confirm(&question, self.yes)?;
@@ -222,28 +247,33 @@ impl Promote {
     fn text(&self, answer: &PromoteAfterLossResponse, value: &Value) -> String {
         if let Some(approval) = &answer.approval {
             return format!(
-                "No majority is left: this region will go on alone. Others that live go on as before, until they give way to it.\n{}",
+                "The council has no majority, so this region will continue alone. Warning: other regions that \
+                 are still running keep accepting writes (split brain) until you run \
+                 `kmsctl disaster settle` in each.\n{}",
                 to_be_repeated(approval)
             );
         }
-        let taken: u64 = answer.successors.iter().map(|successor| successor.keys).sum();
+        let keys: u64 = answer.successors.iter().map(|successor| successor.keys).sum();
+        let keys = count(keys, "key");
         let resolution = answer.resolution;
         if self.readmits {
             let region = self.lost.join(", ");
             return format!(
-                "resolution {resolution}: {region} has its place again. It serves when it has heard what it missed: `kmsctl --context \
-                 {region} region unfence --dry-run` shows what it waits for"
+                "{region} has rejoined the council (resolution {resolution}). It stays fenced until it has \
+                 caught up. To see what it is waiting for, run:\n  \
+                 kmsctl --context {region} region unfence --dry-run"
             );
         }
         let mut text = match self.dry_run {
-            true => format!("{taken} keys would get another primary; newest resolution: {resolution}\n\n"),
-            false => format!("resolution {resolution}: {taken} keys get another primary\n\n"),
+            true => format!("{keys} would fail over; latest resolution: {resolution}\n\n"),
+            false => format!("resolution {resolution}: {keys} failing over\n\n"),
         };
         text.push_str(&output::list(pages::rows(value, "Successors"), SUCCESSORS));
         if answer.waiting > 0 {
-            let waiting = answer.waiting;
+            let waiting = count(answer.waiting, "key");
             text.push_str(&format!(
-                "\n{waiting} keys wait: no copy elsewhere may be primary (creating, pending deletion or pending import)"
+                "\n{waiting} cannot fail over: every surviving replica is being created, pending deletion or \
+                 pending import"
             ));
         }
         if self.keys {
@@ -261,7 +291,7 @@ async fn status(session: &Session) -> Result<(), Failure> {
     let value = message::of(&answer);
     output::print(session.format(), &json!({ "Losses": value }), || {
         if answer.resolution == 0 && answer.unsettled.is_empty() {
-            return "no region was ever named lost".to_owned();
+            return "no region has been declared lost".to_owned();
         }
         let regions = pages::rows(&value, "Regions");
         format!(

@@ -19,31 +19,41 @@ const PATIENCE: Duration = Duration::from_secs(90);
 
 /// How the council is to be founded.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+First restore the regions and pair each of them with all others again. Changes made after the latest
+backup are lost. See docs/runbooks/all-regions-lost.md.
+
+Examples:
+  kmsctl council refound --dry-run
+  kmsctl council refound --reason INC-4211 --break-glass")]
 pub(crate) struct Refound {
-    /// Why, at most 256 characters; it is kept for ever
-    #[arg(long, default_value = "")]
+    /// Reason to store permanently in the council's resolution; at most 256 characters
+    #[arg(long, default_value = "", value_name = "TEXT")]
     reason: String,
-    /// Change nothing, and show which regions take part
+    /// Only show which regions would take part
     #[arg(long)]
     dry_run: bool,
-    /// A region that is not restored, and does not live; at least half of them have to be. It can be restored later
+    /// Leave out a region that is down and not restored yet; may be repeated. At least half of the regions
+    /// must take part, and the others can be restored later
     #[arg(long, value_name = "REGION")]
     without: Vec<String>,
-    /// The region that is asked first to take the keys, and gets the accounts; the others follow in order of name
+    /// Preferred successor region for the keys, and new home of all accounts; the other regions follow in
+    /// alphabetical order
     #[arg(long, value_name = "REGION")]
     to: Option<String>,
-    /// Two operators have to want it: without a value it gives an approval, with which another one repeats the command within 15 minutes
+    /// Required, because two operators must agree. Without a value, prints an approval code with which a
+    /// second operator must repeat the command within 15 minutes
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
     break_glass: Option<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
 const REGIONS: &[Column] = &[("REGION", "/Region"), ("TAKES PART", "/Restored")];
 
-const UNDONE: &str = "These regions go on with what any of their backups has. What was done since the newest one is undone for good, and no \
-                      disk from before may ever be started again.";
+const UNDONE: &str = "These regions will continue from the combined state of their backups. Changes made \
+    after the latest backup are permanently lost. Never start a node from a disk that predates the restore.";
 
 impl Refound {
     /// Runs the command.
@@ -74,12 +84,16 @@ impl Refound {
         match &answer.approval {
             Some(approval) => format!("{UNDONE}\n{}", to_be_repeated(approval)),
             None if self.dry_run => {
-                format!("{UNDONE}\nTwo operators found the council: the first one asks with --break-glass.")
+                format!(
+                    "{UNDONE}\nRe-forming the council takes two operators. The first one runs this command with \
+                     --break-glass."
+                )
             }
             None => format!(
-                "resolution {}: the regions decide together again. Each serves when it has heard what the others know: `kmsctl region unfence \
-                 --dry-run` shows what it waits for. Regions that take no part yet: restore them, and `kmsctl disaster readmit` each, or \
-                 `kmsctl council dismiss`",
+                "The council is re-formed (resolution {}). Each region stays fenced until it has caught up \
+                 with the others; `kmsctl region unfence --dry-run` shows what it is waiting for. For each \
+                 region that was left out, restore it and run `kmsctl disaster readmit`, or run \
+                 `kmsctl council dismiss`.",
                 answer.resolution
             ),
         }

@@ -25,9 +25,9 @@ pub(crate) fn report(response: &Value) -> Option<String> {
         };
     }
     Some(format!(
-        "This region was restored to its state of {}, which undid later revocations. It still has these from that \
-         state (`--output json` lists them):\n\n{}\n\nBlocks that were added since return only from a peer region: \
-         check `kmsctl blocks list`.",
+        "This region was restored to its state as of {}, which undid later revocations. The following items \
+         come from that state (`--output json` lists them):\n\n{}\n\nBlocks that were added later can be \
+         recovered only from a peer region: check `kmsctl blocks list`.",
         response["AsOf"].as_str().unwrap_or("its backup"),
         output::list(&kinds, COLUMNS)
     ))

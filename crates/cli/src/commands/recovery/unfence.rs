@@ -2,6 +2,7 @@
 
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
+use kms_text::count;
 use serde_json::Value;
 
 use crate::commands::council::to_be_repeated;
@@ -15,24 +16,27 @@ use crate::{json as message, output};
 
 /// How the fence is to end.
 #[derive(clap::Args, Debug)]
+#[command(after_help = "\
+A fenced region uses no keys. It lifts the fence automatically once it has been readmitted and has caught
+up with the other regions. Use --dry-run to see what it is waiting for.")]
 pub(crate) struct Unfence {
-    /// Change nothing, and show what the region waits for and how old its state is
+    /// Only show what the region is waiting for and how old its state is
     #[arg(long)]
     dry_run: bool,
-    /// Go on without what other regions know. Without a value it gives an approval, with which another operator repeats the command
-    /// within 15 minutes
+    /// Lift the fence without catching up from the other regions. Without a value, prints an approval code
+    /// with which a second operator must repeat the command within 15 minutes
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
     break_glass: Option<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
 const FENCE: &[Column] = &[
     ("fenced", "/Fenced"),
-    ("waits for", "/WaitsFor"),
+    ("waiting for", "/WaitsFor"),
     ("would be refused", "/Refusal"),
-    ("state of", "/AsOf"),
+    ("state as of", "/AsOf"),
     ("enabled keys", "/EnabledKeys"),
     ("active access keys", "/ActiveAccessKeys"),
     ("destroyed since", "/DestroyedKeys"),
@@ -73,11 +77,12 @@ impl Unfence {
 fn warning(answer: &LiftFenceResponse) -> String {
     let value = message::of(answer);
     let text = format!(
-        "The region goes on as of {}. What was disabled since then, where only this region knew, is enabled again: any of {} keys \
-         and {} access keys. What was made since then is gone.",
+        "The region will resume from its state as of {}. Later changes that no other region has are lost: \
+         anything created since then is gone, and anything disabled since then is enabled again. This may \
+         affect up to {} and {}.",
         value["AsOf"].as_str().unwrap_or("its backup"),
-        answer.enabled_keys,
-        answer.active_access_keys
+        count(answer.enabled_keys, "key"),
+        count(answer.active_access_keys, "access key")
     );
     with_report(text, &value)
 }

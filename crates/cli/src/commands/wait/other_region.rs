@@ -82,12 +82,12 @@ fn away(answer: &DescribeReplicationResponse, region: &str) -> Option<String> {
     let peer = peer(answer, region)?;
     let reason = peer.last_failure.as_ref()?;
     let last_answer = match &peer.last_contact_at {
-        Some(time) => format!("it last answered at {}", json::time(time.seconds, time.nanos)),
-        None => "it has not answered the present leader yet".to_owned(),
+        Some(time) => format!("it last responded at {}", json::time(time.seconds, time.nanos)),
+        None => "it has not responded to the current leader yet".to_owned(),
     };
     let here = &answer.region;
     Some(format!(
-        "{region} does not answer {here} ({reason}); {last_answer}"
+        "{region} is unreachable from {here} ({reason}); {last_answer}"
     ))
 }
 
@@ -126,7 +126,7 @@ mod tests {
         let said = away(&answer, "eu-west-1").unwrap();
         assert_eq!(
             said,
-            "eu-west-1 does not answer us-east-1 (refused); it has not answered the present leader yet"
+            "eu-west-1 is unreachable from us-east-1 (refused); it has not responded to the current leader yet"
         );
         answer.peers[0].last_contact_at = Some(Timestamp {
             seconds: 1_764_000_000,
@@ -134,7 +134,7 @@ mod tests {
         });
         let said = away(&answer, "eu-west-1").unwrap();
         assert!(
-            said.ends_with("it last answered at 2025-11-24T16:00:00.000Z"),
+            said.ends_with("it last responded at 2025-11-24T16:00:00.000Z"),
             "{said}"
         );
     }
