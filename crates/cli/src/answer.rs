@@ -15,7 +15,7 @@ use crate::{json, output};
 /// `write`, in the file `out` or on standard output; programs get the whole answer, without what went to a file.
 pub(crate) fn show_blob<M: Message + Name>(
     format: Format,
-    answer: &M,
+    response: &M,
     member: &str,
     out: Option<&Path>,
     write: impl FnOnce(Option<&Path>) -> Result<(), Failure>,
@@ -27,7 +27,7 @@ pub(crate) fn show_blob<M: Message + Name>(
     if format == Format::Table {
         return Ok(());
     }
-    let mut value = json::of(answer);
+    let mut value = json::of(response);
     if file.is_some() {
         remove(&mut value, member);
     }
@@ -38,23 +38,23 @@ pub(crate) fn show_blob<M: Message + Name>(
 /// the caller named for it, and nowhere without one; programs find it in the answer only if that place is `-`.
 pub(crate) fn show_secret<M: Message + Name>(
     format: Format,
-    mut answer: M,
+    mut response: M,
     member: &str,
     secret: impl FnOnce(&mut M) -> &mut Vec<u8>,
     out: Option<&Path>,
     encoding: Encoding,
 ) -> Result<(), Failure> {
     if format == Format::Json && out.is_some_and(payload::is_standard) {
-        return output::print_text(&output::json_text(&json::of(&answer)));
+        return output::print_text(&output::json_text(&json::of(&response)));
     }
-    let secret = Zeroizing::new(std::mem::take(secret(&mut answer)));
+    let secret = Zeroizing::new(std::mem::take(secret(&mut response)));
     if let Some(out) = out {
         payload::place_secret(out, &secret, encoding)?;
     }
     if format == Format::Table {
         return Ok(());
     }
-    let mut value = json::of(&answer);
+    let mut value = json::of(&response);
     remove(&mut value, member);
     output::print_text(&output::json_text(&value))
 }
@@ -67,7 +67,7 @@ pub(crate) struct Part<'a> {
     /// The option that says where it goes.
     pub(crate) option: &'static str,
     /// A file, or `-` for standard output; without a place it is shown with the answer.
-    pub(crate) place: Option<&'a Path>,
+    pub(crate) destination: Option<&'a Path>,
 }
 
 /// The blobs of an answer that has several.
@@ -75,28 +75,28 @@ pub(crate) struct Part<'a> {
 pub(crate) struct Parts<'a> {
     parts: Vec<Part<'a>>,
     /// Whether one of them goes to standard output, which then nothing else does.
-    to_standard: bool,
+    uses_stdout: bool,
 }
 
 impl<'a> Parts<'a> {
     /// Checks, before anything is made, that no two things are mixed up on standard output.
     pub(crate) fn new(parts: Vec<Part<'a>>) -> Result<Self, Failure> {
-        let standard = |part: &&Part<'_>| part.place.is_some_and(payload::is_standard);
+        let standard = |part: &&Part<'_>| part.destination.is_some_and(payload::is_standard);
         let Some(alone) = parts.iter().find(standard).map(|part| part.option) else {
             return Ok(Self {
                 parts,
-                to_standard: false,
+                uses_stdout: false,
             });
         };
         let others: Vec<&str> = parts
             .iter()
-            .filter(|part| part.option != alone && part.place.is_none_or(payload::is_standard))
+            .filter(|part| part.option != alone && part.destination.is_none_or(payload::is_standard))
             .map(|part| part.option)
             .collect();
         if others.is_empty() {
             return Ok(Self {
                 parts,
-                to_standard: true,
+                uses_stdout: true,
             });
         }
         Err(Failure::Usage(format!(
@@ -110,21 +110,21 @@ impl<'a> Parts<'a> {
     pub(crate) fn show_rest(
         &self,
         format: Format,
-        mut answer: Value,
+        mut response: Value,
         lines: &[Column],
     ) -> Result<(), Failure> {
-        if self.to_standard {
+        if self.uses_stdout {
             return Ok(());
         }
-        for part in self.parts.iter().filter(|part| part.place.is_some()) {
-            remove(&mut answer, part.member);
+        for part in self.parts.iter().filter(|part| part.destination.is_some()) {
+            remove(&mut response, part.member);
         }
-        output::print(format, &answer, || output::record(&answer, lines))
+        output::print(format, &response, || output::record(&response, lines))
     }
 }
 
-fn remove(answer: &mut Value, member: &str) {
-    answer.as_object_mut().map(|members| members.remove(member));
+fn remove(response: &mut Value, member: &str) {
+    response.as_object_mut().map(|members| members.remove(member));
 }
 
 #[cfg(test)]
@@ -136,16 +136,16 @@ mod tests {
 
     fn parts<'a>(places: [Option<&'a str>; 3]) -> Vec<Part<'a>> {
         let options = ["--first-out", "--second-out", "--third-out"];
-        let part = |(option, place): (_, Option<&'a str>)| Part {
+        let part = |(option, destination): (_, Option<&'a str>)| Part {
             member: "Member",
             option,
-            place: place.map(Path::new),
+            destination: destination.map(Path::new),
         };
         options.into_iter().zip(places).map(part).collect()
     }
 
     #[test]
-    fn standard_output_is_for_one_part_alone() {
+    fn only_one_part_may_use_standard_output() {
         for (places, expected) in [
             ([None, None, None], Some(false)),
             ([Some("a"), None, Some("c")], Some(false)),
@@ -154,7 +154,7 @@ mod tests {
             ([Some("-"), Some("-"), Some("c")], None),
         ] {
             let parts = Parts::new(parts(places));
-            assert_eq!(parts.ok().map(|parts| parts.to_standard), expected, "{places:?}");
+            assert_eq!(parts.ok().map(|parts| parts.uses_stdout), expected, "{places:?}");
         }
         let failure = Parts::new(parts([None, Some("-"), None])).unwrap_err();
         assert_eq!(failure.exit_code(), ExitCode::Usage);

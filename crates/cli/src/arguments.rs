@@ -163,12 +163,12 @@ mod tests {
     use super::{Arguments, Command};
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn clap_definitions_are_consistent() {
         Arguments::command().debug_assert();
     }
 
     #[test]
-    fn global_options_stand_before_or_after_the_command() {
+    fn global_options_parse_before_or_after_the_command() {
         for line in [
             ["kmsctl", "-c", "eu-west-1", "keys", "list", "--timeout", "2s"],
             [
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused() {
+    fn invalid_and_conflicting_arguments_are_rejected() {
         for line in [
             "data-key K --spec AES_128 --bytes 16",
             "keys create --timeout 0",

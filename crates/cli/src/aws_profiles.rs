@@ -76,7 +76,7 @@ pub(crate) struct ProfilesFile {
     path: PathBuf,
     kind: Kind,
     profile: ProfileName,
-    before: Zeroizing<String>,
+    existing: Zeroizing<String>,
 }
 
 impl ProfilesFile {
@@ -86,9 +86,9 @@ impl ProfilesFile {
             let message = "cannot add a profile to standard output: give a file name".to_owned();
             return Err(Failure::Usage(message));
         }
-        let before = Zeroizing::new(read(path)?);
+        let existing = Zeroizing::new(read(path)?);
         let heading = kind.heading(&profile);
-        if before.lines().any(|line| names(line, &heading)) {
+        if existing.lines().any(|line| is_heading(line, &heading)) {
             return Err(Failure::Usage(format!(
                 "{} already has a profile [{heading}]: choose another name with --profile",
                 path.display()
@@ -98,16 +98,20 @@ impl ProfilesFile {
             path: path.to_owned(),
             kind,
             profile,
-            before,
+            existing,
         })
     }
 
     /// Adds the profile, in a new file with mode 0600 in place of the old one.
     pub(crate) fn add(&self, settings: &[(&str, &str)]) -> Result<(), Failure> {
-        let mut text = Zeroizing::new(String::with_capacity(self.before.len() + 512));
-        text.push_str(&self.before);
-        if !self.before.is_empty() {
-            text.push_str(if self.before.ends_with('\n') { "\n" } else { "\n\n" });
+        let mut text = Zeroizing::new(String::with_capacity(self.existing.len() + 512));
+        text.push_str(&self.existing);
+        if !self.existing.is_empty() {
+            text.push_str(if self.existing.ends_with('\n') {
+                "\n"
+            } else {
+                "\n\n"
+            });
         }
         text.push_str(&text_of(self.kind, &self.profile, settings));
         payload::write(Some(&self.path), text.as_bytes())
@@ -115,20 +119,20 @@ impl ProfilesFile {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    let doing = || format!("cannot read {}", path.display());
+    let action = || format!("cannot read {}", path.display());
     match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        Err(error) => Err(Failure::local(doing())(error)),
+        Err(error) => Err(Failure::local(action())(error)),
         Ok(found) if !found.is_file() || found.len() > BYTES_MAX => Err(Failure::Usage(format!(
             "cannot add a profile to {}: it is not a regular file of at most 1 MiB",
             path.display()
         ))),
-        Ok(_) => kms_text::read(path).map_err(Failure::local(doing())),
+        Ok(_) => kms_text::read(path).map_err(Failure::local(action())),
     }
 }
 
 /// Whether a line is the heading. The AWS command line ignores how much white space is within the brackets.
-fn names(line: &str, heading: &str) -> bool {
+fn is_heading(line: &str, heading: &str) -> bool {
     let inside = line
         .trim()
         .strip_prefix('[')
@@ -149,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn profiles_are_added_and_what_was_there_stays() {
+    fn adding_a_profile_keeps_existing_content() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("credentials");
         let settings = |id, secret| [("aws_access_key_id", id), ("aws_secret_access_key", secret)];
@@ -175,7 +179,7 @@ aws_secret_access_key = second+secret
     }
 
     #[test]
-    fn a_configuration_calls_a_profile_one_unless_it_is_the_default() {
+    fn config_heading_has_profile_prefix_except_for_default() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("config");
         for name in ["default", "p"] {
@@ -187,7 +191,7 @@ aws_secret_access_key = second+secret
     }
 
     #[test]
-    fn a_profile_that_is_there_is_never_replaced() {
+    fn existing_profile_is_never_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("profiles");
         for (kind, text) in [
@@ -203,7 +207,7 @@ aws_secret_access_key = second+secret
     }
 
     #[test]
-    fn what_is_no_file_or_no_name_is_refused() {
+    fn invalid_paths_and_profile_names_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
         for path in [folder.path(), "-".as_ref()] {
             assert!(ProfilesFile::open(path, Kind::Credentials, profile("p")).is_err());

@@ -89,8 +89,8 @@ impl Config {
 
     /// The context called `name`, else the default one, else the only one.
     pub(crate) fn context(&self, name: Option<&str>) -> Result<(&str, &Context), Failure> {
-        let wanted = name.or(self.default_context.as_deref());
-        let found = match wanted {
+        let requested = name.or(self.default_context.as_deref());
+        let found = match requested {
             Some(name) => self.contexts.get_key_value(name),
             None if self.contexts.len() == 1 => self.contexts.first_key_value(),
             None => None,
@@ -100,7 +100,7 @@ impl Config {
             .ok_or_else(|| {
                 let known: Vec<&str> = self.contexts.keys().map(String::as_str).collect();
                 let known = known.join(", ");
-                Failure::Usage(match wanted {
+                Failure::Usage(match requested {
                     Some(name) => format!("unknown context {name}; configured contexts: {known}"),
                     None => {
                         format!("no context selected: use --context or set default_context; configured contexts: {known}")
@@ -167,7 +167,7 @@ pub(crate) fn with_default_context(text: &str, name: &str) -> String {
         .unwrap_or(usize::MAX);
     let mut lines: Vec<&str> = text.lines().collect();
     match lines.iter().take(tables_from).position(|line| is_setting(line)) {
-        Some(place) => lines[place] = &setting,
+        Some(index) => lines[index] = &setting,
         None => lines.insert(0, &setting),
     }
     lines.join("\n") + "\n"
@@ -216,7 +216,7 @@ key = "client-key.pem"
     }
 
     #[test]
-    fn relative_files_are_taken_from_the_folder_of_the_configuration() {
+    fn relative_paths_resolve_against_the_config_directory() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("kmsctl.toml");
         std::fs::write(&path, TWO).unwrap();
@@ -240,7 +240,7 @@ key = "client-key.pem"
     }
 
     #[test]
-    fn mistakes_are_refused_by_name() {
+    fn invalid_config_error_names_the_setting() {
         for (from, to, complaint) in [
             (
                 "default_context = \"us-east-1\"",

@@ -5,9 +5,9 @@ use std::io::{self, BufRead, IsTerminal};
 use crate::failure::Failure;
 use crate::output;
 
-/// Shows `question` and goes on only after "yes". With `assumed` it does not ask; without a terminal it refuses.
-pub(crate) fn confirm(question: &str, assumed: bool) -> Result<(), Failure> {
-    if assumed {
+/// Shows `question` and goes on only after "yes". With `skip_prompt` it does not ask; without a terminal it refuses.
+pub(crate) fn confirm(question: &str, skip_prompt: bool) -> Result<(), Failure> {
+    if skip_prompt {
         return Ok(());
     }
     let stdin = io::stdin();

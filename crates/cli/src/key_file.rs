@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::{input, payload};
 
 /// Base64 letters in a line of PEM.
-const LINE_LETTERS: usize = 64;
+const PEM_LINE_LENGTH: usize = 64;
 /// The DER tag of SEQUENCE.
 const SEQUENCE: u8 = 0x30;
 
@@ -104,16 +104,16 @@ fn is_public_key(der: &[u8]) -> bool {
 
 /// PEM of `der`, with room for everything at once: a text that grows leaves copies behind, and `der` may be secret.
 fn to_pem(label: &str, der: &[u8]) -> Zeroizing<String> {
-    let letters = Zeroizing::new(STANDARD.encode(der));
-    let lines = letters.len().div_ceil(LINE_LETTERS);
+    let encoded = Zeroizing::new(STANDARD.encode(der));
+    let lines = encoded.len().div_ceil(PEM_LINE_LENGTH);
     let frame_bytes = 2 * ("-----BEGIN -----\n".len() + label.len());
-    let mut pem = Zeroizing::new(String::with_capacity(letters.len() + lines + frame_bytes));
+    let mut pem = Zeroizing::new(String::with_capacity(encoded.len() + lines + frame_bytes));
     pem.push_str("-----BEGIN ");
     pem.push_str(label);
     pem.push_str("-----\n");
-    let mut rest = letters.as_str();
+    let mut rest = encoded.as_str();
     while !rest.is_empty() {
-        let (line, more) = rest.split_at(rest.len().min(LINE_LETTERS));
+        let (line, more) = rest.split_at(rest.len().min(PEM_LINE_LENGTH));
         pem.push_str(line);
         pem.push('\n');
         rest = more;
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_public_key_comes_back_from_either_form_whatever_stands_around_it() {
+    fn public_key_round_trips_as_pem_and_der() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key");
         let der = read(SPKI.as_bytes()).unwrap();
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn pem_is_exactly_as_other_tools_write_it() {
+    fn pem_output_matches_the_rfc_format() {
         assert_eq!(
             to_pem("PUBLIC KEY", &read(SPKI.as_bytes()).unwrap()).as_str(),
             SPKI
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_private_key_is_refused_in_every_form_and_not_shown() {
+    fn private_key_is_rejected_and_never_printed() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key");
         let sec1 = PKCS8.replace("PRIVATE", "EC PRIVATE");
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_else_is_no_public_key_is_refused_with_what_to_do() {
+    fn invalid_public_key_file_is_rejected_with_a_hint() {
         let certificate = SPKI.replace("PUBLIC KEY", "CERTIFICATE");
         let unknown = SPKI.replace("PUBLIC KEY", "SSH2 PUBLIC KEY");
         for (content, expected) in [

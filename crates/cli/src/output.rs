@@ -30,7 +30,7 @@ impl Format {
         let line = words.join(" ");
         ["--output json", "--output=json", "-o json", "-o=json", "-ojson"]
             .iter()
-            .any(|asked| line.contains(asked))
+            .any(|spelling| line.contains(spelling))
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
     use super::{list, record};
 
     #[test]
-    fn a_list_has_aligned_columns_and_a_dash_for_what_is_absent() {
+    fn list_aligns_columns_and_shows_dash_for_missing_values() {
         let rows = [
             json!({"Name": "alias/a", "Key": {"Id": "1"}}),
             json!({"Name": "alias/longer", "Key": {}}),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_leaves_out_what_is_absent() {
+    fn record_omits_missing_values() {
         let table = record(
             &json!({"A": true, "L": ["x", "y"]}),
             &[("a", "/A"), ("b", "/B"), ("list", "/L")],
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_cannot_break_a_line_of_its_table() {
+    fn control_characters_in_a_cell_become_spaces() {
         assert_eq!(
             record(&json!({"A": "x\ny\u{1b}[2J"}), &[("a", "/A")]),
             "a  x y [2J"

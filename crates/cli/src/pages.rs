@@ -30,28 +30,28 @@ impl Page {
         member: &str,
         fetch: impl AsyncFn(Option<i32>, Option<String>) -> Result<Value, Failure>,
     ) -> Result<Value, Failure> {
-        let mut answer = fetch(self.limit, self.marker.clone()).await?;
+        let mut response = fetch(self.limit, self.marker.clone()).await?;
         if self.limit.is_some() || self.marker.is_some() {
-            return Ok(answer);
+            return Ok(response);
         }
-        while let Some(marker) = answer["NextMarker"].as_str() {
+        while let Some(marker) = response["NextMarker"].as_str() {
             let mut next = fetch(None, Some(marker.to_owned())).await?;
-            if let (Some(all), Some(more)) = (answer[member].as_array_mut(), next[member].as_array_mut()) {
+            if let (Some(all), Some(more)) = (response[member].as_array_mut(), next[member].as_array_mut()) {
                 all.append(more);
             }
-            answer["NextMarker"] = next["NextMarker"].take();
+            response["NextMarker"] = next["NextMarker"].take();
         }
-        if let Some(answer) = answer.as_object_mut() {
-            answer.remove("NextMarker");
-            answer.insert("Truncated".to_owned(), json!(false));
+        if let Some(response) = response.as_object_mut() {
+            response.remove("NextMarker");
+            response.insert("Truncated".to_owned(), json!(false));
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
 /// The rows of a list, for a table.
-pub(crate) fn rows<'a>(answer: &'a Value, member: &str) -> &'a [Value] {
-    answer[member].as_array().map_or(&[], Vec::as_slice)
+pub(crate) fn rows<'a>(response: &'a Value, member: &str) -> &'a [Value] {
+    response[member].as_array().map_or(&[], Vec::as_slice)
 }
 
 #[cfg(test)]
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn without_options_all_pages_become_one() {
+    fn all_pages_are_merged_by_default() {
         let page = Page {
             limit: None,
             marker: None,
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_or_a_marker_asks_for_one_page_and_shows_its_marker() {
+    fn limit_or_marker_fetches_one_page_with_next_marker() {
         let calls = Cell::new(0);
         let page = Page {
             limit: Some(1),

@@ -71,7 +71,7 @@ pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
 }
 
 /// A time, or how long ago it was: a number with `m`, `h` or `d`.
-pub(crate) fn moment(text: &str) -> Result<Timestamp, String> {
+pub(crate) fn time_or_age(text: &str) -> Result<Timestamp, String> {
     let ago = text
         .split_at_checked(text.len().saturating_sub(1))
         .and_then(|(number, unit)| {
@@ -168,7 +168,7 @@ pub(crate) fn address(text: &str) -> Result<String, String> {
 mod tests {
     use std::time::Duration;
 
-    use super::{address, duration, encryption_context, invocation_id, member, moment, pair, time};
+    use super::{address, duration, encryption_context, invocation_id, member, pair, time, time_or_age};
 
     #[test]
     fn a_pair_is_split_at_its_first_equals_sign() {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_has_an_offset() {
+    fn time_requires_a_utc_offset() {
         let parsed = time("2027-01-31T01:00:00.5+01:00").unwrap();
         assert_eq!((parsed.seconds, parsed.nanos), (1_801_353_600, 500_000_000));
         assert_eq!(time("2027-01-31T00:00:00Z").unwrap().seconds, 1_801_353_600);
@@ -213,17 +213,20 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_a_time_or_how_long_ago_it_was() {
+    fn time_or_age_accepts_both_forms() {
         let now = jiff::Timestamp::now().as_second();
-        assert!((now - 7 * 86_400 - moment("7d").unwrap().seconds).abs() < 10);
-        assert_eq!(moment("2027-01-31T00:00:00Z").unwrap().seconds, 1_801_353_600);
+        assert!((now - 7 * 86_400 - time_or_age("7d").unwrap().seconds).abs() < 10);
+        assert_eq!(
+            time_or_age("2027-01-31T00:00:00Z").unwrap().seconds,
+            1_801_353_600
+        );
         for wrong in ["", "d", "7", "-7d", "7w", "ü", "99999999999999999d"] {
-            assert!(moment(wrong).is_err(), "{wrong}");
+            assert!(time_or_age(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
-    fn a_member_is_an_id_an_address_and_perhaps_a_store() {
+    fn member_has_id_address_and_optional_store_id() {
         let node = member("3=localhost:7103").unwrap();
         assert_eq!(
             (node.node_id, node.raft_address.as_str(), node.store_id),

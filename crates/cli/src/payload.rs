@@ -106,18 +106,18 @@ pub(crate) fn is_standard(path: &Path) -> bool {
 
 /// Reads all of `path`; `None` if that is more than `bytes_max`.
 fn read(path: &Path, bytes_max: usize) -> Result<Option<Zeroizing<Vec<u8>>>, Failure> {
-    let doing = || format!("cannot read {}", path.display());
+    let action = || format!("cannot read {}", path.display());
     let source: Box<dyn Read> = if is_standard(path) {
         Box::new(io::stdin())
     } else {
-        Box::new(File::open(path).map_err(Failure::local(doing()))?)
+        Box::new(File::open(path).map_err(Failure::local(action()))?)
     };
     // Room for everything at once: a vector that grows leaves copies behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
     source
         .take(bytes_max as u64 + 1)
         .read_to_end(&mut bytes)
-        .map_err(Failure::local(doing()))?;
+        .map_err(Failure::local(action()))?;
     Ok((bytes.len() <= bytes_max).then_some(bytes))
 }
 
@@ -127,18 +127,18 @@ pub(crate) fn write(path: Option<&Path>, bytes: &[u8]) -> Result<(), Failure> {
     let Some(path) = path.filter(|path| !is_standard(path)) else {
         return output::print_bytes(bytes);
     };
-    let doing = || format!("cannot write {}", path.display());
+    let action = || format!("cannot write {}", path.display());
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         let mut file = File::options()
             .write(true)
             .open(path)
-            .map_err(Failure::local(doing()))?;
-        return file.write_all(bytes).map_err(Failure::local(doing()));
+            .map_err(Failure::local(action()))?;
+        return file.write_all(bytes).map_err(Failure::local(action()));
     }
-    let mut file = new_beside(path)?;
-    file.write_all(bytes).map_err(Failure::local(doing()))?;
+    let mut file = temp_file_beside(path)?;
+    file.write_all(bytes).map_err(Failure::local(action()))?;
     file.persist(path)
-        .map_err(|error| Failure::local(doing())(error.error))?;
+        .map_err(|error| Failure::local(action())(error.error))?;
     Ok(())
 }
 
@@ -153,12 +153,12 @@ pub(crate) fn check_place(path: &Path) -> Result<(), Failure> {
             path.display()
         ))),
         Ok(found) if !found.is_file() => Ok(()),
-        _ => new_beside(path).map(drop),
+        _ => temp_file_beside(path).map(drop),
     }
 }
 
 /// An empty file with mode 0600 in the folder of `path`; gone when it is dropped.
-fn new_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
+fn temp_file_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
     let folder = path
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty())
@@ -169,12 +169,12 @@ fn new_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
 
 /// Decodes base64, whatever white space and text encoding it has.
 fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
-    let letters: Vec<u8> = kms_text::decode(text)
+    let encoded: Vec<u8> = kms_text::decode(text)
         .ok()?
         .bytes()
         .filter(|byte| !byte.is_ascii_whitespace())
         .collect();
-    STANDARD.decode(letters).ok()
+    STANDARD.decode(encoded).ok()
 }
 
 #[cfg(test)]
@@ -191,7 +191,7 @@ mod tests {
     use crate::input::{CIPHERTEXT, IMPORT_TOKEN, PLAINTEXT, SIGNATURE, SIGNED_MESSAGE};
 
     #[test]
-    fn a_place_that_cannot_be_written_to_is_refused_beforehand() {
+    fn unwritable_destination_is_rejected_in_advance() {
         let folder = tempfile::tempdir().unwrap();
         assert!(check_place(&folder.path().join("secret")).is_ok());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ciphertext_comes_back_in_either_encoding() {
+    fn ciphertext_round_trips_in_both_encodings() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("ciphertext");
         let ciphertext: Vec<u8> = (0..=255).collect();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_file_is_for_its_owner_only_even_if_it_was_open_to_all() {
+    fn overwritten_secret_file_gets_mode_0600() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("plaintext");
         fs::write(&path, "old").unwrap();
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_sizes_and_bad_base64_are_refused_before_anything_is_sent() {
+    fn wrong_sizes_and_invalid_base64_are_usage_errors() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("input");
         let refused = |result: Result<(), Failure>, expected: &str| {
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn standard_input_is_read_for_one_thing_only() {
+    fn only_one_option_may_read_standard_input() {
         let (standard, file) = (Path::new("-"), Path::new("f"));
         for (one, other, expected) in [
             (standard, standard, false),

@@ -13,30 +13,30 @@ use crate::failure::Failure;
 const NICE: i32 = 15;
 
 /// Whatever ends the writing early leaves no file of that name.
-pub(crate) struct WholeFile<'a> {
-    name: &'a Path,
+pub(crate) struct AtomicFile<'a> {
+    path: &'a Path,
     folder: &'a Path,
     file: NamedTempFile,
 }
 
-impl<'a> WholeFile<'a> {
+impl<'a> AtomicFile<'a> {
     /// Begins one that does not exist, under a name with this beginning.
-    pub(crate) fn begin(name: &'a Path, prefix: &str) -> Result<Self, Failure> {
-        if name.exists() {
+    pub(crate) fn create(path: &'a Path, prefix: &str) -> Result<Self, Failure> {
+        if path.exists() {
             return Err(Failure::Usage(format!(
                 "{} already exists: remove it or choose another file name",
-                name.display()
+                path.display()
             )));
         }
-        let folder = match name.parent() {
+        let folder = match path.parent() {
             Some(folder) if !folder.as_os_str().is_empty() => folder,
             _ => Path::new("."),
         };
         let file = tempfile::Builder::new().prefix(prefix).tempfile_in(folder);
-        let file = file.map_err(cannot_write(name))?;
+        let file = file.map_err(cannot_write(path))?;
         // It works at any priority.
         let _ = rustix::process::nice(NICE);
-        Ok(Self { name, folder, file })
+        Ok(Self { path, folder, file })
     }
 
     pub(crate) fn writer(&self) -> Steady<'_> {
@@ -52,13 +52,13 @@ impl<'a> WholeFile<'a> {
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let finish = || {
             self.file.as_file().sync_all()?;
-            self.file.persist_noclobber(self.name)?;
+            self.file.persist_noclobber(self.path)?;
             File::open(self.folder)?.sync_all()
         };
-        finish().map_err(cannot_write(self.name))
+        finish().map_err(cannot_write(self.path))
     }
 }
 
-pub(crate) fn cannot_write(name: &Path) -> impl FnOnce(io::Error) -> Failure {
-    move |error| Failure::local(format!("cannot write {}", name.display()))(error)
+pub(crate) fn cannot_write(path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::local(format!("cannot write {}", path.display()))(error)
 }

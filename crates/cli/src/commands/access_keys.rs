@@ -119,9 +119,9 @@ impl Create {
             principal: format!("arn:aws:iam::{}:user/{}", self.account_id, self.user),
         };
         let send = async |channel, request| AdminClient::new(channel).create_access_key(request).await;
-        let mut answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-        let secret = Zeroizing::new(std::mem::take(&mut answer.secret_access_key));
-        let access_key = answer.access_key.ok_or(Failure::Incomplete("AccessKey"))?;
+        let mut response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let secret = Zeroizing::new(std::mem::take(&mut response.secret_access_key));
+        let access_key = response.access_key.ok_or(Failure::Incomplete("AccessKey"))?;
         if let Some(file) = credentials {
             file.add(&[
                 ("aws_access_key_id", &access_key.access_key_id),
@@ -129,11 +129,11 @@ impl Create {
             ])?;
             return show(session, &access_key);
         }
-        let place = self.secret_out.as_deref().unwrap_or(Path::new("-"));
-        if payload::is_standard(place) {
+        let destination = self.secret_out.as_deref().unwrap_or(Path::new("-"));
+        if payload::is_standard(destination) {
             return show_with_secret(session, access_key, &secret);
         }
-        payload::write(Some(place), secret.as_bytes())?;
+        payload::write(Some(destination), secret.as_bytes())?;
         show(session, &access_key)
     }
 
@@ -157,18 +157,18 @@ fn show_with_secret(session: &Session, access_key: AccessKey, secret: &str) -> R
             payload::write(None, Zeroizing::new(format!("{secret}\n")).as_bytes())
         }
         Format::Json => {
-            let answer = CreateAccessKeyResponse {
+            let response = CreateAccessKeyResponse {
                 access_key: Some(access_key),
                 secret_access_key: secret.to_owned(),
             };
-            output::print_text(&output::json_text(&message::of(&answer)))
+            output::print_text(&output::json_text(&message::of(&response)))
         }
     }
 }
 
 async fn list(session: &Session, account: Option<&String>, page: &Page) -> Result<(), Failure> {
     let connection = session.admin(TIMEOUT)?;
-    let answer = page
+    let response = page
         .fetch("AccessKeys", async |limit, marker| {
             let request = ListAccessKeysRequest {
                 limit,
@@ -179,8 +179,8 @@ async fn list(session: &Session, account: Option<&String>, page: &Page) -> Resul
             Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
-        let rows: Vec<Value> = pages::rows(&answer, "AccessKeys")
+    output::print(session.format(), &response, || {
+        let rows: Vec<Value> = pages::rows(&response, "AccessKeys")
             .iter()
             .map(with_regions)
             .collect();
@@ -194,10 +194,10 @@ async fn set_status(session: &Session, access_key_id: &str, enabled: bool) -> Re
         enabled,
     };
     let send = async |channel, request| AdminClient::new(channel).set_access_key_status(request).await;
-    let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
     show(
         session,
-        &answer.access_key.ok_or(Failure::Incomplete("AccessKey"))?,
+        &response.access_key.ok_or(Failure::Incomplete("AccessKey"))?,
     )
 }
 
@@ -210,10 +210,10 @@ async fn delete(session: &Session, access_key_id: &str, yes: bool) -> Result<(),
         access_key_id: access_key_id.to_owned(),
     };
     let send = async |channel, request| AdminClient::new(channel).delete_access_key(request).await;
-    let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
     show(
         session,
-        &answer.access_key.ok_or(Failure::Incomplete("AccessKey"))?,
+        &response.access_key.ok_or(Failure::Incomplete("AccessKey"))?,
     )
 }
 
@@ -256,12 +256,12 @@ revision     1";
     }
 
     #[test]
-    fn programs_find_the_secret_as_text_in_the_answer() {
-        let answer = CreateAccessKeyResponse {
+    fn json_response_contains_the_secret_as_text() {
+        let response = CreateAccessKeyResponse {
             access_key: Some(access_key()),
             secret_access_key: "secret".to_owned(),
         };
-        let value = message::of(&answer);
+        let value = message::of(&response);
         assert_eq!(value["SecretAccessKey"], json!("secret"));
         assert_eq!(value["AccessKey"]["AccessKeyId"], json!("AKIAAAAAAAAAAAAAAAAA"));
     }

@@ -92,21 +92,21 @@ async fn create(session: &Session, account_id: &str, name: &str) -> Result<(), F
         name: name.to_owned(),
     };
     let send = async |channel, request| AdminClient::new(channel).create_account(request).await;
-    let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    show(session, answer.account)
+    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    show(session, response.account)
 }
 
 async fn list(session: &Session, page: &Page) -> Result<(), Failure> {
     let connection = session.admin(TIMEOUT)?;
-    let answer = page
+    let response = page
         .fetch("Accounts", async |limit, marker| {
             let request = ListAccountsRequest { limit, marker };
             let send = async |channel, request| AdminClient::new(channel).list_accounts(request).await;
             Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
-        let rows: Vec<Value> = pages::rows(&answer, "Accounts")
+    output::print(session.format(), &response, || {
+        let rows: Vec<Value> = pages::rows(&response, "Accounts")
             .iter()
             .map(with_regions)
             .collect();
@@ -120,8 +120,8 @@ async fn set_status(session: &Session, account_id: &str, enabled: bool) -> Resul
         enabled,
     };
     let send = async |channel, request| AdminClient::new(channel).set_account_status(request).await;
-    let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    show(session, answer.account)
+    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    show(session, response.account)
 }
 
 async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Failure> {
@@ -133,8 +133,8 @@ async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Fa
         account_id: account_id.to_owned(),
     };
     let send = async |channel, request| AdminClient::new(channel).delete_account(request).await;
-    let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    show(session, answer.account)
+    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    show(session, response.account)
 }
 
 fn show(session: &Session, account: Option<Account>) -> Result<(), Failure> {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_says_which_regions_do_not_know_an_account_yet_and_why() {
+    fn table_lists_unacknowledged_regions_with_reasons() {
         let table = output::list(&[with_regions(&message::of(&account()))], COLUMNS);
         let lines: Vec<&str> = table.lines().collect();
         assert!(lines[1].starts_with("111122223333  Payroll  Active"), "{table}");
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_json_of_an_account_has_its_members_in_awss_spelling() {
+    fn account_json_uses_aws_member_names() {
         let mut account = account();
         account.unacknowledged_by.clear();
         assert_eq!(

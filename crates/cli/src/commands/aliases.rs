@@ -105,7 +105,7 @@ async fn delete(session: &Session, alias: &str) -> Result<(), Failure> {
 
 async fn list(session: &Session, key: Option<&String>, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let answer = page
+    let response = page
         .fetch("Aliases", async |limit, marker| {
             let request = ListAliasesRequest {
                 key_id: key.cloned(),
@@ -116,7 +116,7 @@ async fn list(session: &Session, key: Option<&String>, page: &Page) -> Result<()
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
-        output::list(pages::rows(&answer, "Aliases"), LIST)
+    output::print(session.format(), &response, || {
+        output::list(pages::rows(&response, "Aliases"), LIST)
     })
 }

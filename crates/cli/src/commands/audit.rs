@@ -42,12 +42,12 @@ Examples:
   kmsctl audit search --changes --since 7d --limit 1000 --lines")]
     Search {
         #[command(flatten)]
-        wanted: Wanted,
+        criteria: EventFilter,
         /// Maximum number of events to show
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), value_name = "EVENTS")]
         limit: u32,
         /// Only events up to this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
-        #[arg(long, value_parser = parse::moment, value_name = "TIME")]
+        #[arg(long, value_parser = parse::time_or_age, value_name = "TIME")]
         until: Option<Timestamp>,
         /// Print complete records as JSON, one per line
         #[arg(long)]
@@ -56,7 +56,7 @@ Examples:
     /// Print new audit events as they occur, until Ctrl-C
     Tail {
         #[command(flatten)]
-        wanted: Wanted,
+        criteria: EventFilter,
         /// Print complete records as JSON, one per line
         #[arg(long)]
         lines: bool,
@@ -103,7 +103,7 @@ Examples:
 
 /// Which calls.
 #[derive(Args, Clone, Debug, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct EventFilter {
     /// Only requests by this user, or in a role session with this name
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -126,7 +126,7 @@ pub(crate) struct Wanted {
     #[arg(long)]
     changes: bool,
     /// Only events since this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
-    #[arg(long, value_parser = parse::moment, value_name = "TIME")]
+    #[arg(long, value_parser = parse::time_or_age, value_name = "TIME")]
     since: Option<Timestamp>,
 }
 
@@ -145,22 +145,22 @@ impl AuditCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Search {
-                wanted,
+                criteria,
                 limit,
                 until,
                 lines,
             } => {
                 let filter = AuditFilter {
                     to: *until,
-                    ..wanted.filter()
+                    ..criteria.filter()
                 };
                 match lines {
                     // They may be millions: each page is let go once it is shown.
                     true => search(session, &filter, *limit, |page| show(session, &page, true)).await,
-                    false => show(session, &found(session, &filter, *limit).await?, false),
+                    false => show(session, &collect_events(session, &filter, *limit).await?, false),
                 }
             }
-            Self::Tail { wanted, lines } => tail(session, wanted, *lines).await,
+            Self::Tail { criteria, lines } => tail(session, criteria, *lines).await,
             Self::Verify { files, sources, .. } if files.is_empty() => {
                 checking::verify_region(session, sources).await
             }
@@ -179,7 +179,7 @@ impl AuditCommand {
     }
 }
 
-impl Wanted {
+impl EventFilter {
     fn filter(&self) -> AuditFilter {
         AuditFilter {
             account_id: self.account.clone(),
@@ -203,46 +203,50 @@ async fn page(
         let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         { client }.search_audit_trail(request).await
     };
-    let answer = connection.call(Repeat::Reads, request, send).await?;
-    for node in &answer.unsearched {
+    let response = connection.call(Repeat::Reads, request, send).await?;
+    for node in &response.unsearched {
         output::tell(&format!(
             "events of node {} are missing: {}",
             node.node_id, node.problem
         ));
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Hands on the newest events that are wanted, page by page.
 async fn search(
     session: &Session,
     filter: &AuditFilter,
-    mut left: u32,
-    mut take: impl FnMut(Vec<AuditEvent>) -> Result<(), Failure>,
+    mut remaining: u32,
+    mut on_page: impl FnMut(Vec<AuditEvent>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let connection = session.admin(TIMEOUT)?;
     let mut marker = None;
     loop {
         let request = SearchAuditTrailRequest {
             filter: Some(filter.clone()),
-            limit: Some(left.min(PAGE_EVENTS)),
+            limit: Some(remaining.min(PAGE_EVENTS)),
             marker,
         };
-        let answer = page(&connection, request).await?;
-        left = left.saturating_sub(u32::try_from(answer.events.len()).unwrap_or(left));
-        take(answer.events)?;
-        marker = answer.next_marker;
-        if marker.is_some() && left == 0 {
+        let response = page(&connection, request).await?;
+        remaining = remaining.saturating_sub(u32::try_from(response.events.len()).unwrap_or(remaining));
+        on_page(response.events)?;
+        marker = response.next_marker;
+        if marker.is_some() && remaining == 0 {
             output::tell("there may be older events: raise --limit to see them");
         }
-        if marker.is_none() || left == 0 {
+        if marker.is_none() || remaining == 0 {
             return Ok(());
         }
     }
 }
 
 /// The same, all together.
-async fn found(session: &Session, filter: &AuditFilter, limit: u32) -> Result<Vec<AuditEvent>, Failure> {
+async fn collect_events(
+    session: &Session,
+    filter: &AuditFilter,
+    limit: u32,
+) -> Result<Vec<AuditEvent>, Failure> {
     let mut events = Vec::new();
     let keep = |page| {
         events.extend(page);
@@ -253,22 +257,22 @@ async fn found(session: &Session, filter: &AuditFilter, limit: u32) -> Result<Ve
 }
 
 /// Shows new events once each, oldest first. What a node writes later than others is not lost: each look goes back a little.
-async fn tail(session: &Session, wanted: &Wanted, lines: bool) -> Result<(), Failure> {
+async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<(), Failure> {
     let seconds_ago = |seconds| Timestamp {
         seconds: jiff::Timestamp::now().as_second() - seconds,
         nanos: 0,
     };
     let mut shown = BTreeSet::new();
-    let mut from = wanted.since.unwrap_or_else(|| seconds_ago(0));
+    let mut from = criteria.since.unwrap_or_else(|| seconds_ago(0));
     loop {
         let filter = AuditFilter {
             from: Some(from),
             // What a wrong clock has dated ahead is not new.
             to: Some(seconds_ago(-3_600)),
-            ..wanted.filter()
+            ..criteria.filter()
         };
         from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
-        let mut events = found(session, &filter, u32::MAX).await?;
+        let mut events = collect_events(session, &filter, u32::MAX).await?;
         // Each node has its own copy of an automatic event. Notes have no id.
         let id = |event: &AuditEvent| match event_of(event).event_id {
             id if id.is_empty() => kms_trail::digest_of(event.record.as_bytes()),
@@ -276,9 +280,9 @@ async fn tail(session: &Session, wanted: &Wanted, lines: bool) -> Result<(), Fai
         };
         let before = std::mem::replace(&mut shown, events.iter().map(id).collect());
         // Each look is on record itself, and shown only to who asks for that.
-        let is_look =
-            |event: &AuditEvent| wanted.event.is_none() && event_of(event).event_name == "SearchAuditTrail";
-        events.retain(|event| !before.contains(&id(event)) && !is_look(event));
+        let is_search =
+            |event: &AuditEvent| criteria.event.is_none() && event_of(event).event_name == "SearchAuditTrail";
+        events.retain(|event| !before.contains(&id(event)) && !is_search(event));
         events.reverse();
         if !events.is_empty() {
             show(session, &events, lines)?;

@@ -17,7 +17,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::Session;
-use crate::whole_file::{WholeFile, cannot_write};
+use crate::whole_file::{AtomicFile, cannot_write};
 use crate::{json as message, output};
 
 /// The time until the first piece comes.
@@ -66,9 +66,9 @@ impl BackupCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let checked = match self {
             Self::Create { out } => create(session, out).await?,
-            Self::Verify { file } => checked(file)?,
+            Self::Verify { file } => check_file(file)?,
         };
-        let value = told(&checked);
+        let value = summary_json(&checked);
         output::print(session.format(), &json!({ "Backup": value }), || {
             output::record(&value, BACKUP)
         })
@@ -77,7 +77,7 @@ impl BackupCommand {
 
 /// Makes a backup, and answers what has been found in it.
 async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
-    let file = WholeFile::begin(out, ".backup-")?;
+    let file = AtomicFile::create(out, ".backup-")?;
     let mut writer = file.writer();
     let connection = session.admin(TIMEOUT)?;
     let send = async |channel, request| {
@@ -91,17 +91,17 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     while let Some(piece) = pieces.message().await.map_err(broken)? {
         writer.write_all(&piece.data).map_err(cannot_write(out))?;
     }
-    let checked = checked(file.path())?;
+    let checked = check_file(file.path())?;
     file.finish()?;
     Ok(checked)
 }
 
-fn checked(path: &Path) -> Result<Checked, Failure> {
+fn check_file(path: &Path) -> Result<Checked, Failure> {
     let file = File::open(path).map_err(Failure::local(format!("cannot read {}", path.display())))?;
     check(BufReader::new(file)).map_err(|damage| Failure::Damaged(format!("{}: {damage}", path.display())))
 }
 
-fn told(checked: &Checked) -> Value {
+fn summary_json(checked: &Checked) -> Value {
     let head = &checked.head;
     let (seconds, millis) = (head.made_at_ms / 1_000, head.made_at_ms % 1_000);
     json!({

@@ -56,15 +56,15 @@ impl BlocksCommand {
                     reason: reason.clone(),
                 };
                 let send = async |channel, request| AdminClient::new(channel).block_identity(request).await;
-                let answer = connection.call(Repeat::Safe, request, send).await?;
-                if !answer.peers_without_copy.is_empty() {
+                let response = connection.call(Repeat::Safe, request, send).await?;
+                if !response.peers_without_copy.is_empty() {
                     output::tell(&format!(
                         "note: no copy of this block is stored yet in {}. It survives a restore of this region once \
                          a peer has one; copying is retried automatically.",
-                        answer.peers_without_copy.join(", ")
+                        response.peers_without_copy.join(", ")
                     ));
                 }
-                output::print(session.format(), &message::of(&answer), || {
+                output::print(session.format(), &message::of(&response), || {
                     format!("{who} is blocked in this region only")
                 })
             }
@@ -76,10 +76,10 @@ impl BlocksCommand {
             }
             Self::List => {
                 let send = async |channel, request| AdminClient::new(channel).list_blocks(request).await;
-                let answer = connection.call(Repeat::Reads, ListBlocksRequest {}, send).await?;
-                let answer = message::of(&answer);
-                output::print(session.format(), &answer, || {
-                    output::list(pages::rows(&answer, "Blocks"), COLUMNS)
+                let response = connection.call(Repeat::Reads, ListBlocksRequest {}, send).await?;
+                let response = message::of(&response);
+                output::print(session.format(), &response, || {
+                    output::list(pages::rows(&response, "Blocks"), COLUMNS)
                 })
             }
         }

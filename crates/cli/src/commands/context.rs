@@ -66,8 +66,8 @@ fn list(session: &Session) -> Result<(), Failure> {
 
 /// Changes the default in the file, in one step, keeping its mode and all else in it.
 fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
-    let doing = || format!("cannot change {}", path.display());
-    let text = kms_text::read(path).map_err(Failure::local(doing()))?;
+    let action = || format!("cannot change {}", path.display());
+    let text = kms_text::read(path).map_err(Failure::local(action()))?;
     let changed = config::with_default_context(&text, name);
     let understood =
         Config::parse(&changed).is_ok_and(|config| config.default_context.as_deref() == Some(name));
@@ -82,10 +82,12 @@ fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    let file = tempfile::NamedTempFile::new_in(folder).map_err(Failure::local(doing()))?;
-    let mode = fs::metadata(path).map_err(Failure::local(doing()))?.permissions();
+    let file = tempfile::NamedTempFile::new_in(folder).map_err(Failure::local(action()))?;
+    let mode = fs::metadata(path)
+        .map_err(Failure::local(action()))?
+        .permissions();
     fs::write(file.path(), changed)
         .and_then(|()| fs::set_permissions(file.path(), mode))
         .and_then(|()| file.persist(path).map(drop).map_err(io::Error::from))
-        .map_err(Failure::local(doing()))
+        .map_err(Failure::local(action()))
 }

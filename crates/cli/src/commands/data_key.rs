@@ -74,12 +74,12 @@ impl DataKey {
         let plaintext = self.plaintext_out.as_deref().map(|path| Part {
             member: "Plaintext",
             option: "--plaintext-out",
-            place: Some(path),
+            destination: Some(path),
         });
         let ciphertext = Part {
             member: "CiphertextBlob",
             option: "--ciphertext-out",
-            place: self.ciphertext_out.as_deref(),
+            destination: self.ciphertext_out.as_deref(),
         };
         plaintext.into_iter().chain([ciphertext]).collect()
     }
@@ -104,12 +104,12 @@ impl DataKey {
             dry_run: self.dry_run.then_some(true),
         };
         let send = async |channel, request| KmsClient::new(channel).generate_data_key(request).await;
-        let mut answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-        let plaintext = Zeroizing::new(std::mem::take(&mut answer.plaintext));
+        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let plaintext = Zeroizing::new(std::mem::take(&mut response.plaintext));
         // The ciphertext first: a data key that is used but whose ciphertext is lost loses what it encrypts.
-        self.write_ciphertext(&answer.ciphertext_blob)?;
+        self.write_ciphertext(&response.ciphertext_blob)?;
         payload::place_secret(path, &plaintext, Encoding::new(self.raw))?;
-        Ok(json::of(&answer))
+        Ok(json::of(&response))
     }
 
     async fn without_plaintext(&self, session: &Session) -> Result<Value, Failure> {
@@ -126,9 +126,9 @@ impl DataKey {
                 .generate_data_key_without_plaintext(request)
                 .await
         };
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-        self.write_ciphertext(&answer.ciphertext_blob)?;
-        Ok(json::of(&answer))
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        self.write_ciphertext(&response.ciphertext_blob)?;
+        Ok(json::of(&response))
     }
 
     fn write_ciphertext(&self, ciphertext: &[u8]) -> Result<(), Failure> {

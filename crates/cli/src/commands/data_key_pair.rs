@@ -83,17 +83,17 @@ impl DataKeyPair {
         let private_key = self.private_key_out.as_deref().map(|path| Part {
             member: "PrivateKeyPlaintext",
             option: "--private-key-out",
-            place: Some(path),
+            destination: Some(path),
         });
         let ciphertext = Part {
             member: "PrivateKeyCiphertextBlob",
             option: "--ciphertext-out",
-            place: self.ciphertext_out.as_deref(),
+            destination: self.ciphertext_out.as_deref(),
         };
         let public_key = Part {
             member: "PublicKey",
             option: "--public-key-out",
-            place: self.public_key_out.as_deref(),
+            destination: self.public_key_out.as_deref(),
         };
         private_key.into_iter().chain([ciphertext, public_key]).collect()
     }
@@ -109,12 +109,12 @@ impl DataKeyPair {
             dry_run: self.dry_run.then_some(true),
         };
         let send = async |channel, request| KmsClient::new(channel).generate_data_key_pair(request).await;
-        let mut answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-        let private_key = Zeroizing::new(std::mem::take(&mut answer.private_key_plaintext));
+        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let private_key = Zeroizing::new(std::mem::take(&mut response.private_key_plaintext));
         // The private key last: one that is used but whose ciphertext is lost loses what it is needed for.
-        self.write_others(&answer.private_key_ciphertext_blob, &answer.public_key)?;
+        self.write_others(&response.private_key_ciphertext_blob, &response.public_key)?;
         key_file::write_private_key(path, &private_key, Form::new(self.der))?;
-        Ok(json::of(&answer))
+        Ok(json::of(&response))
     }
 
     async fn without_plaintext(&self, session: &Session) -> Result<Value, Failure> {
@@ -130,9 +130,9 @@ impl DataKeyPair {
                 .generate_data_key_pair_without_plaintext(request)
                 .await
         };
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-        self.write_others(&answer.private_key_ciphertext_blob, &answer.public_key)?;
-        Ok(json::of(&answer))
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        self.write_others(&response.private_key_ciphertext_blob, &response.public_key)?;
+        Ok(json::of(&response))
     }
 
     /// Writes what is no secret where the caller wants it.

@@ -55,12 +55,12 @@ impl Decapsulate {
             dry_run: self.dry_run.then_some(true),
         };
         let send = async |channel, request| KmsClient::new(channel).decapsulate(request).await;
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         answer::show_secret(
             session.format(),
-            answer,
+            response,
             "SharedSecret",
-            |answer| &mut answer.shared_secret,
+            |response| &mut response.shared_secret,
             self.out.as_deref(),
             encoding,
         )

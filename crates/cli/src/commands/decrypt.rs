@@ -70,17 +70,17 @@ impl Decrypt {
             dry_run_modifiers: Vec::new(),
         };
         let send = async |channel, request| KmsClient::new(channel).decrypt(request).await;
-        let mut answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let to_json = self.out.is_none() && session.format() == Format::Json;
         if to_json {
-            return output::print_text(&output::json_text(&json::of(&answer)));
+            return output::print_text(&output::json_text(&json::of(&response)));
         }
-        let plaintext = Zeroizing::new(std::mem::take(&mut answer.plaintext));
+        let plaintext = Zeroizing::new(std::mem::take(&mut response.plaintext));
         payload::write_secret(self.out.as_deref(), &plaintext, Encoding::Raw)?;
         if session.format() == Format::Table {
             return Ok(());
         }
-        let mut value = json::of(&answer);
+        let mut value = json::of(&response);
         value.as_object_mut().map(|members| members.remove("Plaintext"));
         output::print_text(&output::json_text(&value))
     }

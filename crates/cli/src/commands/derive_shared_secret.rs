@@ -54,12 +54,12 @@ impl DeriveSharedSecret {
             recipient: None,
         };
         let send = async |channel, request| KmsClient::new(channel).derive_shared_secret(request).await;
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         answer::show_secret(
             session.format(),
-            answer,
+            response,
             "SharedSecret",
-            |answer| &mut answer.shared_secret,
+            |response| &mut response.shared_secret,
             self.out.as_deref(),
             Encoding::new(self.raw),
         )

@@ -62,17 +62,17 @@ impl Encapsulate {
             dry_run: self.dry_run.then_some(true),
         };
         let send = async |channel, request| KmsClient::new(channel).encapsulate(request).await;
-        let mut answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-        let secret = Zeroizing::new(std::mem::take(&mut answer.shared_secret));
+        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let secret = Zeroizing::new(std::mem::take(&mut response.shared_secret));
         // The encapsulation first: a secret that is used but whose encapsulation is lost is shared with nobody.
         if let Some(path) = &self.ciphertext_out {
-            let blob = &answer.shared_secret_ciphertext_blob;
+            let blob = &response.shared_secret_ciphertext_blob;
             payload::write_blob(Some(path), blob, Encoding::new(self.raw))?;
         }
         if let Some(path) = &self.shared_secret_out {
             payload::place_secret(path, &secret, Encoding::new(self.raw))?;
         }
-        parts.show_rest(session.format(), json::of(&answer), LINES)
+        parts.show_rest(session.format(), json::of(&response), LINES)
     }
 
     /// A dry run may do without a place for the secret, which it does not make.
@@ -80,12 +80,12 @@ impl Encapsulate {
         let secret = self.shared_secret_out.as_deref().map(|path| Part {
             member: "SharedSecret",
             option: "--shared-secret-out",
-            place: Some(path),
+            destination: Some(path),
         });
         let ciphertext = Part {
             member: "SharedSecretCiphertextBlob",
             option: "--ciphertext-out",
-            place: self.ciphertext_out.as_deref(),
+            destination: self.ciphertext_out.as_deref(),
         };
         secret.into_iter().chain([ciphertext]).collect()
     }

@@ -59,12 +59,12 @@ impl Encrypt {
             dry_run: self.dry_run.then_some(true),
         };
         let send = async |channel, request| KmsClient::new(channel).encrypt(request).await;
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let write =
-            |out: Option<&_>| payload::write_blob(out, &answer.ciphertext_blob, Encoding::new(self.raw));
+            |out: Option<&_>| payload::write_blob(out, &response.ciphertext_blob, Encoding::new(self.raw));
         answer::show_blob(
             session.format(),
-            &answer,
+            &response,
             "CiphertextBlob",
             self.out.as_deref(),
             write,

@@ -137,16 +137,16 @@ impl Create {
             ..Default::default()
         };
         let send = async |channel, request| KmsClient::new(channel).create_grant(request).await;
-        let answer = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
-        output::print(session.format(), &answer, || {
-            output::record(&answer, &[("grant id", "/GrantId")])
+        let response = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
+        output::print(session.format(), &response, || {
+            output::record(&response, &[("grant id", "/GrantId")])
         })
     }
 }
 
 async fn list(session: &Session, key: &str, grantee: Option<&String>, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let answer = page
+    let response = page
         .fetch("Grants", async |limit, marker| {
             let request = ListGrantsRequest {
                 key_id: key.to_owned(),
@@ -159,14 +159,14 @@ async fn list(session: &Session, key: &str, grantee: Option<&String>, page: &Pag
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
-        output::list(pages::rows(&answer, "Grants"), LIST)
+    output::print(session.format(), &response, || {
+        output::list(pages::rows(&response, "Grants"), LIST)
     })
 }
 
 async fn retirable(session: &Session, principal: &str, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let answer = page
+    let response = page
         .fetch("Grants", async |limit, marker| {
             let request = ListRetirableGrantsRequest {
                 retiring_service_principal: None,
@@ -178,7 +178,7 @@ async fn retirable(session: &Session, principal: &str, page: &Page) -> Result<()
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
-        output::list(pages::rows(&answer, "Grants"), LIST)
+    output::print(session.format(), &response, || {
+        output::list(pages::rows(&response, "Grants"), LIST)
     })
 }

@@ -43,14 +43,14 @@ fn parameter(text: &str) -> Result<(String, String), String> {
 impl Iam {
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let answer = call(
+        let response = call(
             session,
             &self.operation,
             self.parameters.iter().cloned().collect(),
         )
         .await?;
         // What an operation answers has as many shapes as there are operations: people read the same as programs.
-        output::print(session.format(), &answer, || output::json_text(&answer))
+        output::print(session.format(), &response, || output::json_text(&response))
     }
 }
 
@@ -63,8 +63,8 @@ pub(super) async fn call(
     let action = action.to_owned();
     let request = IamRequest { action, parameters };
     let send = async |channel, request| IamClient::new(channel).call(request).await;
-    let answer = session.kms()?.call(Repeat::Safe, request, send).await?;
-    serde_json::from_str(&answer.json).map_err(|_| Failure::Incomplete("json"))
+    let response = session.kms()?.call(Repeat::Safe, request, send).await?;
+    serde_json::from_str(&response.json).map_err(|_| Failure::Incomplete("json"))
 }
 
 #[cfg(test)]

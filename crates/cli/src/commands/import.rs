@@ -154,12 +154,12 @@ async fn parameters(session: &Session, arguments: &ImportParameters) -> Result<(
         Part {
             member: "PublicKey",
             option: "--public-key-out",
-            place: arguments.public_key_out.as_deref(),
+            destination: arguments.public_key_out.as_deref(),
         },
         Part {
             member: "ImportToken",
             option: "--token-out",
-            place: arguments.token_out.as_deref(),
+            destination: arguments.token_out.as_deref(),
         },
     ])?;
     let request = GetParametersForImportRequest {
@@ -168,14 +168,14 @@ async fn parameters(session: &Session, arguments: &ImportParameters) -> Result<(
         wrapping_key_spec: arguments.wrapping_key_spec.clone(),
     };
     let send = async |channel, request| KmsClient::new(channel).get_parameters_for_import(request).await;
-    let answer = session.kms()?.call(Repeat::Safe, request, send).await?;
+    let response = session.kms()?.call(Repeat::Safe, request, send).await?;
     if let Some(path) = &arguments.public_key_out {
-        key_file::write_public_key(Some(path), &answer.public_key, Form::new(arguments.der))?;
+        key_file::write_public_key(Some(path), &response.public_key, Form::new(arguments.der))?;
     }
     if let Some(path) = &arguments.token_out {
-        payload::write_blob(Some(path), &answer.import_token, Encoding::Base64)?;
+        payload::write_blob(Some(path), &response.import_token, Encoding::Base64)?;
     }
-    parts.show_rest(session.format(), json::of(&answer), PARAMETERS)
+    parts.show_rest(session.format(), json::of(&response), PARAMETERS)
 }
 
 async fn material(session: &Session, arguments: &ImportMaterial) -> Result<(), Failure> {

@@ -242,18 +242,18 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
         tags: request.tags.clone(),
         ..Default::default()
     };
-    let mut answer = session
+    let mut response = session
         .kms()?
         .call(Repeat::Safe, request, async |channel, request| {
             KmsClient::new(channel).create_key(request).await
         })
         .await?;
     if !arguments.replicas.is_empty() {
-        let made = answer.key_metadata.ok_or(Failure::Incomplete("KeyMetadata"))?;
+        let created = response.key_metadata.ok_or(Failure::Incomplete("KeyMetadata"))?;
         let mut failed = None;
         for region in &arguments.replicas {
             let request = ReplicateKeyRequest {
-                key_id: made.key_id.clone(),
+                key_id: created.key_id.clone(),
                 replica_region: region.clone(),
                 ..replica.clone()
             };
@@ -262,21 +262,21 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
             if let Err(failure) = connection.call(Repeat::Safe, request, send).await {
                 output::tell(&format!(
                     "key {} was created, but replicating it to {region} failed: {failure}",
-                    made.key_id
+                    created.key_id
                 ));
                 failed = Some(failure);
             }
         }
         failed.map_or(Ok(()), Err)?;
-        answer.key_metadata = Some(describe(&session.kms()?, &made.key_id).await?);
+        response.key_metadata = Some(describe(&session.kms()?, &created.key_id).await?);
     }
-    let value = json::of(&answer);
+    let value = json::of(&response);
     output::print(session.format(), &value, || table(&value["KeyMetadata"]))
 }
 
 async fn list(session: &Session, details: bool, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let mut answer = page
+    let mut response = page
         .fetch("Keys", async |limit, marker| {
             let request = ListKeysRequest {
                 limit,
@@ -288,14 +288,14 @@ async fn list(session: &Session, details: bool, page: &Page) -> Result<(), Failu
         })
         .await?;
     if details {
-        for key in answer["Keys"].as_array_mut().into_iter().flatten() {
+        for key in response["Keys"].as_array_mut().into_iter().flatten() {
             let key_id = key["KeyId"].as_str().unwrap_or_default().to_owned();
             *key = json::of(&describe(&connection, &key_id).await?);
         }
     }
     let columns = if details { DETAILED_LIST } else { LIST };
-    output::print(session.format(), &answer, || {
-        output::list(pages::rows(&answer, "Keys"), columns)
+    output::print(session.format(), &response, || {
+        output::list(pages::rows(&response, "Keys"), columns)
     })
 }
 
@@ -309,15 +309,15 @@ async fn last_usage(session: &Session, key: &str) -> Result<(), Failure> {
 }
 
 /// A key's last use, which a table names even when there was none.
-fn last_usage_table(answer: &Value) -> String {
-    let mut answer = answer.clone();
-    let time = &answer["KeyLastUsage"]["Timestamp"];
-    answer["LastUsed"] = if time.is_null() {
+fn last_usage_table(response: &Value) -> String {
+    let mut response = response.clone();
+    let time = &response["KeyLastUsage"]["Timestamp"];
+    response["LastUsed"] = if time.is_null() {
         "never".into()
     } else {
         time.clone()
     };
-    output::record(&answer, LAST_USAGE)
+    output::record(&response, LAST_USAGE)
 }
 
 async fn enable(session: &Session, key: &str) -> Result<(), Failure> {
@@ -392,7 +392,7 @@ mod tests {
     use super::last_usage_table;
 
     #[test]
-    fn a_key_that_was_never_used_is_said_to_be_so() {
+    fn unused_key_shows_last_used_never() {
         let table = last_usage_table(&json!({"KeyId": "k", "KeyLastUsage": {}}));
         assert_eq!(table, "key        k\nlast used  never");
     }

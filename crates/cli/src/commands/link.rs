@@ -14,7 +14,7 @@ use crate::output::{self, Column};
 use crate::session::{Session, TIMEOUT};
 
 /// How long a replica may take to follow.
-const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
+const LINK_TIMEOUT: Duration = Duration::from_secs(30);
 
 const REPLICAS: &[Column] = &[
     ("LINKED IN", "/Region"),
@@ -24,7 +24,7 @@ const REPLICAS: &[Column] = &[
 /// Links every copy of a key, each through the context that is named like its region. The primary is last: it then tells all.
 pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), Failure> {
     let here = session.admin(TIMEOUT)?;
-    let primary = copy_in(&here, key).await?;
+    let primary = describe_copy(&here, key).await?;
     let regions: Vec<&str> = primary.peers.iter().map(|peer| peer.region.as_str()).collect();
     if primary.role != "PRIMARY" {
         return Err(Failure::Usage(format!(
@@ -41,21 +41,21 @@ pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
     );
     confirm(&question, yes)?;
     for region in replicas.iter().chain([&here]) {
-        set(region, &primary, false).await?;
+        set_link(region, &primary, false).await?;
     }
-    let told = copy_in(&here, key).await?.shared_revision;
+    let revision = describe_copy(&here, key).await?.shared_revision;
     let mut rows = Vec::new();
     for (region, connection) in regions.iter().zip(&replicas) {
         let follows = async || {
-            let copy = copy_in(connection, &primary.key_id).await?;
+            let copy = describe_copy(connection, &primary.key_id).await?;
             match copy.link.as_deref() {
-                Some("LINKED") if copy.shared_revision >= told => Ok(copy),
+                Some("LINKED") if copy.shared_revision >= revision => Ok(copy),
                 _ => Err(Failure::NotYet(
                     "it has not received the primary's settings yet".to_owned(),
                 )),
             }
         };
-        let copy = until(&format!("the replica in {region}"), FOLLOWS_WITHIN, follows).await?;
+        let copy = until(&format!("the replica in {region}"), LINK_TIMEOUT, follows).await?;
         rows.push(json!({ "Region": region, "AliasesTaken": copy.aliases_taken }));
     }
     output::print(session.format(), &json!({ "Replicas": rows }), || {
@@ -66,8 +66,8 @@ pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
 /// Unlinks the copy in this region.
 pub(super) async fn unlink(session: &Session, key: &str) -> Result<(), Failure> {
     let here = session.admin(TIMEOUT)?;
-    let copy = copy_in(&here, key).await?;
-    set(&here, &copy, true).await?;
+    let copy = describe_copy(&here, key).await?;
+    set_link(&here, &copy, true).await?;
     output::print(session.format(), &json!({ "Unlinked": copy.arn }), || {
         format!(
             "{} is unlinked: it keeps its current settings and is managed independently",
@@ -76,7 +76,7 @@ pub(super) async fn unlink(session: &Session, key: &str) -> Result<(), Failure> 
     })
 }
 
-async fn copy_in(region: &Connection, key: &str) -> Result<KeyReplication, Failure> {
+async fn describe_copy(region: &Connection, key: &str) -> Result<KeyReplication, Failure> {
     let request = DescribeReplicationRequest {
         key_id: Some(key.to_owned()),
         ..Default::default()
@@ -86,7 +86,7 @@ async fn copy_in(region: &Connection, key: &str) -> Result<KeyReplication, Failu
     copy.ok_or_else(|| Failure::Usage(format!("{key} is not a multi-Region key in this region")))
 }
 
-async fn set(region: &Connection, copy: &KeyReplication, unlink: bool) -> Result<(), Failure> {
+async fn set_link(region: &Connection, copy: &KeyReplication, unlink: bool) -> Result<(), Failure> {
     let account = copy.arn.split(':').nth(4).ok_or(Failure::Incomplete("Arn"))?;
     let key = format!("{account}/{}", copy.key_id);
     let send = async |channel, request| AdminClient::new(channel).link_key(request).await;

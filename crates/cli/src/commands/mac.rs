@@ -105,9 +105,15 @@ async fn generate(session: &Session, arguments: &GenerateMac) -> Result<(), Fail
         dry_run: arguments.dry_run.then_some(true),
     };
     let send = async |channel, request| KmsClient::new(channel).generate_mac(request).await;
-    let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-    let write = |out: Option<&_>| payload::write_blob(out, &answer.mac, Encoding::new(arguments.raw));
-    answer::show_blob(session.format(), &answer, "Mac", arguments.out.as_deref(), write)
+    let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+    let write = |out: Option<&_>| payload::write_blob(out, &response.mac, Encoding::new(arguments.raw));
+    answer::show_blob(
+        session.format(),
+        &response,
+        "Mac",
+        arguments.out.as_deref(),
+        write,
+    )
 }
 
 async fn verify(session: &Session, arguments: &VerifyMac) -> Result<(), Failure> {
@@ -127,12 +133,12 @@ async fn verify(session: &Session, arguments: &VerifyMac) -> Result<(), Failure>
         dry_run: arguments.dry_run.then_some(true),
     };
     let send = async |channel, request| KmsClient::new(channel).verify_mac(request).await;
-    let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+    let response = session.kms()?.call(Repeat::Reads, request, send).await?;
     // The service never answers false; a script must not take an answer without the word for a valid one.
-    if !answer.mac_valid {
+    if !response.mac_valid {
         return Err(Failure::Incomplete("MacValid"));
     }
-    output::print(session.format(), &json::of(&answer), || {
+    output::print(session.format(), &json::of(&response), || {
         "the MAC is valid".to_owned()
     })
 }

@@ -103,16 +103,16 @@ async fn get(session: &Session, key: &str) -> Result<(), Failure> {
         policy_name: None,
     };
     let send = async |channel, request| KmsClient::new(channel).get_key_policy(request).await;
-    let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+    let response = session.kms()?.call(Repeat::Reads, request, send).await?;
     match session.format() {
-        Format::Json => output::print_text(&output::json_text(&json::of(&answer))),
-        Format::Table => output::print_text(&answer.policy),
+        Format::Json => output::print_text(&output::json_text(&json::of(&response))),
+        Format::Table => output::print_text(&response.policy),
     }
 }
 
 async fn list(session: &Session, key: &str, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let answer = page
+    let response = page
         .fetch("PolicyNames", async |limit, marker| {
             let request = ListKeyPoliciesRequest {
                 key_id: key.to_owned(),
@@ -123,8 +123,8 @@ async fn list(session: &Session, key: &str, page: &Page) -> Result<(), Failure> 
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
-        let names = answer["PolicyNames"].as_array().into_iter().flatten();
+    output::print(session.format(), &response, || {
+        let names = response["PolicyNames"].as_array().into_iter().flatten();
         let names: Vec<&str> = names.filter_map(|name| name.as_str()).collect();
         names.join("\n")
     })

@@ -43,11 +43,11 @@ impl Promote {
         let other = OtherRegion {
             name: &self.region,
             key: &self.key,
-            until_then: "The move resumes automatically when the region is reachable. Until then the key is \
+            consequence: "The move resumes automatically when the region is reachable. Until then the key is \
                          Updating: Encrypt and Decrypt work, but its configuration cannot be changed",
         };
         self.wait.for_region(&other, session, waiting).await?;
-        let sentence = match self.wait.is_wanted() {
+        let sentence = match self.wait.is_requested() {
             true => format!("the primary of {} is now in {}", self.key, self.region),
             false => format!("the primary of {} is moving to {}", self.key, self.region),
         };

@@ -43,9 +43,15 @@ impl PublicKey {
             grant_tokens: self.grant_tokens.clone(),
         };
         let send = async |channel, request| KmsClient::new(channel).get_public_key(request).await;
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let write =
-            |out: Option<&_>| key_file::write_public_key(out, &answer.public_key, Form::new(self.der));
-        answer::show_blob(session.format(), &answer, "PublicKey", self.out.as_deref(), write)
+            |out: Option<&_>| key_file::write_public_key(out, &response.public_key, Form::new(self.der));
+        answer::show_blob(
+            session.format(),
+            &response,
+            "PublicKey",
+            self.out.as_deref(),
+            write,
+        )
     }
 }

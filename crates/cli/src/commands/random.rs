@@ -37,11 +37,11 @@ impl Random {
             recipient: None,
         };
         let send = async |channel, request| KmsClient::new(channel).generate_random(request).await;
-        let mut answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
         if self.out.is_none() && session.format() == Format::Json {
-            return output::print_text(&output::json_text(&json::of(&answer)));
+            return output::print_text(&output::json_text(&json::of(&response)));
         }
-        let bytes = Zeroizing::new(std::mem::take(&mut answer.plaintext));
+        let bytes = Zeroizing::new(std::mem::take(&mut response.plaintext));
         payload::write_secret(self.out.as_deref(), &bytes, Encoding::new(self.raw))
     }
 }

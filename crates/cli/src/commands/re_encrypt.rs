@@ -76,11 +76,11 @@ impl ReEncrypt {
             dry_run_modifiers: Vec::new(),
         };
         let send = async |channel, request| KmsClient::new(channel).re_encrypt(request).await;
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-        let write = |out: Option<&_>| payload::write_blob(out, &answer.ciphertext_blob, encoding);
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let write = |out: Option<&_>| payload::write_blob(out, &response.ciphertext_blob, encoding);
         answer::show_blob(
             session.format(),
-            &answer,
+            &response,
             "CiphertextBlob",
             self.out.as_deref(),
             write,

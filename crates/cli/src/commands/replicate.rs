@@ -48,7 +48,7 @@ impl Replicate {
         // Found out before the replica is made, not after.
         let target = self
             .wait
-            .is_wanted()
+            .is_requested()
             .then(|| session.kms_of(&self.region))
             .transpose()?;
         let request = ReplicateKeyRequest {
@@ -60,20 +60,20 @@ impl Replicate {
             tags: self.tags.clone(),
         };
         let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
-        let mut answer = match session.kms()?.call(Repeat::Safe, request, send).await {
+        let mut response = match session.kms()?.call(Repeat::Safe, request, send).await {
             // It is asked for, and whoever waits sees whether it comes.
             Err(failure) if target.is_some() && failure.is_unconfirmed_change() => {
                 ReplicateKeyResponse::default()
             }
-            answer => answer?,
+            response => response?,
         };
-        let replica = answer.replica_key_metadata.as_ref();
+        let replica = response.replica_key_metadata.as_ref();
         let given = self.key.rsplit('/').next().unwrap_or_default();
         let key_id = replica.map_or(given, |replica| &replica.key_id).to_owned();
         let other = OtherRegion {
             name: &self.region,
             key: &key_id,
-            until_then: "The replica is created when the region is reachable. Until then the key can still \
+            consequence: "The replica is created when the region is reachable. Until then the key can still \
                          be used and changed in this region",
         };
         let what = format!("the replica in {}", self.region);
@@ -84,9 +84,9 @@ impl Replicate {
         };
         self.wait.for_region(&other, session, waiting).await?;
         if let Some(target) = target {
-            answer.replica_key_metadata = Some(super::wait::describe(&target, &key_id).await?);
+            response.replica_key_metadata = Some(super::wait::describe(&target, &key_id).await?);
         }
-        let value = json::of(&answer);
+        let value = json::of(&response);
         output::print(session.format(), &value, || {
             keys::table(&value["ReplicaKeyMetadata"])
         })

@@ -128,7 +128,7 @@ async fn rotate_now(session: &Session, key: &str) -> Result<(), Failure> {
 
 async fn list(session: &Session, key: &str, all_materials: bool, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let answer = page
+    let response = page
         .fetch("Rotations", async |limit, marker| {
             let request = ListKeyRotationsRequest {
                 key_id: key.to_owned(),
@@ -140,7 +140,7 @@ async fn list(session: &Session, key: &str, all_materials: bool, page: &Page) ->
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
-        output::list(pages::rows(&answer, "Rotations"), LIST)
+    output::print(session.format(), &response, || {
+        output::list(pages::rows(&response, "Rotations"), LIST)
     })
 }

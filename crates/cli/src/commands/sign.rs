@@ -62,8 +62,14 @@ impl Sign {
             dry_run: self.dry_run.then_some(true),
         };
         let send = async |channel, request| KmsClient::new(channel).sign(request).await;
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
-        let write = |out: Option<&_>| payload::write_blob(out, &answer.signature, Encoding::new(self.raw));
-        answer::show_blob(session.format(), &answer, "Signature", self.out.as_deref(), write)
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let write = |out: Option<&_>| payload::write_blob(out, &response.signature, Encoding::new(self.raw));
+        answer::show_blob(
+            session.format(),
+            &response,
+            "Signature",
+            self.out.as_deref(),
+            write,
+        )
     }
 }

@@ -42,11 +42,11 @@ pub(crate) struct Simulate {
 impl Simulate {
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let answer = iam::call(session, "SimulatePrincipalPolicy", self.parameters()).await?;
-        let results = answer["EvaluationResults"]
+        let response = iam::call(session, "SimulatePrincipalPolicy", self.parameters()).await?;
+        let results = response["EvaluationResults"]
             .as_array()
             .ok_or(Failure::Incomplete("json"))?;
-        output::print(session.format(), &answer, || output::list(results, RESULTS))
+        output::print(session.format(), &response, || output::list(results, RESULTS))
     }
 
     fn parameters(&self) -> BTreeMap<String, String> {
@@ -54,10 +54,10 @@ impl Simulate {
             ("KeyId".to_owned(), self.key.clone()),
             ("PolicySourceArn".to_owned(), self.principal.clone()),
         ]);
-        for (place, action) in (1..).zip(&self.actions) {
+        for (index, action) in (1..).zip(&self.actions) {
             let service = if action.contains(':') { "" } else { "kms:" };
             parameters.insert(
-                format!("ActionNames.member.{place}"),
+                format!("ActionNames.member.{index}"),
                 format!("{service}{action}"),
             );
         }
@@ -70,11 +70,11 @@ impl Simulate {
                 entries.entry(format!("{start}{name}")).or_default().push(value);
             }
         }
-        for (place, (name, values)) in (1..).zip(entries) {
-            let entry = format!("ContextEntries.member.{place}");
+        for (index, (name, values)) in (1..).zip(entries) {
+            let entry = format!("ContextEntries.member.{index}");
             parameters.insert(format!("{entry}.ContextKeyName"), name);
-            for (place, value) in (1..).zip(values) {
-                parameters.insert(format!("{entry}.ContextKeyValues.member.{place}"), value.clone());
+            for (index, value) in (1..).zip(values) {
+                parameters.insert(format!("{entry}.ContextKeyValues.member.{index}"), value.clone());
             }
         }
         parameters

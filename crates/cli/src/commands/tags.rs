@@ -82,7 +82,7 @@ async fn remove(session: &Session, key: &str, tag_keys: &[String]) -> Result<(),
 
 async fn list(session: &Session, key: &str, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let answer = page
+    let response = page
         .fetch("Tags", async |limit, marker| {
             let request = ListResourceTagsRequest {
                 key_id: key.to_owned(),
@@ -93,9 +93,9 @@ async fn list(session: &Session, key: &str, page: &Page) -> Result<(), Failure> 
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
         })
         .await?;
-    output::print(session.format(), &answer, || {
+    output::print(session.format(), &response, || {
         output::list(
-            pages::rows(&answer, "Tags"),
+            pages::rows(&response, "Tags"),
             &[("TAG KEY", "/TagKey"), ("VALUE", "/TagValue")],
         )
     })

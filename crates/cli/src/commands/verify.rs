@@ -60,12 +60,12 @@ impl Verify {
             dry_run: self.dry_run.then_some(true),
         };
         let send = async |channel, request| KmsClient::new(channel).verify(request).await;
-        let answer = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         // The service never answers false; a script must not take an answer without the word for a valid one.
-        if !answer.signature_valid {
+        if !response.signature_valid {
             return Err(Failure::Incomplete("SignatureValid"));
         }
-        output::print(session.format(), &json::of(&answer), || {
+        output::print(session.format(), &json::of(&response), || {
             "the signature is valid".to_owned()
         })
     }

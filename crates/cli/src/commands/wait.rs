@@ -22,7 +22,7 @@ pub(crate) use other_region::OtherRegion;
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a command that does not wait looks whether another region answers. One that is there has done so much sooner.
-const LOOK_FOR: Duration = Duration::from_secs(2);
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `--wait[=TIME]`.
 #[derive(Args, Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct Wait {
 
 impl Wait {
     /// Whether waiting was asked for.
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         self.limit.is_some()
     }
 
@@ -47,16 +47,16 @@ impl Wait {
         session: &Session,
         waiting: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
-        let telling = other.tell_if_away(session);
-        if !self.is_wanted() {
+        let warning = other.warn_if_unreachable(session);
+        if !self.is_requested() {
             // That it takes longer is no failure: the change was accepted.
-            let _ = timeout(LOOK_FOR, telling).await;
+            let _ = timeout(REACHABILITY_TIMEOUT, warning).await;
             return Ok(());
         }
         let mut waiting = pin!(waiting);
         tokio::select! {
             done = &mut waiting => return done,
-            () = telling => {}
+            () = warning => {}
         }
         waiting.await
     }
@@ -71,11 +71,11 @@ impl Wait {
         what: &str,
     ) -> Result<(), Failure> {
         let Some(limit) = self.limit else { return Ok(()) };
-        let look = async || match describe(connection, key_id).await? {
+        let check = async || match describe(connection, key_id).await? {
             key if settled(&key) => Ok(()),
             key => Err(Failure::NotYet(format!("the key is {}", key.key_state))),
         };
-        until(what, limit, look).await
+        until(what, limit, check).await
     }
 }
 
@@ -83,11 +83,11 @@ impl Wait {
 pub(crate) async fn until<T>(
     what: &str,
     limit: Duration,
-    mut look: impl AsyncFnMut() -> Result<T, Failure>,
+    mut check: impl AsyncFnMut() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let deadline = Instant::now() + limit;
     loop {
-        match look().await {
+        match check().await {
             Err(_) if Instant::now() + INTERVAL < deadline => sleep(INTERVAL).await,
             Err(state) => {
                 let seconds = limit.as_secs();

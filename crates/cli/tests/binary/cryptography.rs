@@ -7,7 +7,7 @@ use kms_proto::kms::v1 as kms;
 use serde_json::json;
 use tonic::Code;
 
-use crate::kms::{ARN, DOUBTFUL, PUBLIC_KEY, PUBLIC_KEY_PEM};
+use crate::kms::{ARN, PUBLIC_KEY, PUBLIC_KEY_PEM, UNCONFIRMED};
 use crate::nodes::Behaviour;
 use crate::runs::{code, file, one_node, stderr, stdout, stdout_json};
 
@@ -18,7 +18,7 @@ const SIGNATURE_TEXT: &str = "c2lnbmF0dXJl";
 const MAC_TEXT: &str = "bWFj";
 
 #[test]
-fn a_signature_is_of_what_was_asked_for_and_verifies_as_it_was_written() {
+fn sign_sends_its_options_and_verify_reads_its_output() {
     let (regions, node) = one_node(Behaviour::Serve);
     let sign = [
         "sign",
@@ -84,7 +84,7 @@ fn a_signature_is_of_what_was_asked_for_and_verifies_as_it_was_written() {
 }
 
 #[test]
-fn a_mac_is_of_what_was_asked_for_and_verifies_as_it_was_written() {
+fn mac_generate_sends_options_and_verify_reads_its_output() {
     let (regions, node) = one_node(Behaviour::Serve);
     let generate = ["mac", "generate", "alias/a", "--algorithm", "HMAC_SHA_384"];
     let text = regions.kmsctl(&generate, MESSAGE);
@@ -124,7 +124,7 @@ fn a_mac_is_of_what_was_asked_for_and_verifies_as_it_was_written() {
 }
 
 #[test]
-fn what_is_not_valid_is_exit_code_8_and_never_a_word_on_standard_output() {
+fn invalid_signature_or_mac_exits_8_with_empty_stdout() {
     let verify = ["verify", "k", "--algorithm", "A", "--signature", "s", "--raw"];
     let verify_mac = ["mac", "verify", "k", "--algorithm", "A", "--mac", "s", "--raw"];
     for (command, exception) in [
@@ -143,9 +143,9 @@ fn what_is_not_valid_is_exit_code_8_and_never_a_word_on_standard_output() {
 }
 
 #[test]
-fn success_is_only_what_the_service_says_is_valid() {
+fn verify_fails_unless_the_response_confirms_validity() {
     let (regions, _node) = one_node(Behaviour::Serve);
-    fs::write(file(&regions, "s"), DOUBTFUL).unwrap();
+    fs::write(file(&regions, "s"), UNCONFIRMED).unwrap();
     for command in [
         "verify k --algorithm A --signature s --raw",
         "mac verify k --algorithm A --mac s --raw",
@@ -156,7 +156,7 @@ fn success_is_only_what_the_service_says_is_valid() {
 }
 
 #[test]
-fn a_public_key_is_pem_unless_der_is_asked_for() {
+fn public_key_is_pem_unless_der_is_requested() {
     let (regions, node) = one_node(Behaviour::Serve);
     let pem = regions.kmsctl(&["public-key", "alias/a"], b"");
     assert_eq!(stdout(&pem), PUBLIC_KEY_PEM);
@@ -182,7 +182,7 @@ fn a_public_key_is_pem_unless_der_is_asked_for() {
 }
 
 #[test]
-fn rsa_ciphertexts_are_asked_for_with_their_keys_and_algorithms() {
+fn rsa_requests_carry_their_keys_and_algorithms() {
     let (regions, node) = one_node(Behaviour::Serve);
     let algorithm = ["--algorithm", "RSAES_OAEP_SHA_256"];
     let ciphertext = regions.kmsctl(&[&["encrypt", "k"], &algorithm[..]].concat(), MESSAGE);
@@ -223,14 +223,14 @@ fn rsa_ciphertexts_are_asked_for_with_their_keys_and_algorithms() {
 }
 
 #[test]
-fn every_dry_run_asks_for_one_and_reports_what_it_found() {
+fn dry_run_flag_is_sent_and_success_is_reported() {
     let (regions, node) = one_node(Behaviour::Fail(
         Code::FailedPrecondition,
         "DryRunOperationException",
     ));
     fs::write(file(&regions, "f"), MESSAGE).unwrap();
     fs::write(file(&regions, "theirs"), PUBLIC_KEY).unwrap();
-    let asked = |operation: &str| match operation {
+    let is_dry_run = |operation: &str| match operation {
         "sign" => node.last_request::<kms::SignRequest>(operation).dry_run(),
         "verify" => node.last_request::<kms::VerifyRequest>(operation).dry_run(),
         "generate_mac" => node.last_request::<kms::GenerateMacRequest>(operation).dry_run(),
@@ -271,13 +271,13 @@ fn every_dry_run_asks_for_one_and_reports_what_it_found() {
         let output = regions.kmsctl(&words, b"");
         assert_eq!(code(&output), 0, "{command}: {}", stderr(&output));
         assert_eq!(stdout(&output), "dry run: the call would succeed\n", "{command}");
-        assert!(asked(operation), "{command}");
+        assert!(is_dry_run(operation), "{command}");
     }
     assert!(!file(&regions, "p").exists());
 }
 
 #[test]
-fn a_file_that_is_the_wrong_one_is_refused_with_what_to_do_and_nothing_is_sent() {
+fn wrong_input_file_is_rejected_locally_with_a_hint() {
     let (regions, node) = one_node(Behaviour::Serve);
     fs::write(file(&regions, "text"), "not base64!").unwrap();
     fs::write(file(&regions, "long"), [7; 4_097]).unwrap();

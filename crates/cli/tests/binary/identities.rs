@@ -12,13 +12,13 @@ use crate::runs::{code, file, one_node, private_file, stderr, stdout, stdout_jso
 const CREATE: [&str; 4] = ["access-keys", "create", "111122223333", "app"];
 
 #[test]
-fn accounts_are_made_listed_disabled_enabled_and_deleted() {
+fn accounts_are_created_listed_disabled_enabled_and_deleted() {
     let (regions, node) = one_node(Behaviour::Serve);
     let run = |line: &str| regions.kmsctl(&line.split(' ').collect::<Vec<_>>(), b"");
-    let made = stdout(&run("accounts create 111122223333 --name Payroll"));
+    let created = stdout(&run("accounts create 111122223333 --name Payroll"));
     assert!(
-        made.contains("111122223333") && made.contains("us-east-1"),
-        "{made}"
+        created.contains("111122223333") && created.contains("us-east-1"),
+        "{created}"
     );
     let request: admin::CreateAccountRequest = node.last_request("create_account");
     assert_eq!(
@@ -68,7 +68,7 @@ fn access_keys_are_listed_disabled_enabled_and_deleted() {
 }
 
 #[test]
-fn a_secret_goes_where_it_was_asked_for_and_nowhere_else() {
+fn access_key_secret_is_written_only_to_its_destination() {
     let (regions, node) = one_node(Behaviour::Serve);
     let run = |more: &[&str]| regions.kmsctl(&[&CREATE[..], more].concat(), b"");
     let nowhere = run(&[]);
@@ -103,7 +103,7 @@ fn a_secret_goes_where_it_was_asked_for_and_nowhere_else() {
 }
 
 #[test]
-fn an_access_key_becomes_a_profile_that_replaces_none() {
+fn credentials_out_adds_a_profile_and_replaces_none() {
     let (regions, node) = one_node(Behaviour::Serve);
     let run = |more: &[&str]| regions.kmsctl(&[&CREATE[..], more].concat(), b"");
     fs::write(file(&regions, "credentials"), "[default]\nregion = x\n").unwrap();
@@ -124,7 +124,7 @@ fn an_access_key_becomes_a_profile_that_replaces_none() {
 }
 
 #[test]
-fn an_access_key_that_cannot_be_made_leaves_no_file() {
+fn failed_access_key_creation_leaves_no_file() {
     let (regions, _) = one_node(Behaviour::Fail(Code::FailedPrecondition, "ConflictException"));
     let refused = regions.kmsctl(&[&CREATE[..], &["--secret-out", "secret"]].concat(), b"");
     assert_eq!(code(&refused), 5, "{}", stderr(&refused));
@@ -132,7 +132,7 @@ fn an_access_key_that_cannot_be_made_leaves_no_file() {
 }
 
 #[test]
-fn a_profile_for_aws_clients_is_exported_from_the_context_and_never_replaced() {
+fn profile_export_uses_the_context_and_replaces_no_profile() {
     let (mut regions, _node) = one_node(Behaviour::Serve);
     let export = ["profile", "export", "--profile", "concord"];
     let refused = regions.kmsctl(&export, b"");
@@ -161,7 +161,7 @@ fn a_profile_for_aws_clients_is_exported_from_the_context_and_never_replaced() {
 }
 
 #[test]
-fn a_context_says_where_aws_clients_go_by_scheme_host_and_port() {
+fn http_endpoint_requires_scheme_host_and_port() {
     for endpoint in ["kms.example:7106", "ftp://kms.example:1", "https://kms.example"] {
         let (mut regions, _node) = one_node(Behaviour::Serve);
         regions.add_to_context(&format!("http_endpoint = \"{endpoint}\"\n"));

@@ -25,7 +25,7 @@ const PARAMETERS: [&str; 7] = [
 const TOKEN_TEXT: &str = "dG9rZW4=";
 
 #[test]
-fn what_parameters_writes_material_reads() {
+fn import_material_reads_the_files_of_import_parameters() {
     let (regions, node) = one_node(Behaviour::Serve);
     let read = |name: &str| fs::read(regions.folder().join(name)).unwrap();
     let files = ["--public-key-out", "wrap.pem", "--token-out", "token"];
@@ -56,7 +56,7 @@ fn what_parameters_writes_material_reads() {
 }
 
 #[test]
-fn parameters_without_files_are_in_the_answer() {
+fn import_parameters_are_printed_when_no_file_is_given() {
     let (regions, _node) = one_node(Behaviour::Serve);
     let whole = stdout_json(&regions.kmsctl(&[&PARAMETERS[..], &["-o", "json"]].concat(), b""));
     assert_eq!(whole["ImportToken"], TOKEN_TEXT);
@@ -71,7 +71,7 @@ fn parameters_without_files_are_in_the_answer() {
 }
 
 #[test]
-fn every_option_of_an_import_is_sent_as_it_was_meant() {
+fn every_import_option_reaches_the_request() {
     let (regions, node) = one_node(Behaviour::Serve);
     fs::write(regions.folder().join("token"), TOKEN_TEXT).unwrap();
     let import = "import material k --token token --encrypted-material - --expires-at 2027-01-31T01:00:00+01:00 \
@@ -118,7 +118,7 @@ fn imported_material_is_never_deleted_without_consent() {
 }
 
 #[test]
-fn what_cannot_be_imported_is_exit_code_8_with_what_to_do() {
+fn rejected_import_exits_8_with_a_hint() {
     for (exception, expected) in [
         (
             "IncorrectKeyMaterialException",
@@ -142,7 +142,7 @@ fn what_cannot_be_imported_is_exit_code_8_with_what_to_do() {
 }
 
 #[test]
-fn the_wrong_files_of_an_import_are_refused_with_what_to_do_and_nothing_is_sent() {
+fn wrong_import_files_are_rejected_locally_with_a_hint() {
     let (regions, node) = one_node(Behaviour::Serve);
     fs::write(regions.folder().join("token"), TOKEN_TEXT).unwrap();
     fs::write(regions.folder().join("binary"), [0, 255, 7]).unwrap();

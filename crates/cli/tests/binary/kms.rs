@@ -17,7 +17,7 @@ pub(crate) const ARN: &str = "arn:aws:kms:us-east-1:111122223333:key/1";
 pub(crate) const SECRET: &[u8] = b"secret-canary";
 
 /// A signature or MAC of which the answer does not say that it is valid, as no service should answer.
-pub(crate) const DOUBTFUL: &[u8] = b"doubtful";
+pub(crate) const UNCONFIRMED: &[u8] = b"doubtful";
 
 /// Every public key that is answered: Ed25519 of RFC 8410, section 10.1.
 pub(crate) const PUBLIC_KEY: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00\
@@ -40,7 +40,7 @@ impl Kms for Service {
             .collect();
         let key_id = ARN.to_owned();
         self.0
-            .answer(
+            .respond(
                 "encrypt",
                 &request,
                 EncryptResponse {
@@ -61,7 +61,7 @@ impl Kms for Service {
             .collect();
         let key_id = ARN.to_owned();
         self.0
-            .answer(
+            .respond(
                 "decrypt",
                 &request,
                 DecryptResponse {
@@ -77,12 +77,12 @@ impl Kms for Service {
         &self,
         request: Request<GenerateDataKeyRequest>,
     ) -> Result<Response<GenerateDataKeyResponse>, Status> {
-        let answer = GenerateDataKeyResponse {
+        let response = GenerateDataKeyResponse {
             ciphertext_blob: b"wrapped".to_vec(),
             plaintext: b"data-key-canary".to_vec(),
             ..Default::default()
         };
-        self.0.answer("generate_data_key", &request, answer).await
+        self.0.respond("generate_data_key", &request, response).await
     }
 
     async fn list_keys(
@@ -91,7 +91,7 @@ impl Kms for Service {
     ) -> Result<Response<ListKeysResponse>, Status> {
         let first = request.get_ref().marker.is_none();
         let key_id = if first { "key-1" } else { "key-2" }.to_owned();
-        let answer = ListKeysResponse {
+        let response = ListKeysResponse {
             keys: vec![KeyListEntry {
                 key_id,
                 key_arn: ARN.to_owned(),
@@ -99,31 +99,31 @@ impl Kms for Service {
             next_marker: first.then(|| "more".to_owned()),
             truncated: first,
         };
-        self.0.answer("list_keys", &request, answer).await
+        self.0.respond("list_keys", &request, response).await
     }
 
     async fn verify(
         &self,
         request: Request<kms::VerifyRequest>,
     ) -> Result<Response<kms::VerifyResponse>, Status> {
-        let answer = kms::VerifyResponse {
+        let response = kms::VerifyResponse {
             key_id: ARN.to_owned(),
-            signature_valid: request.get_ref().signature != DOUBTFUL,
+            signature_valid: request.get_ref().signature != UNCONFIRMED,
             ..Default::default()
         };
-        self.0.answer("verify", &request, answer).await
+        self.0.respond("verify", &request, response).await
     }
 
     async fn verify_mac(
         &self,
         request: Request<kms::VerifyMacRequest>,
     ) -> Result<Response<kms::VerifyMacResponse>, Status> {
-        let answer = kms::VerifyMacResponse {
+        let response = kms::VerifyMacResponse {
             key_id: ARN.to_owned(),
-            mac_valid: request.get_ref().mac != DOUBTFUL,
+            mac_valid: request.get_ref().mac != UNCONFIRMED,
             ..Default::default()
         };
-        self.0.answer("verify_mac", &request, answer).await
+        self.0.respond("verify_mac", &request, response).await
     }
 
     plain! {

@@ -50,11 +50,11 @@ pub(crate) struct Node {
 
 impl Node {
     /// Notes a call and does what the node does.
-    pub(crate) async fn answer<Q: Message, R>(
+    pub(crate) async fn respond<Q: Message, R>(
         &self,
         operation: &'static str,
         request: &Request<Q>,
-        answer: R,
+        response: R,
     ) -> Result<Response<R>, Status> {
         let metadata = |name: &str| {
             request
@@ -71,11 +71,11 @@ impl Node {
         self.calls.lock().unwrap().push(call);
         *self.last_request.lock().unwrap() = request.get_ref().encode_to_vec();
         match self.behaviour {
-            Behaviour::Serve | Behaviour::Stall => Ok(Response::new(answer)),
-            Behaviour::Fail(code, "") => Err(Status::new(code, "told to fail")),
+            Behaviour::Serve | Behaviour::Stall => Ok(Response::new(response)),
+            Behaviour::Fail(code, "") => Err(Status::new(code, "injected failure")),
             Behaviour::Fail(code, name) => {
                 let details = ErrorDetails::with_error_info(name, "kms.concord", []);
-                Err(Status::with_error_details(code, "told to fail", details))
+                Err(Status::with_error_details(code, "injected failure", details))
             }
             Behaviour::Hang => std::future::pending().await,
         }
@@ -111,11 +111,11 @@ impl Admin for Service {
             ..Default::default()
         };
         let endpoints = vec![format!("{}:7104", self.0.name)];
-        let answer = admin::GetRegionIdentityResponse {
+        let response = admin::GetRegionIdentityResponse {
             identity: Some(identity),
             endpoints,
         };
-        self.0.answer("get_region_identity", &request, answer).await
+        self.0.respond("get_region_identity", &request, response).await
     }
 
     async fn pair_region(
@@ -130,7 +130,7 @@ impl Admin for Service {
             greeting: None,
         };
         self.0
-            .answer(
+            .respond(
                 "pair_region",
                 &request,
                 admin::PairRegionResponse { pair: Some(pair) },
@@ -149,11 +149,11 @@ impl Admin for Service {
             data: b"concord-backup 1".to_vec(),
         })];
         let first = tokio_stream::iter(pieces);
-        let answer: Self::CreateBackupStream = match self.0.behaviour {
+        let response: Self::CreateBackupStream = match self.0.behaviour {
             Behaviour::Stall => Box::pin(first.chain(tokio_stream::pending())),
             _ => Box::pin(first),
         };
-        self.0.answer("create_backup", &request, answer).await
+        self.0.respond("create_backup", &request, response).await
     }
 
     plain! {

@@ -14,9 +14,9 @@ macro_rules! plain {
             'node: 'call,
         {
             #[allow(unused_mut)]
-            let mut answer = <$response>::default();
-            $($(answer.$member = $value;)*)?
-            Box::pin(async move { self.0.answer(stringify!($name), &request, answer).await })
+            let mut response = <$response>::default();
+            $($(response.$member = $value;)*)?
+            Box::pin(async move { self.0.respond(stringify!($name), &request, response).await })
         }
     )* };
 }

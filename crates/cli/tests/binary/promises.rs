@@ -18,7 +18,7 @@ use crate::runs::{code, one_node, stderr, stdout, stdout_json};
 const CANARY: &[u8] = b"plaintext-canary";
 
 #[test]
-fn what_is_encrypted_through_pipes_and_files_decrypts_to_the_same_bytes() {
+fn plaintext_round_trips_through_pipes_and_files() {
     let (regions, _node) = one_node(Behaviour::Serve);
     let ciphertext = regions.kmsctl(&["encrypt", "alias/a", "-e", "a=b"], CANARY);
     assert_eq!(code(&ciphertext), 0, "{}", stderr(&ciphertext));
@@ -49,7 +49,7 @@ fn what_is_encrypted_through_pipes_and_files_decrypts_to_the_same_bytes() {
 }
 
 #[test]
-fn a_data_key_is_shown_only_where_it_was_asked_for() {
+fn plaintext_data_key_is_written_only_to_its_destination() {
     let (regions, node) = one_node(Behaviour::Serve);
     let hidden = regions.kmsctl(&["data-key", "alias/a", "-o", "json"], b"");
     assert_eq!(code(&hidden), 0);
@@ -82,7 +82,7 @@ fn a_data_key_is_shown_only_where_it_was_asked_for() {
 }
 
 #[test]
-fn a_call_goes_on_to_the_next_node_with_the_same_request_id() {
+fn retry_on_the_next_node_keeps_the_request_id() {
     let mut regions = Regions::new();
     let (without_leader, second) = regions.node("us-east-1", Behaviour::Fail(Code::Unavailable, ""));
     let (serving, third) = regions.node("us-east-1", Behaviour::Serve);
@@ -102,7 +102,7 @@ fn a_call_goes_on_to_the_next_node_with_the_same_request_id() {
 }
 
 #[test]
-fn a_node_that_hangs_is_passed_over_within_the_deadline() {
+fn hanging_node_is_skipped_within_the_deadline() {
     let mut regions = Regions::new();
     let (_hanging, first) = regions.node("us-east-1", Behaviour::Hang);
     let (serving, second) = regions.node("us-east-1", Behaviour::Serve);
@@ -113,7 +113,7 @@ fn a_node_that_hangs_is_passed_over_within_the_deadline() {
 }
 
 #[test]
-fn silence_ends_at_the_deadline_with_exit_code_6_and_a_way_to_repeat_safely() {
+fn timeout_exits_6_and_prints_the_invocation_id() {
     let (regions, node) = one_node(Behaviour::Hang);
     let started = Instant::now();
     let output = regions.kmsctl(&["keys", "disable", "key-1", "--timeout", "1s"], b"");
@@ -132,7 +132,7 @@ fn silence_ends_at_the_deadline_with_exit_code_6_and_a_way_to_repeat_safely() {
 }
 
 #[test]
-fn a_region_where_nobody_listens_is_exit_code_6_at_once() {
+fn refused_connections_exit_6_without_waiting() {
     let mut regions = Regions::new();
     let (a, b) = (Regions::nobody(), Regions::nobody());
     regions.context("us-east-1", "client", &[&a, &b]);
@@ -152,7 +152,7 @@ fn a_region_where_nobody_listens_is_exit_code_6_at_once() {
 }
 
 #[test]
-fn a_certificate_of_another_ca_is_exit_code_4() {
+fn certificate_from_another_ca_exits_4() {
     let mut regions = Regions::new();
     let (node, url) = regions.node("us-east-1", Behaviour::Serve);
     regions.context("us-east-1", "stranger", &[&url]);
@@ -178,7 +178,7 @@ fn every_exception_has_its_exit_code_and_its_name_in_both_formats() {
         let text = regions.kmsctl(&["encrypt", "alias/a"], CANARY);
         assert_eq!(code(&text), expected, "{exception}");
         assert!(
-            stderr(&text).starts_with(&format!("error: {exception}: told to fail")),
+            stderr(&text).starts_with(&format!("error: {exception}: injected failure")),
             "{}",
             stderr(&text)
         );
@@ -206,7 +206,7 @@ fn a_dry_run_that_would_succeed_is_a_success() {
 }
 
 #[test]
-fn a_list_is_shown_whole_unless_a_page_is_asked_for() {
+fn list_shows_all_pages_unless_limited() {
     let (regions, _node) = one_node(Behaviour::Serve);
     let all = stdout_json(&regions.kmsctl(&["keys", "list", "-o", "json"], b""));
     assert_eq!(all["Keys"].as_array().unwrap().len(), 2);
@@ -218,7 +218,7 @@ fn a_list_is_shown_whole_unless_a_page_is_asked_for() {
 }
 
 #[test]
-fn pairing_pins_each_region_in_the_other_and_never_without_consent() {
+fn mutual_pairing_pins_both_regions_only_after_confirmation() {
     let mut regions = Regions::new();
     let (here, here_url) = regions.node("us-east-1", Behaviour::Serve);
     let (there, there_url) = regions.node("eu-west-1", Behaviour::Serve);
@@ -250,7 +250,7 @@ fn pairing_pins_each_region_in_the_other_and_never_without_consent() {
 }
 
 #[test]
-fn a_status_is_shown_as_long_as_one_node_answers() {
+fn region_status_succeeds_if_one_node_responds() {
     let mut regions = Regions::new();
     let (_node, url) = regions.node("us-east-1", Behaviour::Serve);
     let dead = Regions::nobody();
@@ -264,7 +264,7 @@ fn a_status_is_shown_as_long_as_one_node_answers() {
 }
 
 #[test]
-fn a_snapshot_is_made_on_every_node_that_runs_and_a_dead_one_does_not_fail_it() {
+fn snapshot_reaches_running_nodes_and_skips_dead_ones() {
     let mut regions = Regions::new();
     let (first, first_url) = regions.node("us-east-1", Behaviour::Serve);
     let (second, second_url) = regions.node("us-east-1", Behaviour::Serve);
@@ -280,7 +280,7 @@ fn a_snapshot_is_made_on_every_node_that_runs_and_a_dead_one_does_not_fail_it() 
     assert_eq!(code(&snapshot("us-east-1")), 0);
     assert_eq!((first.calls().len(), second.calls().len()), (1, 1));
     assert_eq!(code(&snapshot("failing")), 1);
-    assert_eq!(first.calls().len(), 2, "the others are asked all the same");
+    assert_eq!(first.calls().len(), 2, "the other nodes are still called");
     assert_eq!(code(&snapshot("dead")), 6);
 }
 
@@ -368,10 +368,10 @@ fn the_council_is_shown_with_its_members() {
 }
 
 #[test]
-fn a_promotion_after_a_loss_is_asked_for_and_told() {
+fn failover_needs_confirmation_and_reports_successors() {
     let (regions, node) = one_node(Behaviour::Serve);
     let unconfirmed = regions.kmsctl(&["disaster", "promote", "--lost", "us-east-1"], b"");
-    assert_eq!(code(&unconfirmed), 2, "without a terminal it wants --yes");
+    assert_eq!(code(&unconfirmed), 2, "--yes is required without a terminal");
     let promote = [
         "disaster",
         "promote",
@@ -439,7 +439,7 @@ fn completions_and_man_pages_cover_the_commands() {
 }
 
 #[test]
-fn what_a_loss_has_undone_is_reviewed_and_settled() {
+fn rolled_back_changes_can_be_reviewed_adopted_and_discarded() {
     let (regions, node) = one_node(Behaviour::Serve);
     let shown = stdout(&regions.kmsctl(&["disaster", "review"], b""));
     let changes = "automatic rotation every 200 days, 1 on-demand rotation, a replica in ap-south-1, the move to sa-east-1";
@@ -454,15 +454,15 @@ fn what_a_loss_has_undone_is_reviewed_and_settled() {
     assert_eq!(
         code(&regions.kmsctl(&["disaster", "discard"], b"")),
         2,
-        "it wants keys, or --all"
+        "keys or --all are required"
     );
 }
 
 #[test]
-fn keys_are_given_back_and_replicas_excluded() {
+fn failback_and_exclude_report_refused_keys() {
     let (regions, _node) = one_node(Behaviour::Serve);
     let unconfirmed = regions.kmsctl(&["disaster", "give-back", "us-east-1"], b"");
-    assert_eq!(code(&unconfirmed), 2, "without a terminal it wants --yes");
+    assert_eq!(code(&unconfirmed), 2, "--yes is required without a terminal");
     let begun = regions.kmsctl(&["disaster", "give-back", "us-east-1", "--yes"], b"");
     assert_eq!(code(&begun), 5, "a key stays");
     let begun = stdout(&begun);

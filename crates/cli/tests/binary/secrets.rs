@@ -17,7 +17,7 @@ const ENCAPSULATED_TEXT: &str = "ZW5jYXBzdWxhdGVk";
 const WRAPPED_TEXT: &str = "d3JhcHBlZA==";
 
 #[test]
-fn a_shared_secret_goes_where_it_was_asked_for_and_nowhere_else() {
+fn shared_secret_is_written_only_to_its_destination() {
     for (command, operation) in [
         (
             ["derive-shared-secret", "k", "--public-key", "theirs"],
@@ -61,7 +61,7 @@ fn a_shared_secret_goes_where_it_was_asked_for_and_nowhere_else() {
 }
 
 #[test]
-fn an_encapsulation_and_its_secret_are_never_mixed_up() {
+fn encapsulation_and_secret_never_share_standard_output() {
     let (regions, node) = one_node(Behaviour::Serve);
     let run = |more: &[&str]| regions.kmsctl(&[&["encapsulate", "k"], more].concat(), b"");
     let mixed = run(&["--shared-secret-out", "-"]);
@@ -91,7 +91,7 @@ fn an_encapsulation_and_its_secret_are_never_mixed_up() {
 }
 
 #[test]
-fn a_private_key_is_made_in_plaintext_only_where_it_was_asked_for() {
+fn plaintext_private_key_is_written_only_to_its_destination() {
     let (regions, node) = one_node(Behaviour::Serve);
     let pair = ["data-key-pair", "k", "--spec", "ECC_NIST_P256", "-e", "a=b"];
     let run = |more: &[&str]| regions.kmsctl(&[&pair[..], more].concat(), b"");

@@ -6,7 +6,7 @@ use crate::nodes::Behaviour;
 use crate::runs::{code, one_node, stderr};
 
 #[test]
-fn wrong_arguments_are_told_in_the_format_that_was_asked_for() {
+fn usage_errors_use_the_requested_output_format() {
     let (regions, node) = one_node(Behaviour::Serve);
     for (line, words) in [
         ("keys lst -o json", "unrecognized subcommand 'lst'"),
@@ -35,7 +35,7 @@ fn wrong_arguments_are_told_in_the_format_that_was_asked_for() {
 }
 
 #[test]
-fn only_what_can_change_something_is_said_to_have_changed_it() {
+fn timeout_warns_of_a_possible_change_only_for_writes() {
     let (regions, _node) = one_node(Behaviour::Hang);
     for (line, may_have_changed) in [
         ("keys list", false),
@@ -45,11 +45,11 @@ fn only_what_can_change_something_is_said_to_have_changed_it() {
         let arguments: Vec<_> = line.split(' ').chain(["--timeout", "500ms"]).collect();
         let output = regions.kmsctl(&arguments, b"hi");
         assert_eq!(code(&output), 6, "{line}");
-        let said = stderr(&output);
+        let text = stderr(&output);
         assert_eq!(
-            said.contains("a change may already have happened"),
+            text.contains("a change may already have happened"),
             may_have_changed,
-            "{said}"
+            "{text}"
         );
     }
 }

@@ -20,7 +20,7 @@ use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::{Column, Format};
 use crate::session::Session;
-use crate::whole_file::{WholeFile, cannot_write};
+use crate::whole_file::{AtomicFile, cannot_write};
 use crate::{json as message, output};
 
 const TRAILS: &[Column] = &[
@@ -51,7 +51,7 @@ fn node_of_region(text: &str) -> Result<(String, u64), &'static str> {
 }
 
 impl Sources {
-    fn has(&self, region: &str, trail: u64) -> bool {
+    fn includes(&self, region: &str, trail: u64) -> bool {
         !self.without.contains(&(region.to_owned(), node_of(trail)))
     }
 
@@ -62,7 +62,7 @@ impl Sources {
             &mut report.losses,
             &mut report.acknowledged_losses,
         ] {
-            findings.retain(|finding| self.has(&finding.trail.0, finding.trail.1));
+            findings.retain(|finding| self.includes(&finding.trail.0, finding.trail.1));
         }
         report
     }
@@ -82,7 +82,7 @@ pub(super) async fn acknowledge_loss(
     nodes: &[u64],
     reason: &str,
 ) -> Result<(), Failure> {
-    let report = checked(session, sources, &mut |_| Ok(())).await?;
+    let report = check_trails(session, sources, &mut |_| Ok(())).await?;
     for node in nodes {
         let is_lost = |loss: &Finding| {
             let (region, trail) = &loss.trail;
@@ -117,9 +117,9 @@ pub(super) async fn acknowledge_loss(
 
 /// Checks the trails of all nodes.
 pub(super) async fn verify_region(session: &Session, sources: &Sources) -> Result<(), Failure> {
-    tell(
+    print_report(
         session.format(),
-        &checked(session, sources, &mut |_| Ok(())).await?,
+        &check_trails(session, sources, &mut |_| Ok(())).await?,
     )
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn verify_files(
         verifier.end_file();
     }
     let report = sources.filter(verifier.finish());
-    tell(format, &report)?;
+    print_report(format, &report)?;
     match report
         .trails
         .values()
@@ -150,10 +150,10 @@ pub(crate) fn verify_files(
 }
 
 /// What is found in the region's trails, and in those of its witness.
-async fn checked(
+async fn check_trails(
     session: &Session,
     sources: &Sources,
-    take: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
+    on_line: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Report, Failure> {
     // First, so that it has seen nothing that is written later than the others are read.
     let witness = match &sources.witness {
@@ -163,7 +163,7 @@ async fn checked(
         }
         None => None,
     };
-    let mut report = read_all(&session.admin(TIMEOUT)?, sources, witness.as_ref(), take)
+    let mut report = read_all(&session.admin(TIMEOUT)?, sources, witness.as_ref(), on_line)
         .await?
         .finish();
     if let Some(witness) = witness.map(Verifier::finish) {
@@ -178,7 +178,7 @@ async fn read_all(
     connection: &Connection,
     sources: &Sources,
     witness: Option<&Verifier>,
-    take: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
+    on_line: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Verifier, Failure> {
     let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
     let status = connection
@@ -205,13 +205,13 @@ async fn read_all(
         (former, trail)
     };
     let mut left: BTreeMap<_, Unread> = BTreeMap::new();
-    for holder in members().filter(|node| sources.has(region, *node)) {
+    for holder in members().filter(|node| sources.includes(region, *node)) {
         let own = read(connection, holder, holder, u64::MAX).await?;
         let mut trails = vec![(holder, own.last)];
         for trail in own
             .other_trails
             .into_iter()
-            .filter(|trail| sources.has(region, *trail))
+            .filter(|trail| sources.includes(region, *trail))
         {
             trails.push((trail, read(connection, holder, trail, u64::MAX).await?.last));
         }
@@ -235,16 +235,16 @@ async fn read_all(
     while let Some((place, Unread { holder, from, last })) =
         left.iter_mut().find(|(_, unread)| unread.from <= unread.last)
     {
-        let answer = read(connection, *holder, place.1, *from).await?;
-        for line in answer.lines.split(|byte| *byte == b'\n') {
+        let response = read(connection, *holder, place.1, *from).await?;
+        for line in response.lines.split(|byte| *byte == b'\n') {
             // What is written meanwhile is none of it, this command's own traces among it.
             if !line.is_empty() && link_of(line).is_none_or(|link| link.sequence <= *last) {
                 verifier.line(line);
-                take(line)?;
+                on_line(line)?;
             }
         }
-        *from = answer.next.min(last.saturating_add(1));
-        if answer.lines.is_empty() {
+        *from = response.next.min(last.saturating_add(1));
+        if response.lines.is_empty() {
             let ended = *place;
             left.remove(&ended);
         }
@@ -277,20 +277,20 @@ async fn read(
 }
 
 pub(super) async fn export(session: &Session, sources: &Sources, out: &Path) -> Result<(), Failure> {
-    let file = WholeFile::begin(out, ".audit-")?;
+    let file = AtomicFile::create(out, ".audit-")?;
     let mut writer = io::BufWriter::new(file.writer());
-    let mut take = |line: &[u8]| {
+    let mut on_line = |line: &[u8]| {
         writer
             .write_all(line)
             .and_then(|()| writer.write_all(b"\n"))
             .map_err(cannot_write(out))
     };
-    let report = checked(session, sources, &mut take).await?;
+    let report = check_trails(session, sources, &mut on_line).await?;
     writer
         .into_inner()
         .map_err(|error| cannot_write(out)(error.into_error()))?;
     file.finish()?;
-    tell(session.format(), &report)
+    print_report(session.format(), &report)
 }
 
 fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
@@ -303,7 +303,7 @@ fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
 }
 
 /// Shows what was found.
-fn tell(format: Format, report: &Report) -> Result<(), Failure> {
+fn print_report(format: Format, report: &Report) -> Result<(), Failure> {
     let trails = report.trails.iter().map(|(place, trail)| {
         json!({
             "Trail": trail_name(place),
@@ -319,8 +319,8 @@ fn tell(format: Format, report: &Report) -> Result<(), Failure> {
     let texts = |findings: &[Finding]| findings.iter().map(ToString::to_string).collect::<Vec<_>>();
     let (findings, losses) = (texts(&report.findings), texts(&report.losses));
     let acknowledged = texts(&report.acknowledged_losses);
-    let answer = json!({ "Trails": trails, "Findings": findings, "Losses": losses, "AcknowledgedLosses": acknowledged });
-    output::print(format, &answer, || {
+    let response = json!({ "Trails": trails, "Findings": findings, "Losses": losses, "AcknowledgedLosses": acknowledged });
+    output::print(format, &response, || {
         let notes = acknowledged
             .iter()
             .map(|loss| format!("acknowledged as lost: {loss}"));

@@ -66,8 +66,8 @@ impl Check {
             ("PolicyType".to_owned(), kind.to_owned()),
             ("PolicyDocument".to_owned(), text),
         ]);
-        let answer = iam::call(session, "CheckCustomPolicy", parameters).await?;
-        Ok(rows(&answer, "Findings").to_vec())
+        let response = iam::call(session, "CheckCustomPolicy", parameters).await?;
+        Ok(rows(&response, "Findings").to_vec())
     }
 }
 

@@ -37,7 +37,7 @@ const PERIOD_DAYS: i32 = 123;
 const DELETED_AFTER_DAYS: i32 = 7;
 
 /// How long one step may take.
-const STEP_WITHIN: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 const REPORT: &[Column] = &[
     ("resolution", "/Resolution"),
@@ -82,12 +82,12 @@ pub(crate) struct Drill {
 }
 
 /// A drill under way.
-struct Drilling<'a> {
+struct DrillRun<'a> {
     drill: &'a Drill,
     session: &'a Session,
     /// For callers of the two regions, and for operators of the second.
     lost: Connection,
-    heir: Connection,
+    successor: Connection,
     admin: Connection,
     /// The drill's keys, each with its own id as a ciphertext.
     probes: BTreeMap<String, Vec<u8>>,
@@ -96,28 +96,28 @@ struct Drilling<'a> {
 impl Drill {
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let mut drilling = Drilling {
+        let mut drill_run = DrillRun {
             drill: self,
             session,
             lost: session.kms_of(&self.lost)?,
-            heir: session.kms_of(&self.to)?,
+            successor: session.kms_of(&self.to)?,
             admin: session.admin_of(&self.to, PROMOTION_TIMEOUT)?,
             probes: BTreeMap::new(),
         };
-        drilling.check_accounts().await?;
-        let (_, foretold) = drilling.promote(true).await?;
-        for region in foretold.keys() {
+        drill_run.check_accounts().await?;
+        let (_, planned) = drill_run.promote(true).await?;
+        for region in planned.keys() {
             session.admin_of(region, PROMOTION_TIMEOUT)?;
         }
         let question = format!(
             "This is a real failover and failback of {} in {}. Encrypt and Decrypt keep working, but \
              rotations and primary moves of the affected keys are rejected during the drill.",
-            count(foretold.values().sum::<u64>(), "primary key"),
+            count(planned.values().sum::<u64>(), "primary key"),
             self.lost
         );
         confirm(&question, self.yes)?;
-        let report = drilling.carry_out().await;
-        drilling.clean_up().await;
+        let report = drill_run.execute().await;
+        drill_run.clean_up().await;
         let report = report?;
         output::print(session.format(), &report, || {
             with_refusals(output::record(&report, REPORT), &report)
@@ -129,13 +129,13 @@ impl Drill {
     }
 }
 
-impl Drilling<'_> {
+impl DrillRun<'_> {
     async fn check_accounts(&self) -> Result<(), Failure> {
         let Drill { lost, to, .. } = self.drill;
         let mut request = Some(ListAccountsRequest::default()).filter(|_| !self.drill.move_accounts);
-        while let Some(asked) = request {
+        while let Some(page_request) = request {
             let send = async |channel, request| AdminClient::new(channel).list_accounts(request).await;
-            let page = self.admin.call(Repeat::Reads, asked, send).await?;
+            let page = self.admin.call(Repeat::Reads, page_request, send).await?;
             if let Some(account) = page.accounts.iter().find(|account| account.home_region == *lost) {
                 return Err(Failure::Usage(format!(
                     "the drill would permanently move the home of account {} from {lost} to {to}: add \
@@ -162,20 +162,25 @@ impl Drilling<'_> {
             ..Default::default()
         };
         let send = async |channel, request| AdminClient::new(channel).promote_after_loss(request).await;
-        let answer = self.admin.call(Repeat::Unsafe, request, send).await?;
-        let takers = answer.successors.into_iter().filter(|taker| taker.keys > 0);
+        let response = self.admin.call(Repeat::Unsafe, request, send).await?;
+        let successors = response
+            .successors
+            .into_iter()
+            .filter(|successor| successor.keys > 0);
         Ok((
-            answer.resolution,
-            takers.map(|taker| (taker.region, taker.keys)).collect(),
+            response.resolution,
+            successors
+                .map(|successor| (successor.region, successor.keys))
+                .collect(),
         ))
     }
 
-    async fn carry_out(&mut self) -> Result<Value, Failure> {
+    async fn execute(&mut self) -> Result<Value, Failure> {
         let Drill { lost, to, .. } = self.drill;
         for _ in 0..PROBES {
-            self.make_probe().await?;
+            self.create_probe().await?;
         }
-        self.primaries_are(&self.heir, lost).await?;
+        self.wait_for_primaries(&self.successor, lost).await?;
         for key_id in self.probes.keys().cloned() {
             let rotation_period_in_days = Some(PERIOD_DAYS);
             let request = EnableKeyRotationRequest {
@@ -184,19 +189,19 @@ impl Drilling<'_> {
             };
             kms!(self.lost, enable_key_rotation, request).await?;
         }
-        let began = Instant::now();
-        let (resolution, takers) = self.promote(false).await?;
-        self.primaries_are(&self.heir, to).await?;
-        let primary_after = began.elapsed();
-        self.primaries_are(&self.lost, to).await?;
-        let returned_after = began.elapsed();
+        let started = Instant::now();
+        let (resolution, successors) = self.promote(false).await?;
+        self.wait_for_primaries(&self.successor, to).await?;
+        let primary_after = started.elapsed();
+        self.wait_for_primaries(&self.lost, to).await?;
+        let returned_after = started.elapsed();
         let changes_lost = self.changes_lost().await?;
         let (mut given_back, mut refused) = (0, Vec::new());
-        for region in takers.keys() {
+        for region in successors.keys() {
             let admin = self.session.admin_of(region, PROMOTION_TIMEOUT)?;
             // A key goes back once the region has acknowledged all of it; one that is disabled never does.
             let mut left = None;
-            let all_go = async || {
+            let give_back_all = async || {
                 let outcome = give_back(&admin, lost).await?;
                 given_back += outcome.moving;
                 left = Some(outcome.refused.iter().map(crate::json::of).collect::<Vec<_>>());
@@ -206,19 +211,19 @@ impl Drilling<'_> {
                     false => Err(Failure::NotYet(String::new())),
                 }
             };
-            let went = until(
+            let result = until(
                 &format!("`disaster give-back {lost}` in {region}"),
-                STEP_WITHIN,
-                all_go,
+                STEP_TIMEOUT,
+                give_back_all,
             )
             .await;
-            refused.extend(left.map_or(went.map(|()| Vec::new()), Ok)?);
+            refused.extend(left.map_or(result.map(|()| Vec::new()), Ok)?);
         }
-        self.primaries_are(&self.lost, lost).await?;
-        self.primaries_are(&self.heir, lost).await?;
+        self.wait_for_primaries(&self.lost, lost).await?;
+        self.wait_for_primaries(&self.successor, lost).await?;
         Ok(json!({
             "Resolution": resolution,
-            "Keys": takers.values().sum::<u64>(),
+            "Keys": successors.values().sum::<u64>(),
             "PrimaryAfterMs": primary_after.as_millis(),
             "ChangesLost": changes_lost,
             "ReturnedAfterMs": returned_after.as_millis(),
@@ -227,14 +232,14 @@ impl Drilling<'_> {
         }))
     }
 
-    async fn make_probe(&mut self) -> Result<(), Failure> {
+    async fn create_probe(&mut self) -> Result<(), Failure> {
         let request = CreateKeyRequest {
             multi_region: Some(true),
             description: Some(DRILL.to_owned()),
             ..Default::default()
         };
-        let made = kms!(self.lost, create_key, request).await?.key_metadata;
-        let key_id = made.ok_or(Failure::Incomplete("KeyMetadata"))?.key_id;
+        let created = kms!(self.lost, create_key, request).await?.key_metadata;
+        let key_id = created.ok_or(Failure::Incomplete("KeyMetadata"))?.key_id;
         let ciphertext = self.probes.entry(key_id.clone()).or_default();
         let request = EncryptRequest {
             key_id: key_id.clone(),
@@ -252,7 +257,7 @@ impl Drilling<'_> {
     }
 
     /// Waits until a region shows all of the drill's keys enabled, with their primaries in `primary`.
-    async fn primaries_are(&self, region: &Connection, primary: &str) -> Result<(), Failure> {
+    async fn wait_for_primaries(&self, region: &Connection, primary: &str) -> Result<(), Failure> {
         for key_id in self.probes.keys() {
             let is_there = async || {
                 let key = describe(region, key_id).await?;
@@ -266,7 +271,7 @@ impl Drilling<'_> {
             };
             until(
                 &format!("the primary of {key_id} to be in {primary}"),
-                STEP_WITHIN,
+                STEP_TIMEOUT,
                 is_there,
             )
             .await?;
@@ -281,20 +286,20 @@ impl Drilling<'_> {
             let request = GetKeyRotationStatusRequest {
                 key_id: key_id.clone(),
             };
-            let rotation = kms!(self.heir, get_key_rotation_status, request).await?;
+            let rotation = kms!(self.successor, get_key_rotation_status, request).await?;
             let request = DecryptRequest {
                 ciphertext_blob: Some(ciphertext.clone()),
                 ..Default::default()
             };
-            let opens = kms!(self.heir, decrypt, request).await?.plaintext == key_id.as_bytes();
-            lost += usize::from(!opens || rotation.rotation_period_in_days != Some(PERIOD_DAYS));
+            let decrypts = kms!(self.successor, decrypt, request).await?.plaintext == key_id.as_bytes();
+            lost += usize::from(!decrypts || rotation.rotation_period_in_days != Some(PERIOD_DAYS));
         }
         Ok(lost)
     }
 
     /// Has the drill's keys deleted, however it went; names those that are left.
     async fn clean_up(&self) {
-        for (name, region) in [(&self.drill.to, &self.heir), (&self.drill.lost, &self.lost)] {
+        for (name, region) in [(&self.drill.to, &self.successor), (&self.drill.lost, &self.lost)] {
             for key_id in self.probes.keys() {
                 let request = ScheduleKeyDeletionRequest {
                     key_id: key_id.clone(),

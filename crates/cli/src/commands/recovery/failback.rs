@@ -29,7 +29,7 @@ const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Which keys are settled.
 #[derive(Args, Debug)]
-pub(crate) struct Which {
+pub(crate) struct KeySelection {
     /// Keys as `kmsctl disaster review` shows them
     #[arg(required_unless_present = "all", value_name = "ACCOUNT/KEY_ID")]
     keys: Vec<String>,
@@ -42,7 +42,7 @@ pub(crate) struct Which {
 #[derive(Args, Debug)]
 pub(crate) struct Discard {
     #[command(flatten)]
-    which: Which,
+    selection: KeySelection,
     /// Do not ask for confirmation (there is no prompt without a terminal)
     #[arg(long)]
     yes: bool,
@@ -90,10 +90,13 @@ const UNDONE: &[Column] = &[
 
 /// Lists what the loss of the region has undone.
 pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure> {
-    let answer = fetch(session, page).await?;
-    output::print(session.format(), &answer, || {
-        let rows: Vec<Value> = pages::rows(&answer, "Keys").iter().map(in_words).collect();
-        match (rows.is_empty(), restored_access::report(&answer)) {
+    let response = fetch(session, page).await?;
+    output::print(session.format(), &response, || {
+        let rows: Vec<Value> = pages::rows(&response, "Keys")
+            .iter()
+            .map(describe_changes)
+            .collect();
+        match (rows.is_empty(), restored_access::report(&response)) {
             (true, None) => "no rolled-back changes to review".to_owned(),
             (true, Some(report)) => report,
             (false, None) => output::list(&rows, UNDONE),
@@ -113,7 +116,7 @@ async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
 }
 
 /// A row with one sentence for each change.
-fn in_words(row: &Value) -> Value {
+fn describe_changes(row: &Value) -> Value {
     let mut undone = Vec::new();
     match row["RotationPeriodDays"].as_u64() {
         Some(0) => undone.push("automatic rotation turned off".to_owned()),
@@ -142,8 +145,8 @@ fn in_words(row: &Value) -> Value {
 }
 
 /// Asks for changes again, or forgets them.
-pub(crate) async fn settle(session: &Session, which: &Which, adopt: bool) -> Result<(), Failure> {
-    let all = match which.all {
+pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
+    let all = match selection.all {
         true => fetch(session, &Page::ALL).await?,
         false => Value::Null,
     };
@@ -152,11 +155,11 @@ pub(crate) async fn settle(session: &Session, which: &Which, adopt: bool) -> Res
     let connection = session.admin(TIMEOUT)?;
     let mut left: Vec<UndoneChanges> = Vec::new();
     let mut refused = None;
-    for key in all.chain(which.keys.iter().cloned()) {
+    for key in all.chain(selection.keys.iter().cloned()) {
         let request = SettleUndoneChangesRequest { key, adopt };
         let send = async |channel, request| AdminClient::new(channel).settle_undone_changes(request).await;
         match connection.call(Repeat::Safe, request, send).await {
-            Ok(answer) => left.extend(answer.left),
+            Ok(response) => left.extend(response.left),
             // One key that is refused holds up no other.
             Err(failure @ Failure::Service { .. }) => {
                 if let Some(earlier) = refused.replace(failure) {
@@ -169,7 +172,7 @@ pub(crate) async fn settle(session: &Session, which: &Which, adopt: bool) -> Res
     refused.map_or(Ok(()), Err)?;
     let left: Vec<Value> = left.iter().map(message::of).collect();
     output::print(session.format(), &json!({ "Left": left }), || {
-        let rows: Vec<Value> = left.iter().map(in_words).collect();
+        let rows: Vec<Value> = left.iter().map(describe_changes).collect();
         match rows.is_empty() {
             true => "done".to_owned(),
             false => format!(
@@ -189,7 +192,7 @@ impl Discard {
                 false,
             )?;
         }
-        settle(session, &self.which, false).await
+        settle(session, &self.selection, false).await
     }
 }
 
@@ -207,11 +210,11 @@ impl Settle {
         let request = SettleLossRequest { keep: keep.clone() };
         let send = async |channel, request| AdminClient::new(channel).settle_loss(request).await;
         let connection = session.admin(SETTLE_TIMEOUT)?;
-        let answer = connection.call(Repeat::Safe, request, send).await?;
-        output::print(session.format(), &message::of(&answer), || {
+        let response = connection.call(Repeat::Safe, request, send).await?;
+        output::print(session.format(), &message::of(&response), || {
             format!(
                 "split brain resolved: this region now follows {keep} (resolution {})",
-                answer.resolution
+                response.resolution
             )
         })
     }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::drill::Drill;
 use super::failback;
-use super::failback::{Discard, GiveBack, Settle, Which};
+use super::failback::{Discard, GiveBack, KeySelection, Settle};
 use crate::commands::council::to_be_repeated;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
@@ -52,7 +52,7 @@ backup. The owner cannot cancel that deletion. Run this in the restored region i
     /// List the changes that a failover or restore rolled back in this region
     Review(Page),
     /// Apply rolled-back changes again, after failback
-    Adopt(Which),
+    Adopt(KeySelection),
     /// Permanently discard rolled-back changes
     Discard(Discard),
     /// Fail back: return primary keys to a region that was lost and has returned
@@ -185,7 +185,7 @@ impl DisasterCommand {
             Self::Status => status(session).await,
             Self::Settle(settle) => settle.run(session).await,
             Self::Review(page) => failback::review(session, page).await,
-            Self::Adopt(which) => failback::settle(session, which, true).await,
+            Self::Adopt(selection) => failback::settle(session, selection, true).await,
             Self::Discard(discard) => discard.run(session).await,
             Self::GiveBack(give_back) => give_back.run(session).await,
         }
@@ -199,15 +199,15 @@ async fn reprieve(session: &Session, key: &str, reason: &str) -> Result<(), Fail
     };
     let send = async |channel, request| AdminClient::new(channel).reprieve_key(request).await;
     session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    let told =
+    let message_text =
         format!("{key} is still pending deletion, but its owner can now run `kmsctl keys cancel-deletion`");
-    output::done(session.format(), &told)
+    output::done(session.format(), &message_text)
 }
 
 impl Promote {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let asks_only = self.dry_run || self.break_glass.as_deref() == Some("");
-        if !asks_only {
+        let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
+        if !changes_nothing {
             let lost = self.lost.join(", ");
             let question = match self.break_glass {
                 None if self.readmits => format!(
@@ -239,13 +239,13 @@ impl Promote {
         };
         let connection = session.admin(PROMOTION_TIMEOUT)?;
         let send = async |channel, request| AdminClient::new(channel).promote_after_loss(request).await;
-        let answer = connection.call(Repeat::Unsafe, request, send).await?;
-        let value = message::of(&answer);
-        output::print(session.format(), &value, || self.text(&answer, &value))
+        let response = connection.call(Repeat::Unsafe, request, send).await?;
+        let value = message::of(&response);
+        output::print(session.format(), &value, || self.text(&response, &value))
     }
 
-    fn text(&self, answer: &PromoteAfterLossResponse, value: &Value) -> String {
-        if let Some(approval) = &answer.approval {
+    fn text(&self, response: &PromoteAfterLossResponse, value: &Value) -> String {
+        if let Some(approval) = &response.approval {
             return format!(
                 "The council has no majority, so this region will continue alone. Warning: other regions that \
                  are still running keep accepting writes (split brain) until you run \
@@ -253,9 +253,9 @@ impl Promote {
                 to_be_repeated(approval)
             );
         }
-        let keys: u64 = answer.successors.iter().map(|successor| successor.keys).sum();
+        let keys: u64 = response.successors.iter().map(|successor| successor.keys).sum();
         let keys = count(keys, "key");
-        let resolution = answer.resolution;
+        let resolution = response.resolution;
         if self.readmits {
             let region = self.lost.join(", ");
             return format!(
@@ -269,8 +269,8 @@ impl Promote {
             false => format!("resolution {resolution}: {keys} failing over\n\n"),
         };
         text.push_str(&output::list(pages::rows(value, "Successors"), SUCCESSORS));
-        if answer.waiting > 0 {
-            let waiting = count(answer.waiting, "key");
+        if response.waiting > 0 {
+            let waiting = count(response.waiting, "key");
             text.push_str(&format!(
                 "\n{waiting} cannot fail over: every surviving replica is being created, pending deletion or \
                  pending import"
@@ -287,10 +287,10 @@ impl Promote {
 async fn status(session: &Session) -> Result<(), Failure> {
     let connection = session.admin(Duration::from_secs(20))?;
     let send = async |channel, request| AdminClient::new(channel).get_losses(request).await;
-    let answer = connection.call(Repeat::Reads, GetLossesRequest {}, send).await?;
-    let value = message::of(&answer);
+    let response = connection.call(Repeat::Reads, GetLossesRequest {}, send).await?;
+    let value = message::of(&response);
     output::print(session.format(), &json!({ "Losses": value }), || {
-        if answer.resolution == 0 && answer.unsettled.is_empty() {
+        if response.resolution == 0 && response.unsettled.is_empty() {
             return "no region has been declared lost".to_owned();
         }
         let regions = pages::rows(&value, "Regions");

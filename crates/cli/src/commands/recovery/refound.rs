@@ -15,7 +15,7 @@ use crate::session::Session;
 use crate::{json as message, output, pages};
 
 /// The server waits for votes, and for a minute at most until the keys have a primary again.
-const PATIENCE: Duration = Duration::from_secs(90);
+const REFOUND_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How the council is to be founded.
 #[derive(Args, Debug)]
@@ -52,15 +52,15 @@ pub(crate) struct Refound {
 
 const REGIONS: &[Column] = &[("REGION", "/Region"), ("TAKES PART", "/Restored")];
 
-const UNDONE: &str = "These regions will continue from the combined state of their backups. Changes made \
+const DATA_LOSS_WARNING: &str = "These regions will continue from the combined state of their backups. Changes made \
     after the latest backup are permanently lost. Never start a node from a disk that predates the restore.";
 
 impl Refound {
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let asks_only = self.dry_run || self.break_glass.as_deref() == Some("");
-        if !asks_only {
-            confirm(UNDONE, self.yes)?;
+        let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
+        if !changes_nothing {
+            confirm(DATA_LOSS_WARNING, self.yes)?;
         }
         let request = RefoundCouncilRequest {
             reason: self.reason.clone(),
@@ -70,22 +70,22 @@ impl Refound {
             successor: self.to.clone(),
         };
         let send = async |channel, request| AdminClient::new(channel).refound_council(request).await;
-        let connection = session.admin(PATIENCE)?;
-        let answer = connection.call(Repeat::Unsafe, request, send).await?;
-        let value = message::of(&answer);
+        let connection = session.admin(REFOUND_TIMEOUT)?;
+        let response = connection.call(Repeat::Unsafe, request, send).await?;
+        let value = message::of(&response);
         output::print(session.format(), &value, || {
             let regions = output::list(pages::rows(&value, "Regions"), REGIONS);
-            format!("{regions}\n\n{}", self.next(&answer))
+            format!("{regions}\n\n{}", self.next_steps(&response))
         })
     }
 
     /// What is to be done now.
-    fn next(&self, answer: &RefoundCouncilResponse) -> String {
-        match &answer.approval {
-            Some(approval) => format!("{UNDONE}\n{}", to_be_repeated(approval)),
+    fn next_steps(&self, response: &RefoundCouncilResponse) -> String {
+        match &response.approval {
+            Some(approval) => format!("{DATA_LOSS_WARNING}\n{}", to_be_repeated(approval)),
             None if self.dry_run => {
                 format!(
-                    "{UNDONE}\nRe-forming the council takes two operators. The first one runs this command with \
+                    "{DATA_LOSS_WARNING}\nRe-forming the council takes two operators. The first one runs this command with \
                      --break-glass."
                 )
             }
@@ -94,7 +94,7 @@ impl Refound {
                  with the others; `kmsctl region unfence --dry-run` shows what it is waiting for. For each \
                  region that was left out, restore it and run `kmsctl disaster readmit`, or run \
                  `kmsctl council dismiss`.",
-                answer.resolution
+                response.resolution
             ),
         }
     }

@@ -49,15 +49,15 @@ impl Unfence {
         if !self.dry_run && before.fenced && self.break_glass.as_deref() != Some("") {
             confirm(&warning(&before), self.yes)?;
         }
-        let answer = match self.dry_run {
+        let response = match self.dry_run {
             true => before,
             false => self.send(session, false).await?,
         };
-        let value = message::of(&answer);
-        output::print(session.format(), &value, || match &answer.approval {
-            Some(approval) => format!("{}\n{}", warning(&answer), to_be_repeated(approval)),
-            None if self.dry_run && answer.fenced => {
-                format!("{}\n\n{}", warning(&answer), output::record(&value, FENCE))
+        let value = message::of(&response);
+        output::print(session.format(), &value, || match &response.approval {
+            Some(approval) => format!("{}\n{}", warning(&response), to_be_repeated(approval)),
+            None if self.dry_run && response.fenced => {
+                format!("{}\n\n{}", warning(&response), output::record(&value, FENCE))
             }
             None => with_report(output::record(&value, FENCE), &value),
         })
@@ -74,15 +74,15 @@ impl Unfence {
 }
 
 /// What nobody can know here.
-fn warning(answer: &LiftFenceResponse) -> String {
-    let value = message::of(answer);
+fn warning(response: &LiftFenceResponse) -> String {
+    let value = message::of(response);
     let text = format!(
         "The region will resume from its state as of {}. Later changes that no other region has are lost: \
          anything created since then is gone, and anything disabled since then is enabled again. This may \
          affect up to {} and {}.",
         value["AsOf"].as_str().unwrap_or("its backup"),
-        count(answer.enabled_keys, "key"),
-        count(answer.active_access_keys, "access key")
+        count(response.enabled_keys, "key"),
+        count(response.active_access_keys, "access key")
     );
     with_report(text, &value)
 }

@@ -23,20 +23,20 @@ pub(crate) struct OtherRegion<'a> {
     /// Key id or key ARN.
     pub(crate) key: &'a str,
     /// What is the case until that region answers, as a sentence.
-    pub(crate) until_then: &'a str,
+    pub(crate) consequence: &'a str,
 }
 
 impl OtherRegion<'_> {
     /// Returns when the region has all that it must be told, or has been found not to answer, which is said on standard
     /// error. The leader here knows, but tells operators only; to others it is said when kmsctl itself does not reach
     /// the region.
-    pub(super) async fn tell_if_away(&self, session: &Session) {
-        let away = match leader_first(session).await {
-            Ok(leader) => self.known_by(&leader).await,
-            Err(_) => self.seen_from_here(session).await,
+    pub(super) async fn warn_if_unreachable(&self, session: &Session) {
+        let outage = match leader_first(session).await {
+            Ok(leader) => self.poll_leader(&leader).await,
+            Err(_) => self.probe_directly(session).await,
         };
-        if let Some(away) = away {
-            let text = format!("{away}. {}", self.until_then);
+        if let Some(outage) = outage {
+            let text = format!("{outage}. {}", self.consequence);
             output::tell(&match session.format() {
                 Format::Table => format!("note: {text}"),
                 Format::Json => serde_json::json!({ "Note": { "Message": text } }).to_string(),
@@ -45,7 +45,7 @@ impl OtherRegion<'_> {
     }
 
     /// Looks until the leader has reached the region, or has failed to.
-    async fn known_by(&self, leader: &Connection) -> Option<String> {
+    async fn poll_leader(&self, leader: &Connection) -> Option<String> {
         loop {
             let request = DescribeReplicationRequest {
                 key_id: Some(self.key.to_owned()),
@@ -53,18 +53,18 @@ impl OtherRegion<'_> {
             };
             let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
             // Nothing is known then, and the change itself was accepted.
-            let answer = leader.call(Repeat::Reads, request, send).await.ok()?;
-            if let Some(away) = away(&answer, self.name) {
-                return Some(away);
+            let response = leader.call(Repeat::Reads, request, send).await.ok()?;
+            if let Some(outage) = outage(&response, self.name) {
+                return Some(outage);
             }
-            if knows_all(&answer, self.name) {
+            if is_caught_up(&response, self.name) {
                 return None;
             }
             sleep(INTERVAL).await;
         }
     }
 
-    async fn seen_from_here(&self, session: &Session) -> Option<String> {
+    async fn probe_directly(&self, session: &Session) -> Option<String> {
         let region = session.kms_of(self.name).ok()?;
         match super::describe(&region, self.key).await {
             Err(failure @ Failure::Unreachable { .. }) => Some(failure.to_string()),
@@ -73,27 +73,27 @@ impl OtherRegion<'_> {
     }
 }
 
-fn peer<'a>(answer: &'a DescribeReplicationResponse, region: &str) -> Option<&'a PeerReplication> {
-    answer.peers.iter().find(|peer| peer.region == region)
+fn peer<'a>(response: &'a DescribeReplicationResponse, region: &str) -> Option<&'a PeerReplication> {
+    response.peers.iter().find(|peer| peer.region == region)
 }
 
 /// Why and since when a region is not reached, if it is not.
-fn away(answer: &DescribeReplicationResponse, region: &str) -> Option<String> {
-    let peer = peer(answer, region)?;
+fn outage(response: &DescribeReplicationResponse, region: &str) -> Option<String> {
+    let peer = peer(response, region)?;
     let reason = peer.last_failure.as_ref()?;
-    let last_answer = match &peer.last_contact_at {
+    let last_contact = match &peer.last_contact_at {
         Some(time) => format!("it last responded at {}", json::time(time.seconds, time.nanos)),
         None => "it has not responded to the current leader yet".to_owned(),
     };
-    let here = &answer.region;
+    let here = &response.region;
     Some(format!(
-        "{region} is unreachable from {here} ({reason}); {last_answer}"
+        "{region} is unreachable from {here} ({reason}); {last_contact}"
     ))
 }
 
 /// Whether nothing waits to be told to a region of this key.
-fn knows_all(answer: &DescribeReplicationResponse, region: &str) -> bool {
-    let mut peers = answer.keys.iter().flat_map(|key| &key.peers);
+fn is_caught_up(response: &DescribeReplicationResponse, region: &str) -> bool {
+    let mut peers = response.keys.iter().flat_map(|key| &key.peers);
     peers.all(|peer| peer.region != region || peer.dirty_since.is_none())
 }
 
@@ -104,9 +104,9 @@ mod tests {
     };
     use prost_types::Timestamp;
 
-    use super::{away, knows_all};
+    use super::{is_caught_up, outage};
 
-    fn answer() -> DescribeReplicationResponse {
+    fn response() -> DescribeReplicationResponse {
         DescribeReplicationResponse {
             region: "us-east-1".to_owned(),
             peers: vec![PeerReplication {
@@ -118,44 +118,44 @@ mod tests {
     }
 
     #[test]
-    fn a_region_is_away_when_the_last_call_to_it_failed_and_it_is_said_since_when() {
-        let mut answer = answer();
-        assert_eq!(away(&answer, "eu-west-1"), None);
-        answer.peers[0].last_failure = Some("refused".to_owned());
-        assert_eq!(away(&answer, "ap-southeast-1"), None);
-        let said = away(&answer, "eu-west-1").unwrap();
+    fn outage_reports_last_failure_and_last_contact() {
+        let mut response = response();
+        assert_eq!(outage(&response, "eu-west-1"), None);
+        response.peers[0].last_failure = Some("refused".to_owned());
+        assert_eq!(outage(&response, "ap-southeast-1"), None);
+        let text = outage(&response, "eu-west-1").unwrap();
         assert_eq!(
-            said,
+            text,
             "eu-west-1 is unreachable from us-east-1 (refused); it has not responded to the current leader yet"
         );
-        answer.peers[0].last_contact_at = Some(Timestamp {
+        response.peers[0].last_contact_at = Some(Timestamp {
             seconds: 1_764_000_000,
             nanos: 0,
         });
-        let said = away(&answer, "eu-west-1").unwrap();
+        let text = outage(&response, "eu-west-1").unwrap();
         assert!(
-            said.ends_with("it last responded at 2025-11-24T16:00:00.000Z"),
-            "{said}"
+            text.ends_with("it last responded at 2025-11-24T16:00:00.000Z"),
+            "{text}"
         );
     }
 
     #[test]
-    fn a_region_knows_all_when_nothing_of_the_key_waits_for_it() {
-        let mut answer = answer();
-        let told = PeerKeyReplication {
+    fn region_is_caught_up_when_no_change_is_pending() {
+        let mut response = response();
+        let current = PeerKeyReplication {
             region: "eu-west-1".to_owned(),
             ..Default::default()
         };
-        let waits = PeerKeyReplication {
+        let lagging = PeerKeyReplication {
             region: "ap-southeast-1".to_owned(),
             dirty_since: Some(Timestamp::default()),
             ..Default::default()
         };
-        answer.keys = vec![KeyReplication {
-            peers: vec![told, waits],
+        response.keys = vec![KeyReplication {
+            peers: vec![current, lagging],
             ..Default::default()
         }];
-        assert!(knows_all(&answer, "eu-west-1"));
-        assert!(!knows_all(&answer, "ap-southeast-1"));
+        assert!(is_caught_up(&response, "eu-west-1"));
+        assert!(!is_caught_up(&response, "ap-southeast-1"));
     }
 }
