@@ -6,8 +6,7 @@
 
 mod access_keys;
 mod account;
-mod acting;
-mod answer;
+mod act_for_caller;
 mod attached_policies;
 mod authorization_details;
 mod boundaries;
@@ -22,19 +21,20 @@ mod oidc_providers;
 mod pages;
 mod parameters;
 mod policy_check;
+mod response;
 mod roles;
 mod row_size;
 mod service_linked_roles;
 mod sessions;
 mod simulation;
 mod simulation_on_key;
+mod stubs;
 mod tags;
-mod unused;
 mod users;
 
-pub(crate) use acting::{ACT_FOR_CALLER, make_key as make_service_key};
-pub(crate) use answer::Answer;
+pub(crate) use act_for_caller::{ACT_FOR_CALLER, make_service_key};
 pub(crate) use form::Form;
+pub(crate) use response::Answer;
 pub(crate) use sessions::{
     SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn, sts_operation,
 };
@@ -90,7 +90,7 @@ macro_rules! operations {
             ///
             /// # Errors
             /// When it is refused.
-            pub(crate) async fn answer(
+            pub(crate) async fn execute(
                 service: Arc<Service>,
                 call: Arc<Call<IamOperation>>,
                 form: Form,
@@ -112,47 +112,47 @@ use kms_domain::vocabulary::IamKind::{Group, Policy, Provider, Role, User};
 
 operations! {
     change CreateUser by users::create();
-    look GetUser by users::get();
-    look ListUsers by users::list();
+    read GetUser by users::get();
+    read ListUsers by users::list();
     change UpdateUser by users::update();
     change DeleteUser by editing::delete(User);
     change CreateGroup by groups::create();
-    look GetGroup by groups::get();
-    look ListGroups by groups::list();
+    read GetGroup by groups::get();
+    read ListGroups by groups::list();
     change UpdateGroup by groups::update();
     change DeleteGroup by editing::delete(Group);
     change AddUserToGroup by groups::set_member(true);
     change RemoveUserFromGroup by groups::set_member(false);
-    look ListGroupsForUser by groups::of_user();
+    read ListGroupsForUser by groups::list_for_user();
     change CreateRole by roles::create();
-    look GetRole by roles::get();
-    look ListRoles by roles::list();
+    read GetRole by roles::get();
+    read ListRoles by roles::list();
     change UpdateRole by roles::update();
     change UpdateRoleDescription by roles::update_description();
     change UpdateAssumeRolePolicy by roles::update_trust();
     change DeleteRole by editing::delete(Role);
     change CreateServiceLinkedRole by service_linked_roles::create();
     change DeleteServiceLinkedRole by service_linked_roles::delete();
-    look GetServiceLinkedRoleDeletionStatus by service_linked_roles::deletion_status();
+    read GetServiceLinkedRoleDeletionStatus by service_linked_roles::deletion_status();
     change CreatePolicy by managed_policies::create();
-    look GetPolicy by managed_policies::get();
-    look ListPolicies by managed_policies::list();
+    read GetPolicy by managed_policies::get();
+    read ListPolicies by managed_policies::list();
     change DeletePolicy by managed_policies::delete();
     change CreatePolicyVersion by managed_policies::create_version();
-    look GetPolicyVersion by managed_policies::get_version();
-    look ListPolicyVersions by managed_policies::list_versions();
+    read GetPolicyVersion by managed_policies::get_version();
+    read ListPolicyVersions by managed_policies::list_versions();
     change SetDefaultPolicyVersion by managed_policies::set_default_version();
     change DeletePolicyVersion by managed_policies::delete_version();
-    look ListEntitiesForPolicy by managed_policies::list_entities();
+    read ListEntitiesForPolicy by managed_policies::list_entities();
     change PutUserPolicy by inline_policies::put(User);
     change PutGroupPolicy by inline_policies::put(Group);
     change PutRolePolicy by inline_policies::put(Role);
-    look GetUserPolicy by inline_policies::get(User);
-    look GetGroupPolicy by inline_policies::get(Group);
-    look GetRolePolicy by inline_policies::get(Role);
-    look ListUserPolicies by inline_policies::list(User);
-    look ListGroupPolicies by inline_policies::list(Group);
-    look ListRolePolicies by inline_policies::list(Role);
+    read GetUserPolicy by inline_policies::get(User);
+    read GetGroupPolicy by inline_policies::get(Group);
+    read GetRolePolicy by inline_policies::get(Role);
+    read ListUserPolicies by inline_policies::list(User);
+    read ListGroupPolicies by inline_policies::list(Group);
+    read ListRolePolicies by inline_policies::list(Role);
     change DeleteUserPolicy by inline_policies::delete(User);
     change DeleteGroupPolicy by inline_policies::delete(Group);
     change DeleteRolePolicy by inline_policies::delete(Role);
@@ -162,9 +162,9 @@ operations! {
     change DetachUserPolicy by attached_policies::detach(User);
     change DetachGroupPolicy by attached_policies::detach(Group);
     change DetachRolePolicy by attached_policies::detach(Role);
-    look ListAttachedUserPolicies by attached_policies::list(User);
-    look ListAttachedGroupPolicies by attached_policies::list(Group);
-    look ListAttachedRolePolicies by attached_policies::list(Role);
+    read ListAttachedUserPolicies by attached_policies::list(User);
+    read ListAttachedGroupPolicies by attached_policies::list(Group);
+    read ListAttachedRolePolicies by attached_policies::list(Role);
     change PutUserPermissionsBoundary by boundaries::put(User);
     change PutRolePermissionsBoundary by boundaries::put(Role);
     change DeleteUserPermissionsBoundary by boundaries::delete(User);
@@ -175,12 +175,12 @@ operations! {
     change UntagUser by tags::untag(User);
     change UntagRole by tags::untag(Role);
     change UntagPolicy by tags::untag(Policy);
-    look ListUserTags by tags::list(User);
-    look ListRoleTags by tags::list(Role);
-    look ListPolicyTags by tags::list(Policy);
+    read ListUserTags by tags::list(User);
+    read ListRoleTags by tags::list(Role);
+    read ListPolicyTags by tags::list(Policy);
     change CreateOpenIDConnectProvider by oidc_providers::create();
-    look GetOpenIDConnectProvider by oidc_providers::get();
-    look ListOpenIDConnectProviders by oidc_providers::list();
+    read GetOpenIDConnectProvider by oidc_providers::get();
+    read ListOpenIDConnectProviders by oidc_providers::list();
     change DeleteOpenIDConnectProvider by oidc_providers::delete();
     change AddClientIDToOpenIDConnectProvider by oidc_providers::add_client();
     change RemoveClientIDFromOpenIDConnectProvider by oidc_providers::remove_client();
@@ -188,35 +188,35 @@ operations! {
     change UpdateOpenIDConnectProviderKeys by oidc_providers::update_keys();
     change TagOpenIDConnectProvider by tags::tag(Provider);
     change UntagOpenIDConnectProvider by tags::untag(Provider);
-    look ListOpenIDConnectProviderTags by tags::list(Provider);
+    read ListOpenIDConnectProviderTags by tags::list(Provider);
     change CreateAccessKey by access_keys::create();
-    look ListAccessKeys by access_keys::list();
+    read ListAccessKeys by access_keys::list();
     change UpdateAccessKey by access_keys::update();
     change DeleteAccessKey by access_keys::delete();
-    look GetAccessKeyLastUsed by access_keys::last_used();
-    look SimulatePrincipalPolicy by simulation::of_principal();
-    look SimulateCustomPolicy by simulation::of_documents();
-    look GetContextKeysForPrincipalPolicy by simulation::keys_of_principal();
-    look GetContextKeysForCustomPolicy by simulation::keys_of_documents();
-    look GenerateCredentialReport by credential_report::generate();
-    look GetCredentialReport by credential_report::get();
-    look CheckCustomPolicy by policy_check::of_document();
-    look CheckAccountPolicies by policy_check::of_account();
-    look GetAccountSummary by account::summary();
-    look GetAccountAuthorizationDetails by authorization_details::get();
-    look GetAccountPasswordPolicy by unused::password_policy();
-    look ListInstanceProfiles by unused::list("InstanceProfiles");
-    look ListSAMLProviders by unused::list("SAMLProviderList");
-    look ListServerCertificates by unused::list("ServerCertificateMetadataList");
-    look ListInstanceProfilesForRole by unused::list_of((Role, "InstanceProfiles"));
-    look ListMFADevices by unused::list_of((User, "MFADevices"));
-    look ListVirtualMFADevices by unused::list("VirtualMFADevices");
-    look ListSSHPublicKeys by unused::list_of((User, "SSHPublicKeys"));
-    look ListSigningCertificates by unused::list_of((User, "Certificates"));
-    look ListServiceSpecificCredentials by unused::service_specific_credentials();
-    look ListAccountAliases by unused::list("AccountAliases");
-    look GetLoginProfile by unused::login_profile();
-    change DeleteLoginProfile by unused::login_profile();
+    read GetAccessKeyLastUsed by access_keys::last_used();
+    read SimulatePrincipalPolicy by simulation::simulate_principal();
+    read SimulateCustomPolicy by simulation::simulate_custom();
+    read GetContextKeysForPrincipalPolicy by simulation::context_keys_for_principal();
+    read GetContextKeysForCustomPolicy by simulation::context_keys_for_custom();
+    read GenerateCredentialReport by credential_report::generate();
+    read GetCredentialReport by credential_report::get();
+    read CheckCustomPolicy by policy_check::check_document();
+    read CheckAccountPolicies by policy_check::check_account();
+    read GetAccountSummary by account::summary();
+    read GetAccountAuthorizationDetails by authorization_details::get();
+    read GetAccountPasswordPolicy by stubs::password_policy();
+    read ListInstanceProfiles by stubs::list("InstanceProfiles");
+    read ListSAMLProviders by stubs::list("SAMLProviderList");
+    read ListServerCertificates by stubs::list("ServerCertificateMetadataList");
+    read ListInstanceProfilesForRole by stubs::list_of((Role, "InstanceProfiles"));
+    read ListMFADevices by stubs::list_of((User, "MFADevices"));
+    read ListVirtualMFADevices by stubs::list("VirtualMFADevices");
+    read ListSSHPublicKeys by stubs::list_of((User, "SSHPublicKeys"));
+    read ListSigningCertificates by stubs::list_of((User, "Certificates"));
+    read ListServiceSpecificCredentials by stubs::service_specific_credentials();
+    read ListAccountAliases by stubs::list("AccountAliases");
+    read GetLoginProfile by stubs::login_profile();
+    change DeleteLoginProfile by stubs::login_profile();
 }
 
 #[cfg(test)]
@@ -227,7 +227,7 @@ mod tests {
     use super::IamOperation;
 
     #[test]
-    fn an_operation_is_found_by_its_own_name_only() {
+    fn operation_names_are_case_sensitive() {
         for name in IamOperation::ALL {
             assert_eq!(IamOperation::named(name).map(|found| found.name), Some(*name));
             assert!(IamOperation::named(&name.to_lowercase()).is_none());

@@ -4,20 +4,21 @@
 //! while the provider does not answer. A token that a stored key verifies waits at most half a second.
 
 mod claims;
+mod error;
 mod fetch;
+mod fetch_locks;
 mod key_set;
-mod refused;
 mod signature;
 mod token;
-mod turns;
 
+pub use error::TokenRefused;
 pub(crate) use fetch::Fetcher;
 pub(crate) use key_set::usable_keys;
-pub use refused::TokenRefused;
 pub(crate) use signature::UnverifiedToken;
 
 use crate::clock::Clock;
 use crate::errors::OperationError;
+use fetch_locks::{FetchGuard, FetchLocks, FetchResult};
 use key_set::read_keys;
 use kms_authz::WebIdentity;
 use kms_authz::key_policy::principal_named;
@@ -29,17 +30,16 @@ use serde_json::{Map, Value};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use turns::{Told, Turn, Turns};
 
 /// Keys that were fetched this long ago are asked for again, while they are used.
 const FRESH_MS: u64 = 3_600_000;
 /// Keys that were fetched this long ago are used no more: the provider may have given them up long since.
-const KEPT_MS: u64 = 24 * 3_600_000;
+const EXPIRY_MS: u64 = 24 * 3_600_000;
 /// How long the call that starts a refresh waits for it, before it falls back to the stored keys. Without
 /// this wait, the first call after an idle period would accept a key that was withdrawn hours ago.
-const REFRESH_PATIENCE: Duration = Duration::from_millis(500);
+const REFRESH_WAIT: Duration = Duration::from_millis(500);
 /// Longest wait for the region to keep what a provider has told.
-const KEEPING_PATIENCE: Duration = Duration::from_secs(2);
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Knows web identities by their tokens.
 #[derive(Clone)]
@@ -47,7 +47,7 @@ pub(crate) struct WebIdentities {
     node: Node,
     clock: Clock,
     fetcher: Arc<Fetcher>,
-    turns: Arc<Turns>,
+    fetch_locks: Arc<FetchLocks>,
 }
 
 impl WebIdentities {
@@ -56,7 +56,7 @@ impl WebIdentities {
             node,
             clock,
             fetcher,
-            turns: Arc::default(),
+            fetch_locks: Arc::default(),
         }
     }
 
@@ -64,7 +64,7 @@ impl WebIdentities {
     ///
     /// # Errors
     /// [`OperationError::Token`] when it proves nobody.
-    pub(crate) async fn prove(
+    pub(crate) async fn verify_token(
         &self,
         token: UnverifiedToken,
         account: AccountId,
@@ -112,8 +112,8 @@ impl WebIdentities {
                 Err(error) => bad_signature = Some(error).filter(|_| token.names_key_in(&keys)),
             }
         }
-        let turn = self.turns.wait(provider.id, Instant::now()).await;
-        match self.ask(turn, provider.id, &provider.name).await {
+        let lock = self.fetch_locks.wait(provider.id, Instant::now()).await;
+        match self.fetch_keys(lock, provider.id, &provider.name).await {
             Ok(fetched) => token.claims_signed_by(&read_keys(&fetched)?),
             Err(unreachable) => Err(bad_signature.unwrap_or(unreachable)),
         }
@@ -123,15 +123,15 @@ impl WebIdentities {
     async fn stored_keys(&self, state: &State, provider: &IamResource) -> Option<Arc<str>> {
         let stored = state.provider_keys(&provider.id)?;
         let age_ms = self.clock.now().since_ms(stored.fetched);
-        if age_ms >= KEPT_MS {
+        if age_ms >= EXPIRY_MS {
             return None;
         }
         if age_ms >= FRESH_MS
-            && let Some(turn) = self.turns.if_due(provider.id, Instant::now())
+            && let Some(lock) = self.fetch_locks.try_lock_if_due(provider.id, Instant::now())
         {
             let (this, id, address) = (self.clone(), provider.id, provider.name.clone());
-            let refresh = tokio::spawn(async move { this.ask(turn, id, &address).await });
-            if let Ok(Ok(Ok(fetched))) = tokio::time::timeout(REFRESH_PATIENCE, refresh).await {
+            let refresh = tokio::spawn(async move { this.fetch_keys(lock, id, &address).await });
+            if let Ok(Ok(Ok(fetched))) = tokio::time::timeout(REFRESH_WAIT, refresh).await {
                 return Some(fetched);
             }
         }
@@ -139,24 +139,24 @@ impl WebIdentities {
     }
 
     /// Asks a provider for its keys, unless somebody has just done so, and has the region keep them.
-    async fn ask(&self, mut turn: Turn, id: IamId, address: &str) -> Told {
-        if let Some(told) = turn.recent(Instant::now()) {
-            return told.clone();
+    async fn fetch_keys(&self, mut lock: FetchGuard, id: IamId, address: &str) -> FetchResult {
+        if let Some(result) = lock.recent(Instant::now()) {
+            return result.clone();
         }
-        let told = self.fetcher.key_set(address).await;
-        let told = told.map(Arc::<str>::from).map_err(|why| {
+        let result = self.fetcher.key_set(address).await;
+        let result = result.map(Arc::<str>::from).map_err(|why| {
             tracing::warn!(provider = address, %why, "cannot fetch the keys of a web identity provider");
             TokenRefused::Provider(format!("Cannot fetch the keys of https://{address}: {why}"))
         });
-        turn.note(told.clone(), Instant::now());
-        if let Ok(key_set) = &told {
-            self.keep(id, key_set).await;
+        lock.record(result.clone(), Instant::now());
+        if let Ok(key_set) = &result {
+            self.store_keys(id, key_set).await;
         }
-        told
+        result
     }
 
     /// Tells the region. If that fails, the next token that needs the keys leads here again.
-    async fn keep(&self, id: IamId, key_set: &str) {
+    async fn store_keys(&self, id: IamId, key_set: &str) {
         let now = self.clock.now();
         // Anyone can cause a fetch with a forged token, and that must not cost a log entry.
         let is_current =
@@ -164,7 +164,7 @@ impl WebIdentities {
         if self.node.view().state.provider_keys(&id).is_some_and(is_current) {
             return;
         }
-        let heard = ProviderKeys {
+        let keys = ProviderKeys {
             id,
             key_set: key_set.to_owned(),
             fetched: now,
@@ -174,13 +174,13 @@ impl WebIdentities {
             principal: None,
             request: None,
             guard: Guard::default(),
-            command: Command::PutProviderKeys(Box::new(heard)),
+            command: Command::PutProviderKeys(Box::new(keys)),
         };
-        let deadline = Instant::now() + KEEPING_PATIENCE;
+        let deadline = Instant::now() + STORE_TIMEOUT;
         match self.node.propose(&proposal, deadline).await {
             Ok(applied) if applied.reply.is_ok() => {}
-            Ok(refused) => {
-                tracing::debug!(refusal = ?refused.reply, "the region rejected a provider's key set")
+            Ok(applied) => {
+                tracing::debug!(refusal = ?applied.reply, "the region rejected a provider's key set")
             }
             Err(error) => tracing::debug!(%error, "cannot store a provider's key set yet"),
         }

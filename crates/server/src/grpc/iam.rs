@@ -53,10 +53,10 @@ impl IamCalls for IamService {
         let call = self.begin(&request);
         let form = Form::new(request.into_inner().parameters);
         let form = form.check_names().map(|()| form);
-        let carry_out = async |call, form| Iam::answer(Arc::clone(&self.service), call, form).await;
-        let answered = answer(&self.service.audit, call, form, carry_out).await;
-        let answered = answered.map_err(|error| status(&error))?;
-        let json = answered.to_json().to_string();
+        let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
+        let output = answer(&self.service.audit, call, form, execute).await;
+        let output = output.map_err(|error| status(&error))?;
+        let json = output.to_json().to_string();
         Ok(Response::new(v1::IamResponse { json }))
     }
 }

@@ -97,9 +97,9 @@ macro_rules! operations {
                     static MEASURES: LazyLock<Measures> = LazyLock::new(|| Measures::of(Operation::$name.as_str()));
                     let call = call(&self.service, Operation::$name, &request);
                     let call = call.map(|call| call.asking(request.get_ref()));
-                    let carry_out = async |call: Arc<Call>, request| self.service.$method(&call, request).await;
+                    let execute = async |call: Arc<Call>, request| self.service.$method(&call, request).await;
                     MEASURES
-                        .count(answer(&self.service.audit, call, Ok(request.into_inner()), carry_out))
+                        .count(answer(&self.service.audit, call, Ok(request.into_inner()), execute))
                         .await
                         .map(Response::new)
                         .map_err(|error| status(&error))
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_are_read_as_grpc_writes_them() {
+    fn grpc_timeout_header_is_parsed_strictly() {
         assert_eq!(timeout("250m"), Some(Duration::from_millis(250)));
         assert_eq!(timeout("5S"), Some(Duration::from_secs(5)));
         assert_eq!(

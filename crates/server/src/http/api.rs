@@ -3,13 +3,13 @@
 mod deactivated_keys;
 mod unsigned;
 
-use super::authenticate::{Authenticated, Authenticator, ClaimedKey};
+use super::authenticate::{Authenticated, Authenticator, UnverifiedKey};
 use super::body::{BodyLimits, ReadBody};
-use super::connection::{Answer, Answers};
+use super::connection::{HandledRequest, RequestHandler};
 use super::failed_tokens::FailedTokens;
-use super::hand_on::{OtherRegion, OtherRegions};
+use super::forwarding::{OtherRegions, PeerRegion};
 use super::refusal::Refusal;
-use super::sigv4::{self, Claim, Replays, Scoped, Signed};
+use super::sigv4::{self, AuthHeaders, AwsService, ReplayGuard, Signed};
 use super::{json, kms, query, request, sts};
 use crate::errors::OperationError;
 use crate::iam::{
@@ -48,89 +48,91 @@ const GLOBAL_REGION: &str = "us-east-1";
 pub(crate) struct AwsApi {
     pub(super) service: Arc<Service>,
     authenticator: Authenticator,
-    replays: Replays,
+    replays: ReplayGuard,
     bodies: BodyLimits,
-    bodies_of_strangers: BodyLimits,
-    other_regions: Option<OtherRegions>,
+    unauthenticated_bodies: BodyLimits,
+    forwarder: Option<OtherRegions>,
     failed_tokens: FailedTokens,
     is_secure: bool,
 }
 
 /// An answer of this region's, or another's as it came.
-enum Answered {
-    Here(Bytes),
-    Elsewhere(Response<Full<Bytes>>),
+enum Outcome {
+    Local(Bytes),
+    Forwarded(Response<Full<Bytes>>),
 }
 
 /// How a request has come to the region that has handed it on.
 #[derive(Clone, Copy)]
-pub(super) struct HandedOn {
+pub(super) struct ForwardedOrigin {
     pub(super) is_secure: Option<bool>,
 }
 
 impl AwsApi {
-    /// `is_secure` says whether callers come over TLS. Without `other_regions`, what is signed for another region is refused.
+    /// `is_secure` says whether callers come over TLS. Without `forwarder`, what is signed for another region is refused.
     pub(crate) fn new(
         service: Arc<Service>,
         authenticator: Authenticator,
         bodies: BodyLimits,
-        other_regions: Option<OtherRegions>,
+        forwarder: Option<OtherRegions>,
         is_secure: bool,
     ) -> Self {
         Self {
             service,
             authenticator,
-            replays: Replays::default(),
-            bodies_of_strangers: bodies.of_strangers(),
+            replays: ReplayGuard::default(),
+            unauthenticated_bodies: bodies.for_unauthenticated(),
             bodies,
-            other_regions,
+            forwarder,
             failed_tokens: FailedTokens::new(),
             is_secure,
         }
     }
 
-    /// Answers a request; one that was `handed_on` by another region goes no further.
+    /// Answers a request; one that was `forwarded` by another region goes no further.
     pub(super) async fn respond<B>(
         &self,
         request: Request<B>,
         from: SocketAddr,
-        handed_on: Option<HandedOn>,
-    ) -> Answer
+        forwarded: Option<ForwardedOrigin>,
+    ) -> HandledRequest
     where
         B: Body<Data = Bytes>,
     {
         if request::is_grpc(request.headers()) {
             let text = "this is the listener for AWS clients; connect gRPC clients to the node's gRPC port";
-            return Answer {
+            return HandledRequest {
                 response: tonic::Status::unimplemented(text).into_http(),
-                to_known: false,
+                is_authenticated: false,
             };
         }
         let (parts, body) = request.into_parts();
-        let request_id = id_of(&parts.headers);
+        let request_id = request_id_of(&parts.headers);
         let protocol = request::protocol(&parts.headers, parts.uri.query());
         let is_get = parts.method == Method::GET;
-        let mut to_known = false;
-        let elsewhere = self.other_regions.as_ref().filter(|_| handed_on.is_none());
-        let is_secure = handed_on.and_then(|way| way.is_secure).unwrap_or(self.is_secure);
-        let elsewhere =
-            elsewhere.and_then(|others| others.named_by(&self.authenticator, &parts.headers, protocol));
-        let elsewhere = elsewhere.as_deref();
+        let mut is_authenticated = false;
+        let forwarder = self.forwarder.as_ref().filter(|_| forwarded.is_none());
+        let is_secure = forwarded
+            .and_then(|origin| origin.is_secure)
+            .unwrap_or(self.is_secure);
+        let peer = forwarder
+            .and_then(|forwarder| forwarder.peer_in_scope(&self.authenticator, &parts.headers, protocol));
+        let peer = peer.as_deref();
         let mut response = match self
-            .carry_out(
+            .execute(
                 (&request_id, from, is_secure),
-                elsewhere,
+                peer,
                 protocol,
                 parts,
                 body,
-                &mut to_known,
+                &mut is_authenticated,
             )
             .instrument(tracing::debug_span!("http", request_id))
             .await
         {
-            Ok(Answered::Here(body)) => response(StatusCode::OK, protocol, &request_id, body),
-            Ok(Answered::Elsewhere(response)) => response,
-            Err(refusal) => refused(&refusal, protocol, &request_id),
+            Ok(Outcome::Local(body)) => response(StatusCode::OK, protocol, &request_id, body),
+            Ok(Outcome::Forwarded(response)) => response,
+            Err(refusal) => error_response(&refusal, protocol, &request_id),
         };
         if is_get {
             // Proxies may cache the response to a GET, and it can hold credentials.
@@ -138,48 +140,51 @@ impl AwsApi {
                 .headers_mut()
                 .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
-        Answer { response, to_known }
+        HandledRequest {
+            response,
+            is_authenticated,
+        }
     }
 
-    /// Says in `to_known` whether the request's signature holds, whatever comes of it.
-    async fn carry_out<B>(
+    /// Says in `is_authenticated` whether the request's signature holds, whatever comes of it.
+    async fn execute<B>(
         &self,
         (request_id, from, is_secure): (&str, SocketAddr, bool),
-        elsewhere: Option<&OtherRegion>,
-        protocol: Scoped,
+        peer: Option<&PeerRegion>,
+        protocol: AwsService,
         mut parts: Parts,
         body: B,
-        to_known: &mut bool,
-    ) -> Result<Answered, Refusal>
+        is_authenticated: &mut bool,
+    ) -> Result<Outcome, Refusal>
     where
         B: Body<Data = Bytes>,
     {
-        if protocol == Scoped::Sts && !parts.headers.contains_key(AUTHORIZATION) {
-            let begun = self
+        if protocol == AwsService::Sts && !parts.headers.contains_key(AUTHORIZATION) {
+            let session = self
                 .assume_with_web_identity((request_id, from), &parts, body)
                 .await?;
-            *to_known = true;
-            return Ok(Answered::Here(begun));
+            *is_authenticated = true;
+            return Ok(Outcome::Local(session));
         }
-        let global = self.signed_for_all_regions(&parts.headers, protocol);
-        let authenticator = match (elsewhere, &global) {
+        let global = self.global_iam_authenticator(&parts.headers, protocol);
+        let authenticator = match (peer, &global) {
             (Some(region), _) => &region.authenticator,
             (None, Some(global)) => global,
             (None, None) => &self.authenticator,
         };
         let (region, now) = (authenticator.region(), authenticator.clock().now());
-        let claim = claim_of(&mut parts, protocol, region, now)?;
+        let auth = parse_request_head(&mut parts, protocol, region, now)?;
         self.service
             .await_catch_up(Instant::now() + CALL_DURATION_MAX)
             .await?;
         // Before the body, so that whoever has no access key can make nobody keep one.
         let mut key = match authenticator
-            .key_of(&claim, Instant::now() + CALL_DURATION_MAX)
+            .find_key(&auth, Instant::now() + CALL_DURATION_MAX)
             .await
         {
             Err(Refusal::UnknownClient) => {
                 let arrival = (request_id, from, is_secure);
-                Box::pin(self.record_deactivated_key(arrival, (authenticator, &claim), parts, body)).await;
+                Box::pin(self.record_deactivated_key(arrival, (authenticator, &auth), parts, body)).await;
                 return Err(Refusal::UnknownClient);
             }
             key => key?,
@@ -187,18 +192,18 @@ impl AwsApi {
         let body = self.read_body(&parts.headers, body, &mut key).await?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         let authenticated = authenticator
-            .caller_of(parts, body.bytes.clone(), &claim, key)
+            .verify_caller(parts, body.bytes.clone(), &auth, key)
             .await?;
-        *to_known = true;
-        if let Some((others, region)) = self.other_regions.as_ref().zip(elsewhere) {
-            let answered = others
-                .answer(region, &authenticated.signed, (from, is_secure))
+        *is_authenticated = true;
+        if let Some((forwarder, region)) = self.forwarder.as_ref().zip(peer) {
+            let output = forwarder
+                .forward(region, &authenticated.signed, (from, is_secure))
                 .await;
-            return answered.map(Answered::Elsewhere);
+            return output.map(Outcome::Forwarded);
         }
         let Authenticated { caller, signed, seen } = authenticated;
         self.service.record_use_by(&caller, protocol.as_str());
-        let arrived = Arrived {
+        let incoming = AuthenticatedRequest {
             context: self
                 .service
                 .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
@@ -207,57 +212,57 @@ impl AwsApi {
             seen,
         };
         match protocol {
-            Scoped::Kms => {
-                let answer = self.operate(&claim, arrived, &signed).await;
-                answer.map(Answered::Here)
+            AwsService::Kms => {
+                let answer = self.call_kms(&auth, incoming, &signed).await;
+                answer.map(Outcome::Local)
             }
-            Scoped::Sts => {
-                let asked = request::parameters(protocol, &signed.parts, &signed.body)?;
-                if asked.action != sts::GET_CALLER_IDENTITY {
-                    let operation = sts_operation(&asked.action)
-                        .ok_or_else(|| query::unknown_action(protocol, asked.action.clone()))?;
+            AwsService::Sts => {
+                let parsed = request::parameters(protocol, &signed.parts, &signed.body)?;
+                if parsed.action != sts::GET_CALLER_IDENTITY {
+                    let operation = sts_operation(&parsed.action)
+                        .ok_or_else(|| query::unknown_action(protocol, parsed.action.clone()))?;
                     let request = SessionRequest::new(
                         operation.0,
-                        Form::new(asked.parameters),
-                        &arrived.context.caller,
+                        Form::new(parsed.parameters),
+                        &incoming.context.caller,
                     );
-                    let call = Ok(arrived.call(operation, None));
+                    let call = Ok(incoming.call(operation, None));
                     let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
                         begin_session(&self.service, &call, &request.form).await
                     };
-                    let begun = answer(&self.service.audit, call, Ok(request), begin).await?;
-                    let xml = query::answer(protocol, &asked.action, &begun, request_id);
-                    return Ok(Answered::Here(Bytes::from_owner(Zeroizing::new(
+                    let session = answer(&self.service.audit, call, Ok(request), begin).await?;
+                    let xml = query::response(protocol, &parsed.action, &session, request_id);
+                    return Ok(Outcome::Local(Bytes::from_owner(Zeroizing::new(
                         xml.into_bytes(),
                     ))));
                 }
-                let call = Ok(arrived.call(GetCallerIdentity, None));
-                let carry_out = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
-                let checked = check_sts_parameters(&asked.action, &Form::new(asked.parameters));
-                let caller = answer(&self.service.audit, call, checked, carry_out).await?;
+                let call = Ok(incoming.call(GetCallerIdentity, None));
+                let execute = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
+                let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
+                let caller = answer(&self.service.audit, call, checked, execute).await?;
                 let identity = sts::caller_identity(&caller);
-                let identity = query::answer(protocol, &asked.action, &identity, request_id);
-                Ok(Answered::Here(identity.into()))
+                let identity = query::response(protocol, &parsed.action, &identity, request_id);
+                Ok(Outcome::Local(identity.into()))
             }
-            Scoped::CloudTrail => {
-                let answer = self.look_up_events(arrived, &signed).await;
-                answer.map(Answered::Here)
+            AwsService::CloudTrail => {
+                let answer = self.look_up_events(incoming, &signed).await;
+                answer.map(Outcome::Local)
             }
-            Scoped::Iam => {
-                let answer = self.manage_identities(&claim, arrived, &signed).await;
-                answer.map(Answered::Here)
+            AwsService::Iam => {
+                let answer = self.call_iam(&auth, incoming, &signed).await;
+                answer.map(Outcome::Local)
             }
         }
     }
 
     /// IAM has one endpoint for all regions, whose requests clients sign for `us-east-1` or for their own region: what is signed for one
     /// of the cluster's is good in each.
-    fn signed_for_all_regions(&self, headers: &HeaderMap, protocol: Scoped) -> Option<Authenticator> {
-        let region = sigv4::scope_region(headers).filter(|_| protocol == Scoped::Iam)?;
+    fn global_iam_authenticator(&self, headers: &HeaderMap, protocol: AwsService) -> Option<Authenticator> {
+        let region = sigv4::scope_region(headers).filter(|_| protocol == AwsService::Iam)?;
         let region: RegionName = region.parse().ok()?;
         let is_known = region.as_str() == GLOBAL_REGION || self.authenticator.is_paired_with(&region);
         let is_other = region != *self.authenticator.region();
-        (is_known && is_other).then(|| self.authenticator.of_region(region))
+        (is_known && is_other).then(|| self.authenticator.for_region(region))
     }
 
     /// Reads the body. If it is not there yet the view of its `key` is given up: whoever sends slowly keeps no old state in
@@ -266,7 +271,7 @@ impl AwsApi {
         &self,
         headers: &HeaderMap,
         body: B,
-        key: &mut ClaimedKey,
+        key: &mut UnverifiedKey,
     ) -> Result<ReadBody, Refusal>
     where
         B: Body<Data = Bytes>,
@@ -275,76 +280,76 @@ impl AwsApi {
         if let Some(read) = reading.as_mut().now_or_never() {
             return read;
         }
-        key.forget_what_was_seen();
+        key.release_view();
         reading.await
     }
 
     /// An operation of IAM.
-    async fn manage_identities(
+    async fn call_iam(
         &self,
-        claim: &Claim,
-        mut arrived: Arrived<'_>,
+        auth: &AuthHeaders,
+        mut incoming: AuthenticatedRequest<'_>,
         signed: &Signed,
     ) -> Result<Bytes, Refusal> {
-        let asked = request::parameters(Scoped::Iam, &signed.parts, &signed.body)?;
-        let request_id = arrived.request_id;
-        let operation = IamOperation::named(&asked.action)
-            .ok_or_else(|| query::unknown_action(Scoped::Iam, asked.action.clone()))?;
+        let parsed = request::parameters(AwsService::Iam, &signed.parts, &signed.body)?;
+        let request_id = incoming.request_id;
+        let operation = IamOperation::named(&parsed.action)
+            .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;
         let invocation = signed.parts.headers.get(REQUEST_ID_HEADER);
         let invocation = RequestId::from_header(invocation.map(HeaderValue::as_bytes));
         let invocation = invocation.map_err(OperationError::from)?;
         if operation.is_change {
-            arrived.seen = None;
-            let account = arrived.context.caller.principal().account();
+            incoming.seen = None;
+            let account = incoming.context.caller.principal().account();
             let now = self.authenticator.clock().now();
             self.replays
-                .admit(claim, account, invocation.as_ref().map(RequestId::as_str), now)?;
+                .admit(auth, account, invocation.as_ref().map(RequestId::as_str), now)?;
         }
-        let call = Ok(arrived.call(operation, invocation));
-        let carry_out = async |call, form| Iam::answer(Arc::clone(&self.service), call, form).await;
-        let answered = answer(
+        let call = Ok(incoming.call(operation, invocation));
+        let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
+        let output = answer(
             &self.service.audit,
             call,
-            Ok(Form::new(asked.parameters)),
-            carry_out,
+            Ok(Form::new(parsed.parameters)),
+            execute,
         )
         .await?;
-        let xml = query::answer(Scoped::Iam, &asked.action, &answered, request_id);
+        let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
         // It may hold the secret of a new access key.
         Ok(Bytes::from_owner(Zeroizing::new(xml.into_bytes())))
     }
 
-    async fn operate(
+    async fn call_kms(
         &self,
-        claim: &Claim,
-        mut arrived: Arrived<'_>,
+        auth: &AuthHeaders,
+        mut incoming: AuthenticatedRequest<'_>,
         signed: &Signed,
     ) -> Result<Bytes, Refusal> {
         let operation = request::operation(&signed.parts.headers)?;
         let invocation = signed.parts.headers.get(REQUEST_ID_HEADER);
         let is_change = kms::is_change(operation);
-        let account = arrived.context.caller.principal().account();
+        let account = incoming.context.caller.principal().account();
         if is_change {
             // It is as new as this request. What a change decides on is to be as new as can be.
-            arrived.seen = None;
+            incoming.seen = None;
         }
         let call = RequestId::from_header(invocation.map(HeaderValue::as_bytes))
             .map_err(OperationError::from)
-            .map(|request_id| arrived.call(operation, request_id));
+            .map(|request_id| incoming.call(operation, request_id));
         if is_change {
             let request_id = call.as_ref().ok().and_then(|call| call.request_id.as_ref());
             let now = self.authenticator.clock().now();
             self.replays
-                .admit(claim, account, request_id.map(RequestId::as_str), now)?;
+                .admit(auth, account, request_id.map(RequestId::as_str), now)?;
         }
-        let answer = kms::carry_out(&self.service, operation, call, &signed.body).await?;
+        let answer = kms::execute(&self.service, operation, call, &signed.body).await?;
         // Zeroized when the connection has sent it.
         Ok(Bytes::from_owner(answer))
     }
 }
 
 /// An authenticated request, before it is known what it asks for.
-pub(super) struct Arrived<'a> {
+pub(super) struct AuthenticatedRequest<'a> {
     context: Context,
     /// What the answer is called.
     request_id: &'a str,
@@ -352,7 +357,7 @@ pub(super) struct Arrived<'a> {
     seen: Option<Seen>,
 }
 
-impl Arrived<'_> {
+impl AuthenticatedRequest<'_> {
     pub(super) fn call<A: Copy + Into<Action>>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
         let mut call = Call::new(action, self.context, request_id, self.deadline);
         call.seen = self.seen;
@@ -368,7 +373,7 @@ fn user_agent(headers: &HeaderMap) -> Option<&str> {
 
 /// The id that answer, log and last usage have in common: the one that AWS SDKs give a request, and its repetitions. Clients
 /// rely on a UUID.
-fn id_of(headers: &HeaderMap) -> String {
+fn request_id_of(headers: &HeaderMap) -> String {
     let given = headers.get(REQUEST_ID_HEADER).and_then(|id| id.to_str().ok());
     let given = given.filter(|id| uuid::Uuid::parse_str(id).is_ok());
     given.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
@@ -378,24 +383,33 @@ fn id_of(headers: &HeaderMap) -> String {
 ///
 /// # Errors
 /// When it is no request for this place, or claims nothing that can hold.
-pub(super) fn claim_of(
+pub(super) fn parse_request_head(
     parts: &mut Parts,
-    protocol: Scoped,
+    protocol: AwsService,
     region: &RegionName,
     now: Timestamp,
-) -> Result<Claim, Refusal> {
-    request::refuse_other_places(parts, protocol)?;
-    request::name_the_host(parts)?;
-    sigv4::claim(&parts.headers, protocol, region, now)
+) -> Result<AuthHeaders, Refusal> {
+    request::check_method_and_uri(parts, protocol)?;
+    request::fill_host_header(parts)?;
+    sigv4::parse_auth_headers(&parts.headers, protocol, region, now)
 }
 
-impl Answers for Arc<AwsApi> {
-    fn answer(&self, request: Request<Incoming>, from: SocketAddr) -> impl Future<Output = Answer> + Send {
+impl RequestHandler for Arc<AwsApi> {
+    fn handle(
+        &self,
+        request: Request<Incoming>,
+        from: SocketAddr,
+    ) -> impl Future<Output = HandledRequest> + Send {
         self.respond(request, from, None)
     }
 }
 
-fn response(status: StatusCode, protocol: Scoped, request_id: &str, body: Bytes) -> Response<Full<Bytes>> {
+fn response(
+    status: StatusCode,
+    protocol: AwsService,
+    request_id: &str,
+    body: Bytes,
+) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -407,25 +421,25 @@ fn response(status: StatusCode, protocol: Scoped, request_id: &str, body: Bytes)
     response
 }
 
-fn refused(refusal: &Refusal, protocol: Scoped, request_id: &str) -> Response<Full<Bytes>> {
+fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> Response<Full<Bytes>> {
     // What an operation refuses is counted with it.
     if !matches!(refusal, Refusal::Operation(_)) {
         metrics::counter!("kms_http_refused_total", "reason" => refusal.reason()).increment(1);
     }
-    let (told, body) = match protocol {
-        Scoped::Kms | Scoped::CloudTrail => {
-            let told = refusal.in_json();
-            let body = json::error(told.code, told.message.as_deref());
-            (told, body)
+    let (error, body) = match protocol {
+        AwsService::Kms | AwsService::CloudTrail => {
+            let error = refusal.in_json();
+            let body = json::error(error.code, error.message.as_deref());
+            (error, body)
         }
-        Scoped::Sts | Scoped::Iam => {
-            let told = refusal.in_xml();
-            let body = query::error(protocol, &told, request_id).into_bytes();
-            (told, body)
+        AwsService::Sts | AwsService::Iam => {
+            let error = refusal.in_xml();
+            let body = query::error(protocol, &error, request_id).into_bytes();
+            (error, body)
         }
     };
-    tracing::debug!(code = told.code, request_id, "rejected a request");
-    response(told.status, protocol, request_id, body.into())
+    tracing::debug!(code = error.code, request_id, "rejected a request");
+    response(error.status, protocol, request_id, body.into())
 }
 
 #[cfg(test)]
@@ -439,8 +453,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_is_told_in_the_protocol_of_the_request_with_its_request_id() {
-        let json = refused(&Refusal::UnknownClient, Scoped::Kms, "r-1");
+    async fn errors_use_the_protocol_and_id_of_the_request() {
+        let json = error_response(&Refusal::UnknownClient, AwsService::Kms, "r-1");
         assert_eq!(json.status(), 400);
         assert_eq!(json.headers()[REQUEST_ID], "r-1");
         assert_eq!(json.headers()[CONTENT_TYPE], "application/x-amz-json-1.1");
@@ -449,7 +463,7 @@ mod tests {
             "{\"__type\":\"UnrecognizedClientException\",\"message\":\"The security token included in the request is \
              invalid.\"}"
         );
-        let xml = refused(&Refusal::UnknownClient, Scoped::Sts, "r-2");
+        let xml = error_response(&Refusal::UnknownClient, AwsService::Sts, "r-2");
         assert_eq!(xml.status(), 403);
         assert_eq!(xml.headers()[REQUEST_ID], "r-2");
         assert_eq!(xml.headers()[CONTENT_TYPE], "text/xml");
@@ -459,7 +473,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_carries_no_text_in_aws_carries_none_here() {
+    async fn errors_without_a_message_in_aws_have_none_here() {
         for (refusal, exception) in [
             (
                 kms_domain::KmsError::InvalidCiphertext,
@@ -471,8 +485,8 @@ mod tests {
             ),
             (kms_domain::KmsError::InvalidMac, "KMSInvalidMacException"),
         ] {
-            let told = refused(&OperationError::from(refusal).into(), Scoped::Kms, "r");
-            assert_eq!(text_of(told).await, format!("{{\"__type\":\"{exception}\"}}"));
+            let error = error_response(&OperationError::from(refusal).into(), AwsService::Kms, "r");
+            assert_eq!(text_of(error).await, format!("{{\"__type\":\"{exception}\"}}"));
         }
     }
 }

@@ -2,7 +2,7 @@
 //! as the request, so that a key that was deleted in time proves nothing on any node.
 
 use super::refusal::Refusal;
-use super::sigv4::{self, Claim, DerivedFor, NoSecret, Signed, SigningKeys};
+use super::sigv4::{self, AuthHeaders, KeyScope, MalformedSecret, Signed, SigningKeys};
 use crate::clock::Clock;
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
@@ -29,15 +29,15 @@ pub(crate) struct Authenticator {
 }
 
 /// The key that a claim names. Whether its holder made the claim is not known yet.
-pub(crate) struct ClaimedKey {
+pub(crate) struct UnverifiedKey {
     signing_key: KSigningKey,
     caller: Caller,
     seen: Option<Seen>,
 }
 
-impl ClaimedKey {
+impl UnverifiedKey {
     /// Gives up the view in which the key was found.
-    pub(crate) fn forget_what_was_seen(&mut self) {
+    pub(crate) fn release_view(&mut self) {
         self.seen = None;
     }
 }
@@ -61,7 +61,7 @@ impl Authenticator {
     }
 
     /// The same for signatures that are meant for another region.
-    pub(super) fn of_region(&self, region: RegionName) -> Self {
+    pub(super) fn for_region(&self, region: RegionName) -> Self {
         Self::new(
             self.node.clone(),
             Arc::clone(&self.keyring),
@@ -87,22 +87,26 @@ impl Authenticator {
     ///
     /// # Errors
     /// When the key is unknown or has ended, or no view can be had in time.
-    pub(crate) async fn key_of(&self, claim: &Claim, deadline: Instant) -> Result<ClaimedKey, Refusal> {
+    pub(crate) async fn find_key(
+        &self,
+        auth: &AuthHeaders,
+        deadline: Instant,
+    ) -> Result<UnverifiedKey, Refusal> {
         let seen = Seen::now(self.node.read(deadline).await.map_err(OperationError::from)?);
         let state = &seen.view.state;
-        if let Some(token) = &claim.session_token {
+        if let Some(token) = &auth.session_token {
             let now = self.clock.now();
-            let (session, secret) = sessions::open(&self.keyring, state, (claim.access_key, token), now)?;
-            return Ok(ClaimedKey {
-                signing_key: self.signing_key(claim, 0, || Ok(secret))?,
+            let (session, secret) = sessions::open(&self.keyring, state, (auth.access_key, token), now)?;
+            return Ok(UnverifiedKey {
+                signing_key: self.signing_key(auth, 0, || Ok(secret))?,
                 caller: Caller::Session(Arc::new(session)),
                 seen: Some(seen),
             });
         }
-        let access_key = active_access_key(state, claim).ok_or(Refusal::UnknownClient)?;
+        let access_key = active_access_key(state, auth).ok_or(Refusal::UnknownClient)?;
         let open = || self.keyring.open_access_key_secret(state, access_key);
-        Ok(ClaimedKey {
-            signing_key: self.signing_key(claim, access_key.revision, open)?,
+        Ok(UnverifiedKey {
+            signing_key: self.signing_key(auth, access_key.revision, open)?,
             caller: Caller::AccessKey {
                 principal: state.principal_of(access_key),
                 id: access_key.id,
@@ -112,14 +116,14 @@ impl Authenticator {
         })
     }
 
-    /// Returns a key that [`Self::key_of`] has refused, if it still has a secret. It serves only to find out
+    /// Returns a key that [`Self::find_key`] has refused, if it still has a secret. It serves only to find out
     /// whether the refusal belongs in the audit trail.
-    pub(super) fn deactivated_key_of(&self, claim: &Claim) -> Option<ClaimedKey> {
+    pub(super) fn find_deactivated_key(&self, auth: &AuthHeaders) -> Option<UnverifiedKey> {
         let state = &self.node.view().state;
-        let access_key = state.access_key(&claim.access_key)?;
+        let access_key = state.access_key(&auth.access_key)?;
         let open = || self.keyring.open_access_key_secret(state, access_key);
-        Some(ClaimedKey {
-            signing_key: self.signing_key(claim, access_key.revision, open).ok()?,
+        Some(UnverifiedKey {
+            signing_key: self.signing_key(auth, access_key.revision, open).ok()?,
             caller: Caller::AccessKey {
                 principal: state.principal_of(access_key),
                 id: access_key.id,
@@ -133,15 +137,15 @@ impl Authenticator {
     ///
     /// # Errors
     /// When the signature does not hold.
-    pub(crate) async fn caller_of(
+    pub(crate) async fn verify_caller(
         &self,
         parts: Parts,
         body: Bytes,
-        claim: &Claim,
-        key: ClaimedKey,
+        auth: &AuthHeaders,
+        key: UnverifiedKey,
     ) -> Result<Authenticated, Refusal> {
         let now = self.clock.now();
-        let signed = sigv4::verify(parts, body, claim, &self.region, key.signing_key, now).await?;
+        let signed = sigv4::verify(parts, body, auth, &self.region, key.signing_key, now).await?;
         Ok(Authenticated {
             caller: key.caller,
             signed,
@@ -151,30 +155,30 @@ impl Authenticator {
 
     fn signing_key(
         &self,
-        claim: &Claim,
+        auth: &AuthHeaders,
         revision: u64,
         open: impl FnOnce() -> Result<SecretBytes, OperationError>,
     ) -> Result<KSigningKey, OperationError> {
-        let wanted = DerivedFor {
-            access_key: claim.access_key,
+        let scope = KeyScope {
+            access_key: auth.access_key,
             revision,
-            date: claim.signed_at.date_naive(),
-            service: claim.service,
+            date: auth.signed_at.date_naive(),
+            service: auth.service,
         };
-        self.signing_keys.get_or_derive(wanted, open)
+        self.signing_keys.get_or_derive(scope, open)
     }
 }
 
-impl From<NoSecret> for OperationError {
-    fn from(_: NoSecret) -> Self {
+impl From<MalformedSecret> for OperationError {
+    fn from(_: MalformedSecret) -> Self {
         tracing::error!("the secret of an access key is not 40 ASCII characters");
         KmsError::Internal("the stored secret of the access key is damaged".to_owned()).into()
     }
 }
 
 /// The access key that a claim names, if it proves anything: it is active, and so is its account unless that has no row.
-fn active_access_key<'a>(state: &'a State, claim: &Claim) -> Option<&'a AccessKey> {
-    let access_key = state.access_key(&claim.access_key)?;
+fn active_access_key<'a>(state: &'a State, auth: &AuthHeaders) -> Option<&'a AccessKey> {
+    let access_key = state.access_key(&auth.access_key)?;
     let account = state.account(access_key.principal.account());
     let active = access_key.status == AccessKeyStatus::Active
         && account.is_none_or(|account| account.status == AccountStatus::Active);

@@ -1,6 +1,6 @@
 //! Reading a request's body: bounded in bytes, in time, and in what all callers together may keep in memory.
 
-use super::body_memory::{BodyMemory, Place};
+use super::body_memory::{BodyMemory, Reservation};
 use super::refusal::Refusal;
 use crate::errors::OperationError;
 use bytes::Bytes;
@@ -16,8 +16,8 @@ use zeroize::Zeroizing;
 /// Bodies in memory at a time, of all callers together.
 const ALL_BODIES_BYTES_MAX: usize = 64 << 20;
 /// A body whose sender has signed nothing, and all such bodies at a time: a web identity token has up to 20,000 characters.
-const STRANGERS_BODY_BYTES_MAX: usize = 32 << 10;
-const STRANGERS_BODIES_BYTES_MAX: usize = 4 << 20;
+const UNAUTHENTICATED_BODY_BYTES_MAX: usize = 32 << 10;
+const UNAUTHENTICATED_BODIES_BYTES_MAX: usize = 4 << 20;
 /// What is counted of a body at the least.
 const BODY_BYTES_MIN: usize = 1 << 10;
 
@@ -32,7 +32,7 @@ pub(crate) struct BodyLimits {
 /// A body, and its place until it is dropped. It may hold plaintext and is zeroized.
 pub(crate) struct ReadBody {
     pub(crate) bytes: Bytes,
-    _place: Place,
+    _reservation: Reservation,
 }
 
 impl BodyLimits {
@@ -47,11 +47,11 @@ impl BodyLimits {
 
     /// The same for callers who prove themselves by what is in the body: their bodies are short, and have memory of their own, so that they take
     /// none from those who have signed.
-    pub(crate) fn of_strangers(&self) -> Self {
+    pub(crate) fn for_unauthenticated(&self) -> Self {
         Self {
-            bytes_max: STRANGERS_BODY_BYTES_MAX.min(self.bytes_max),
+            bytes_max: UNAUTHENTICATED_BODY_BYTES_MAX.min(self.bytes_max),
             time_max: self.time_max,
-            memory: BodyMemory::new(STRANGERS_BODIES_BYTES_MAX),
+            memory: BodyMemory::new(UNAUTHENTICATED_BODIES_BYTES_MAX),
         }
     }
 
@@ -68,16 +68,19 @@ impl BodyLimits {
         if announced > self.bytes_max {
             return Err(Refusal::TooLarge);
         }
-        let place = self.memory.enter(announced.max(BODY_BYTES_MIN)).ok_or_else(|| {
-            let text = "the node's memory for request bodies is full; try again";
-            OperationError::Throttled(text.to_owned())
-        })?;
+        let reservation = self
+            .memory
+            .reserve(announced.max(BODY_BYTES_MIN))
+            .ok_or_else(|| {
+                let text = "the node's memory for request bodies is full; try again";
+                OperationError::Throttled(text.to_owned())
+            })?;
         tokio::select! {
             // First what has arrived: most bodies come with their headers, and need no timer.
             biased;
-            read = read_within(announced, body) => keep(read?, place),
+            read = read_within(announced, body) => complete(read?, reservation),
             () = tokio::time::sleep(self.time_max) => Err(Refusal::TooSlow),
-            () = place.must_go() => Err(Refusal::TooSlow),
+            () = reservation.evicted() => Err(Refusal::TooSlow),
         }
     }
 }
@@ -104,13 +107,13 @@ where
 }
 
 /// A body that has arrived, unless it had to make room for another in its last moment.
-fn keep(bytes: Zeroizing<Vec<u8>>, mut place: Place) -> Result<ReadBody, Refusal> {
-    if !place.keep() {
+fn complete(bytes: Zeroizing<Vec<u8>>, mut reservation: Reservation) -> Result<ReadBody, Refusal> {
+    if !reservation.complete() {
         return Err(Refusal::TooSlow);
     }
     Ok(ReadBody {
         bytes: Bytes::from_owner(bytes),
-        _place: place,
+        _reservation: reservation,
     })
 }
 
@@ -137,18 +140,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_send_short_bodies_and_take_no_memory_from_others() {
+    async fn unauthenticated_bodies_have_their_own_smaller_limits() {
         let limits = limits(1 << 20);
-        let strangers = limits.of_strangers();
+        let unauthenticated = limits.for_unauthenticated();
         let announced = |bytes: usize| announcing(&bytes.to_string());
-        let too_long = announced(STRANGERS_BODY_BYTES_MAX + 1);
-        let refused = strangers.read(&too_long, Full::new(Bytes::new())).await;
-        assert_eq!(refused.err(), Some(Refusal::TooLarge));
+        let too_long = announced(UNAUTHENTICATED_BODY_BYTES_MAX + 1);
+        let result = unauthenticated.read(&too_long, Full::new(Bytes::new())).await;
+        assert_eq!(result.err(), Some(Refusal::TooLarge));
         let mut kept = Vec::new();
-        for _ in 0..STRANGERS_BODIES_BYTES_MAX / STRANGERS_BODY_BYTES_MAX {
-            let body = Bytes::from(vec![0; STRANGERS_BODY_BYTES_MAX]);
+        for _ in 0..UNAUTHENTICATED_BODIES_BYTES_MAX / UNAUTHENTICATED_BODY_BYTES_MAX {
+            let body = Bytes::from(vec![0; UNAUTHENTICATED_BODY_BYTES_MAX]);
             kept.push(
-                strangers
+                unauthenticated
                     .read(&announced(body.len()), Full::new(body))
                     .await
                     .ok()
@@ -156,12 +159,12 @@ mod tests {
             );
         }
         let one = || Full::new(Bytes::from_static(b"x"));
-        assert!(strangers.read(&announced(1), one()).await.is_err());
+        assert!(unauthenticated.read(&announced(1), one()).await.is_err());
         assert!(limits.read(&announced(1), one()).await.is_ok());
     }
 
     /// A body that is written by hand, and may never end.
-    fn by_hand() -> (
+    fn streamed_body() -> (
         mpsc::Sender<Result<Frame<Bytes>, Infallible>>,
         impl Body<Data = Bytes, Error = Infallible>,
     ) {
@@ -183,8 +186,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_announces_too_much_is_not_read_at_all() {
-        let (_never_sent, body) = by_hand();
+    async fn body_with_excessive_content_length_is_not_read() {
+        let (_never_sent, body) = streamed_body();
         let announced = announcing("1073741824");
         assert_eq!(
             limits(10).read(&announced, body).await.err(),
@@ -203,7 +206,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_that_does_not_end_in_time_is_refused() {
-        let (sender, body) = by_hand();
+        let (sender, body) = streamed_body();
         sender
             .send(Ok(Frame::data(Bytes::from_static(b"{"))))
             .await
@@ -215,9 +218,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_does_not_come_makes_room_for_one_that_does() {
+    async fn stalled_body_is_evicted_for_a_new_one() {
         let limits = BodyLimits::new(ALL_BODIES_BYTES_MAX, Duration::from_secs(60));
-        let (never_sent, slow) = by_hand();
+        let (never_sent, slow) = streamed_body();
         let slow = {
             let limits = limits.clone();
             tokio::spawn(async move { limits.read(&HeaderMap::new(), slow).await.err() })
@@ -232,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_has_been_read_keeps_its_place_until_it_is_dropped() {
+    async fn complete_body_holds_its_memory_until_dropped() {
         let limits = limits(ALL_BODIES_BYTES_MAX);
         let body = || Full::new(Bytes::from_static(b"x"));
         let first = limits.read(&HeaderMap::new(), body()).await.ok().unwrap();

@@ -8,11 +8,11 @@ use tokio_util::sync::CancellationToken;
 /// Memory for so many bytes.
 pub(super) struct BodyMemory {
     bytes_max: usize,
-    taken: Mutex<Taken>,
+    usage: Mutex<Usage>,
 }
 
 #[derive(Default)]
-struct Taken {
+struct Usage {
     bytes: usize,
     next: u64,
     arriving: BTreeMap<u64, Arriving>,
@@ -20,15 +20,15 @@ struct Taken {
 
 struct Arriving {
     bytes: usize,
-    must_go: CancellationToken,
+    evicted: CancellationToken,
 }
 
 /// The place of one body, until it is dropped.
-pub(super) struct Place {
+pub(super) struct Reservation {
     number: u64,
     bytes: usize,
-    is_whole: bool,
-    must_go: CancellationToken,
+    is_complete: bool,
+    evicted: CancellationToken,
     memory: Arc<BodyMemory>,
 }
 
@@ -36,62 +36,62 @@ impl BodyMemory {
     pub(super) fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
             bytes_max,
-            taken: Mutex::default(),
+            usage: Mutex::default(),
         })
     }
 
     /// A place for a body of so many bytes that begins to arrive. `None` when whole bodies have taken all the room.
-    pub(super) fn enter(self: &Arc<Self>, bytes: usize) -> Option<Place> {
-        let mut taken = self.taken();
-        while taken.bytes.saturating_add(bytes) > self.bytes_max {
-            let (_, oldest) = taken.arriving.pop_first()?;
-            taken.bytes -= oldest.bytes;
-            oldest.must_go.cancel();
+    pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+        let mut usage = self.usage();
+        while usage.bytes.saturating_add(bytes) > self.bytes_max {
+            let (_, oldest) = usage.arriving.pop_first()?;
+            usage.bytes -= oldest.bytes;
+            oldest.evicted.cancel();
         }
-        let (number, must_go) = (taken.next, CancellationToken::new());
-        taken.next += 1;
-        taken.bytes += bytes;
+        let (number, evicted) = (usage.next, CancellationToken::new());
+        usage.next += 1;
+        usage.bytes += bytes;
         let arriving = Arriving {
             bytes,
-            must_go: must_go.clone(),
+            evicted: evicted.clone(),
         };
-        taken.arriving.insert(number, arriving);
-        drop(taken);
-        Some(Place {
+        usage.arriving.insert(number, arriving);
+        drop(usage);
+        Some(Reservation {
             number,
             bytes,
-            is_whole: false,
-            must_go,
+            is_complete: false,
+            evicted,
             memory: Arc::clone(self),
         })
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    fn usage(&self) -> MutexGuard<'_, Usage> {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Place {
+impl Reservation {
     /// Returns when this body has to make room for another.
-    pub(super) async fn must_go(&self) {
-        self.must_go.cancelled().await;
+    pub(super) async fn evicted(&self) {
+        self.evicted.cancelled().await;
     }
 
     /// The body has arrived: it stays, unless it had to go already. Whether it stays.
-    pub(super) fn keep(&mut self) -> bool {
-        if self.memory.taken().arriving.remove(&self.number).is_some() {
-            self.is_whole = true;
+    pub(super) fn complete(&mut self) -> bool {
+        if self.memory.usage().arriving.remove(&self.number).is_some() {
+            self.is_complete = true;
         }
-        self.is_whole
+        self.is_complete
     }
 }
 
-impl Drop for Place {
+impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut taken = self.memory.taken();
+        let mut usage = self.memory.usage();
         // What had to go has given its room back.
-        if taken.arriving.remove(&self.number).is_some() || self.is_whole {
-            taken.bytes -= self.bytes;
+        if usage.arriving.remove(&self.number).is_some() || self.is_complete {
+            usage.bytes -= self.bytes;
         }
     }
 }
@@ -101,31 +101,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_there_is_no_room_the_body_that_began_first_goes() {
+    fn oldest_incomplete_body_is_evicted_when_memory_is_full() {
         let memory = BodyMemory::new(10);
-        let mut first = memory.enter(4).unwrap();
-        let mut second = memory.enter(4).unwrap();
-        let third = memory.enter(4).unwrap();
-        assert!(first.must_go.is_cancelled() && !second.must_go.is_cancelled());
-        assert!(!first.keep() && second.keep());
+        let mut first = memory.reserve(4).unwrap();
+        let mut second = memory.reserve(4).unwrap();
+        let third = memory.reserve(4).unwrap();
+        assert!(first.evicted.is_cancelled() && !second.evicted.is_cancelled());
+        assert!(!first.complete() && second.complete());
         drop(first);
-        assert_eq!(memory.taken().bytes, 8);
+        assert_eq!(memory.usage().bytes, 8);
         // A whole body stays, although it began before the third.
-        let fourth = memory.enter(4).unwrap();
-        assert!(third.must_go.is_cancelled() && !second.must_go.is_cancelled());
+        let fourth = memory.reserve(4).unwrap();
+        assert!(third.evicted.is_cancelled() && !second.evicted.is_cancelled());
         drop((second, third, fourth));
-        assert_eq!(memory.taken().bytes, 0);
-        assert!(memory.taken().arriving.is_empty());
+        assert_eq!(memory.usage().bytes, 0);
+        assert!(memory.usage().arriving.is_empty());
     }
 
     #[test]
-    fn where_whole_bodies_have_all_the_room_there_is_no_place_until_one_leaves() {
+    fn reservation_fails_while_complete_bodies_fill_the_memory() {
         let memory = BodyMemory::new(10);
-        let mut whole = memory.enter(10).unwrap();
-        assert!(whole.keep());
-        assert!(memory.enter(1).is_none());
+        let mut whole = memory.reserve(10).unwrap();
+        assert!(whole.complete());
+        assert!(memory.reserve(1).is_none());
         drop(whole);
-        assert!(memory.enter(10).is_some());
-        assert!(memory.enter(11).is_none());
+        assert!(memory.reserve(10).is_some());
+        assert!(memory.reserve(11).is_none());
     }
 }

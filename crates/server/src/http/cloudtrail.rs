@@ -1,6 +1,6 @@
 //! LookupEvents of AWS CloudTrail: an account sees what became of its own calls, and of others' calls on what it owns.
 
-use super::api::{Arrived, AwsApi};
+use super::api::{AuthenticatedRequest, AwsApi};
 use super::refusal::Refusal;
 use super::request;
 use super::sigv4::Signed;
@@ -37,7 +37,7 @@ impl From<LookupEvents> for Action {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Wanted {
+struct LookupRequest {
     lookup_attributes: Vec<Attribute>,
     start_time: Option<f64>,
     end_time: Option<f64>,
@@ -55,15 +55,15 @@ struct Attribute {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Found {
-    events: Vec<Shown>,
+struct LookupResponse {
+    events: Vec<LookupEvent>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next_token: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Shown {
+struct LookupEvent {
     event_id: String,
     event_name: String,
     read_only: String,
@@ -73,13 +73,13 @@ struct Shown {
     event_source: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     username: Option<String>,
-    resources: Vec<ShownResource>,
+    resources: Vec<EventResource>,
     cloud_trail_event: String,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct ShownResource {
+struct EventResource {
     resource_type: String,
     resource_name: String,
 }
@@ -88,44 +88,54 @@ impl AwsApi {
     /// An operation of CloudTrail.
     pub(super) async fn look_up_events(
         &self,
-        arrived: Arrived<'_>,
+        incoming: AuthenticatedRequest<'_>,
         signed: &Signed,
     ) -> Result<Bytes, Refusal> {
         if request::cloudtrail_operation(&signed.parts.headers) != Some(LISTING) {
             return Err(Refusal::UnknownOperation);
         }
-        let wanted: Wanted = serde_json::from_slice(&signed.body).map_err(|_| {
+        let lookup: LookupRequest = serde_json::from_slice(&signed.body).map_err(|_| {
             Refusal::Serialization("The request body is not a valid LookupEvents request.".to_owned())
         })?;
-        let carry_out =
-            async |call: Arc<Call<LookupEvents>>, ()| self.events(&call, wanted).await.map(Untold);
-        let call = Ok(arrived.call(LookupEvents, None));
-        let Untold(found) = answer(&self.service.audit, call, Ok(()), carry_out).await?;
+        let execute = async |call: Arc<Call<LookupEvents>>, ()| self.events(&call, lookup).await.map(Untold);
+        let call = Ok(incoming.call(LookupEvents, None));
+        let Untold(found) = answer(&self.service.audit, call, Ok(()), execute).await?;
         Ok(serde_json::to_vec(&found).unwrap_or_default().into())
     }
 
-    async fn events(&self, call: &Call<LookupEvents>, wanted: Wanted) -> Result<Found, OperationError> {
+    async fn events(
+        &self,
+        call: &Call<LookupEvents>,
+        lookup: LookupRequest,
+    ) -> Result<LookupResponse, OperationError> {
         let account = call.account();
-        let filter = filter_of(&wanted, account)?;
+        let filter = filter_of(&lookup, account)?;
         let service = &self.service;
-        let position = match &wanted.next_token {
+        let position = match &lookup.next_token {
             None => Position::now(service.clock.now()),
             Some(token) => {
                 let position = service.markers.open(LISTING, account, token).ok();
                 let position = position.and_then(|text| Position::from_text(&text));
-                position.ok_or_else(|| refused("InvalidNextTokenException", "The NextToken is not valid."))?
+                position.ok_or_else(|| {
+                    cloudtrail_error("InvalidNextTokenException", "The NextToken is not valid.")
+                })?
             }
         };
-        service.look(call, |asked| asked.account().map(drop)).await?;
+        service
+            .look(call, |authorizer| authorizer.account().map(drop))
+            .await?;
         // What decided and what is on the other nodes' disks are no state: nothing of it is asked twice.
-        let limit = wanted.max_results.unwrap_or(EVENTS_MAX);
+        let limit = lookup.max_results.unwrap_or(EVENTS_MAX);
         let page = service.audit.look_up(&filter, &position, limit).await;
         let silent = page
             .silent
             .iter()
-            .map(|(node, problem)| unsearched(*node, problem, call));
-        let events = page.events.iter().map(|(_, line)| shown(line, account));
-        Ok(Found {
+            .map(|(node, problem)| unsearched_node_event(*node, problem, call));
+        let events = page
+            .events
+            .iter()
+            .map(|(_, line)| event_for_account(line, account));
+        Ok(LookupResponse {
             events: silent.chain(events).collect(),
             next_token: page
                 .next
@@ -134,42 +144,42 @@ impl AwsApi {
     }
 }
 
-fn refused(exception: &'static str, text: &str) -> OperationError {
+fn cloudtrail_error(exception: &'static str, text: &str) -> OperationError {
     OperationError::CloudTrail(exception, text.to_owned())
 }
 
-fn filter_of(wanted: &Wanted, account: AccountId) -> Result<AuditFilter, OperationError> {
-    if !(1..=EVENTS_MAX).contains(&wanted.max_results.unwrap_or(EVENTS_MAX)) {
-        return Err(refused(
+fn filter_of(lookup: &LookupRequest, account: AccountId) -> Result<AuditFilter, OperationError> {
+    if !(1..=EVENTS_MAX).contains(&lookup.max_results.unwrap_or(EVENTS_MAX)) {
+        return Err(cloudtrail_error(
             "InvalidMaxResultsException",
             "MaxResults must be between 1 and 50.",
         ));
     }
-    if wanted.event_category.is_some() {
-        return Err(refused(
+    if lookup.event_category.is_some() {
+        return Err(cloudtrail_error(
             "InvalidEventCategoryException",
             "Insights events are not supported. Omit EventCategory.",
         ));
     }
-    if wanted
+    if lookup
         .start_time
-        .zip(wanted.end_time)
+        .zip(lookup.end_time)
         .is_some_and(|(start, end)| start > end)
     {
-        return Err(refused(
+        return Err(cloudtrail_error(
             "InvalidTimeRangeException",
             "StartTime must not be later than EndTime.",
         ));
     }
     let mut filter = AuditFilter {
         account_id: Some(account.to_string()),
-        from: wanted.start_time.map(|start| time_of(start, 0)),
+        from: lookup.start_time.map(|start| time_of(start, 0)),
         // Times are shown in whole seconds: the last one counts as a whole.
-        to: wanted.end_time.map(|end| time_of(end, 999_000_000)),
+        to: lookup.end_time.map(|end| time_of(end, 999_000_000)),
         ..AuditFilter::default()
     };
-    let invalid = |text: &str| refused("InvalidLookupAttributesException", text);
-    let attribute = match wanted.lookup_attributes.as_slice() {
+    let invalid = |text: &str| cloudtrail_error("InvalidLookupAttributesException", text);
+    let attribute = match lookup.lookup_attributes.as_slice() {
         [] => return Ok(filter),
         [one] => one,
         _ => return Err(invalid("Specify at most one lookup attribute.")),
@@ -209,16 +219,16 @@ fn time_of(seconds: f64, nanos: i32) -> Timestamp {
 }
 
 /// An event as the account sees it. Of strangers who use what it owns it learns their account and id, as they learn nothing of it.
-fn shown(line: &TrailLine, account: AccountId) -> Shown {
+fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
     let mut event: Event<'_> = serde_json::from_str(&line.text).unwrap_or_default();
     let is_own = event.recipient_account_id == account.to_string();
     let mut text = line.text.clone();
     if !is_own {
-        let stranger = event.user_identity.take().unwrap_or_default();
+        let caller = event.user_identity.take().unwrap_or_default();
         event.user_identity = Some(Identity {
             kind: "AWSAccount".into(),
-            principal_id: stranger.principal_id,
-            account_id: stranger.account_id,
+            principal_id: caller.principal_id,
+            account_id: caller.account_id,
             ..Identity::default()
         });
         let mut record: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
@@ -236,11 +246,11 @@ fn shown(line: &TrailLine, account: AccountId) -> Shown {
         text = serde_json::Value::Object(record).to_string();
     }
     let identity = event.user_identity.unwrap_or_default();
-    let resources = event.resources.into_iter().map(|resource| ShownResource {
+    let resources = event.resources.into_iter().map(|resource| EventResource {
         resource_type: resource.kind.into_owned(),
         resource_name: resource.arn.into_owned(),
     });
-    Shown {
+    LookupEvent {
         event_id: event.event_id.into_owned(),
         event_name: event.event_name.into_owned(),
         read_only: event.read_only.to_string(),
@@ -254,12 +264,12 @@ fn shown(line: &TrailLine, account: AccountId) -> Shown {
 }
 
 /// What stands for the events of a node that does not answer.
-fn unsearched(node: u64, problem: &str, call: &Call<LookupEvents>) -> Shown {
+fn unsearched_node_event(node: u64, problem: &str, call: &Call<LookupEvents>) -> LookupEvent {
     let text = format!(
         "node {node} of {} was not searched: {problem}",
         call.context.region
     );
-    Shown {
+    LookupEvent {
         event_id: uuid::Uuid::new_v4().to_string(),
         event_name: "NodeNotSearched".to_owned(),
         read_only: "true".to_owned(),

@@ -27,10 +27,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How long a connection that is asked to end may take for it, once nothing is under way on it.
-const FAREWELL_MAX: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// How long connections go on as before when the listener ends. To a client of HTTP/1.1 only an answer can announce the end, and
 /// a request that is on its way when a silent connection closes is lost.
-const LAST_REQUESTS: Duration = Duration::from_secs(1);
+const DRAIN_DELAY: Duration = Duration::from_secs(1);
 /// hyper's least.
 const BUFFER_BYTES_MIN: usize = 8_192;
 /// What an HTTP/2 client may send of a body before any of it is read, and of all bodies of a connection: this is memory that
@@ -45,16 +45,20 @@ const LOCAL_RESETS_MAX: usize = 256;
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// What is answered to a request.
-pub(crate) struct Answer {
+pub(crate) struct HandledRequest {
     pub(crate) response: Response<Full<Bytes>>,
     /// Whether the request's signature held.
-    pub(crate) to_known: bool,
+    pub(crate) is_authenticated: bool,
 }
 
 /// Who answers the requests. A door, so that connections can be tested without a node.
-pub(crate) trait Answers: Send + Sync + 'static {
+pub(crate) trait RequestHandler: Send + Sync + 'static {
     /// Answers any request of the client at this address.
-    fn answer(&self, request: Request<Incoming>, from: SocketAddr) -> impl Future<Output = Answer> + Send;
+    fn handle(
+        &self,
+        request: Request<Incoming>,
+        from: SocketAddr,
+    ) -> impl Future<Output = HandledRequest> + Send;
 }
 
 /// How connections are served.
@@ -100,28 +104,28 @@ impl Protocols {
         open: OpenConnection,
         stop: CancellationToken,
     ) where
-        A: Answers,
+        A: RequestHandler,
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let activity = Arc::new(Activity::begins(self.header_time, self.idle_time));
+        let activity = Arc::new(Activity::start(self.header_time, self.idle_time));
         let open = Arc::new(open);
         let service = {
             let (activity, open, stop) = (Arc::clone(&activity), Arc::clone(&open), stop.clone());
             service_fn(move |request: Request<Incoming>| {
-                let under_way = UnderWay::begins(&activity);
+                let in_flight = InFlight::start(&activity);
                 let (api, open, stop) = (Arc::clone(&api), Arc::clone(&open), stop.clone());
                 let is_http1 = request.version() < Version::HTTP_2;
                 async move {
-                    let mut answer = api.answer(request, from).await;
-                    if answer.to_known {
-                        open.is_known();
+                    let mut handled = api.handle(request, from).await;
+                    if handled.is_authenticated {
+                        open.mark_authenticated();
                     }
                     if is_http1 && stop.is_cancelled() {
-                        let headers = answer.response.headers_mut();
+                        let headers = handled.response.headers_mut();
                         headers.insert(CONNECTION, HeaderValue::from_static("close"));
                     }
-                    drop(under_way);
-                    Ok::<_, Infallible>(answer.response)
+                    drop(in_flight);
+                    Ok::<_, Infallible>(handled.response)
                 }
             })
         };
@@ -129,83 +133,83 @@ impl Protocols {
         // As a set, of this one alone, because a set polls what has been woken, and not for every packet.
         let mut interruption = FuturesUnordered::from_iter([async {
             tokio::select! {
-                () = open.must_go() => Interruption::AtOnce,
-                () = activity.too_long_idle() => Interruption::Asked,
-                () = stop.cancelled().then(|()| tokio::time::sleep(LAST_REQUESTS)) => Interruption::Asked,
+                () = open.evicted() => Interruption::Immediate,
+                () = activity.idle_timeout() => Interruption::Graceful,
+                () = stop.cancelled().then(|()| tokio::time::sleep(DRAIN_DELAY)) => Interruption::Graceful,
             }
         }]);
         tokio::select! {
             // How a connection ends is its client's affair.
             _ = connection.as_mut() => return,
             Some(how) = interruption.next() => match how {
-                Interruption::AtOnce => return,
-                Interruption::Asked => {}
+                Interruption::Immediate => return,
+                Interruption::Graceful => {}
             },
         }
         connection.as_mut().graceful_shutdown();
         tokio::select! {
             _ = connection => {}
-            () = activity.quiet_for(FAREWELL_MAX) => {}
+            () = activity.quiet_for(SHUTDOWN_GRACE) => {}
         }
     }
 }
 
 /// How a connection is ended from this side.
 enum Interruption {
-    AtOnce,
+    Immediate,
     /// Asked to end.
-    Asked,
+    Graceful,
 }
 
 /// What a connection has been doing.
 struct Activity {
-    now: Mutex<Doing>,
+    now: Mutex<ActivityState>,
     header_time: Duration,
     idle_time: Duration,
 }
 
-struct Doing {
+struct ActivityState {
     requests: usize,
     since: Instant,
     served_any: bool,
 }
 
 impl Activity {
-    fn begins(header_time: Duration, idle_time: Duration) -> Self {
-        let doing = Doing {
+    fn start(header_time: Duration, idle_time: Duration) -> Self {
+        let state = ActivityState {
             requests: 0,
             since: Instant::now(),
             served_any: false,
         };
         Self {
-            now: Mutex::new(doing),
+            now: Mutex::new(state),
             header_time,
             idle_time,
         }
     }
 
-    fn update(&self, change: impl FnOnce(&mut Doing)) {
-        let mut doing = self.now.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut doing);
-        doing.since = Instant::now();
+    fn update(&self, change: impl FnOnce(&mut ActivityState)) {
+        let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut state);
+        state.since = Instant::now();
     }
 
     /// When patience ends; `None` while requests are under way.
-    fn patience_ends(&self, after: impl Fn(&Doing) -> Duration) -> Option<Instant> {
-        let doing = self.now.lock().unwrap_or_else(PoisonError::into_inner);
-        (doing.requests == 0).then(|| doing.since + after(&doing))
+    fn idle_deadline(&self, after: impl Fn(&ActivityState) -> Duration) -> Option<Instant> {
+        let state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        (state.requests == 0).then(|| state.since + after(&state))
     }
 
     /// Returns when no request has been under way for as long as this connection may be idle.
-    async fn too_long_idle(&self) {
-        let patience = |doing: &Doing| {
-            if doing.served_any {
+    async fn idle_timeout(&self) {
+        let timeout = |state: &ActivityState| {
+            if state.served_any {
                 self.idle_time
             } else {
                 self.header_time
             }
         };
-        self.idle_beyond(patience).await;
+        self.idle_beyond(timeout).await;
     }
 
     /// Returns when no request has been under way for so long.
@@ -215,35 +219,35 @@ impl Activity {
         self.idle_beyond(|_| time).await;
     }
 
-    async fn idle_beyond(&self, patience: impl Fn(&Doing) -> Duration) {
+    async fn idle_beyond(&self, timeout: impl Fn(&ActivityState) -> Duration) {
         loop {
             let now = Instant::now();
-            match self.patience_ends(&patience) {
+            match self.idle_deadline(&timeout) {
                 Some(end) if end <= now => return,
                 Some(end) => tokio::time::sleep_until(end).await,
                 // A request under way has limits of its own; it is looked at again when it can have ended.
-                None => tokio::time::sleep(self.header_time.min(FAREWELL_MAX)).await,
+                None => tokio::time::sleep(self.header_time.min(SHUTDOWN_GRACE)).await,
             }
         }
     }
 }
 
 /// A request under way, for as long as this lives.
-struct UnderWay(Arc<Activity>);
+struct InFlight(Arc<Activity>);
 
-impl UnderWay {
-    fn begins(activity: &Arc<Activity>) -> Self {
-        activity.update(|doing| {
-            doing.requests += 1;
-            doing.served_any = true;
+impl InFlight {
+    fn start(activity: &Arc<Activity>) -> Self {
+        activity.update(|state| {
+            state.requests += 1;
+            state.served_any = true;
         });
         Self(Arc::clone(activity))
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.update(|doing| doing.requests -= 1);
+        self.0.update(|state| state.requests -= 1);
     }
 }
 
@@ -255,28 +259,28 @@ mod tests {
     const IDLE: Duration = Duration::from_secs(3_600);
 
     #[tokio::test]
-    async fn a_connection_without_a_first_request_is_idle_after_the_time_for_headers() {
-        let activity = Activity::begins(HEADERS, IDLE);
+    async fn connection_without_requests_is_idle_after_header_timeout() {
+        let activity = Activity::start(HEADERS, IDLE);
         let began = Instant::now();
-        activity.too_long_idle().await;
+        activity.idle_timeout().await;
         assert!(began.elapsed() >= HEADERS);
     }
 
     #[tokio::test]
-    async fn a_connection_is_not_idle_while_a_request_is_under_way() {
-        let activity = Arc::new(Activity::begins(HEADERS, HEADERS));
-        let under_way = UnderWay::begins(&activity);
-        assert_eq!(activity.patience_ends(|_| Duration::ZERO), None);
-        drop(under_way);
-        activity.too_long_idle().await;
+    async fn connection_is_not_idle_while_a_request_is_in_flight() {
+        let activity = Arc::new(Activity::start(HEADERS, HEADERS));
+        let in_flight = InFlight::start(&activity);
+        assert_eq!(activity.idle_deadline(|_| Duration::ZERO), None);
+        drop(in_flight);
+        activity.idle_timeout().await;
     }
 
     #[tokio::test]
-    async fn after_an_answer_the_next_request_may_take_as_long_as_a_connection_may_be_idle() {
-        let activity = Arc::new(Activity::begins(HEADERS, IDLE));
-        drop(UnderWay::begins(&activity));
-        let patience = |doing: &Doing| if doing.served_any { IDLE } else { HEADERS };
-        let ends = activity.patience_ends(patience).unwrap();
+    async fn idle_timeout_applies_after_the_first_response() {
+        let activity = Arc::new(Activity::start(HEADERS, IDLE));
+        drop(InFlight::start(&activity));
+        let timeout = |state: &ActivityState| if state.served_any { IDLE } else { HEADERS };
+        let ends = activity.idle_deadline(timeout).unwrap();
         assert!(ends > Instant::now() + IDLE / 2);
     }
 }

@@ -26,29 +26,29 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 
 /// What is left to each address.
 pub(super) struct FailedTokens {
-    left: Cache<IpAddr, Arc<Mutex<Bucket>>>,
+    allowance: Cache<IpAddr, Arc<Mutex<Bucket>>>,
 }
 
 impl FailedTokens {
     pub(super) fn new() -> Self {
-        let left = Cache::builder()
+        let allowance = Cache::builder()
             .max_capacity(ADDRESSES_MAX)
             .time_to_idle(FORGOTTEN_AFTER)
             .build();
-        Self { left }
+        Self { allowance }
     }
 
     /// Counts a rejection, and returns whether it is within the address's allowance.
     pub(super) fn allows_another(&self, from: IpAddr, now: Instant) -> bool {
         let full = || Arc::new(Mutex::new(Bucket::full(FAILURES, now)));
-        let left = self.left.get_with(neighbourhood(from), full);
-        let mut left = left.lock().unwrap_or_else(PoisonError::into_inner);
-        left.take(FAILURES, now)
+        let allowance = self.allowance.get_with(rate_limit_key(from), full);
+        let mut allowance = allowance.lock().unwrap_or_else(PoisonError::into_inner);
+        allowance.take(FAILURES, now)
     }
 }
 
 /// Whoever has one IPv6 address has 2^64 of them.
-fn neighbourhood(address: IpAddr) -> IpAddr {
+fn rate_limit_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(ip) => IpAddr::V6(Ipv6Net::new_assert(ip, 64).network()),
         v4 => v4,

@@ -8,7 +8,7 @@ mod value;
 
 pub(crate) use codec::Shape;
 
-use codec::{Reading, Value};
+use codec::{Reader, Value};
 use prost::Message;
 use zeroize::Zeroizing;
 
@@ -24,9 +24,9 @@ pub(crate) enum ReadError {
 /// Reads a request.
 pub(crate) fn read<S: Shape>(body: &[u8]) -> Result<S, ReadError> {
     let members = value::parse(body).map_err(|malformed| ReadError::Serialization(malformed.0.to_owned()))?;
-    let mut reading = Reading::default();
-    let shape = S::read_members(members, &mut reading).map_err(|wrong| ReadError::Serialization(wrong.0))?;
-    match reading.validation_errors() {
+    let mut reader = Reader::default();
+    let shape = S::read_members(members, &mut reader).map_err(|wrong| ReadError::Serialization(wrong.0))?;
+    match reader.validation_errors() {
         None => Ok(shape),
         Some(errors) => Err(ReadError::Validation(errors)),
     }
@@ -36,7 +36,7 @@ pub(crate) fn read<S: Shape>(body: &[u8]) -> Result<S, ReadError> {
 pub(crate) fn write<S: Shape>(answer: &S) -> Zeroizing<Vec<u8>> {
     let mut out = Zeroizing::new(Vec::new());
     if !S::MEMBERS.is_empty() {
-        out.reserve(usual_bytes(answer));
+        out.reserve(capacity_for(answer));
         answer.to_json(&mut out);
     }
     out
@@ -44,7 +44,7 @@ pub(crate) fn write<S: Shape>(answer: &S) -> Zeroizing<Vec<u8>> {
 
 /// Room for an answer that holds a plaintext, so that it does not grow and leave copies of it behind. A blob becomes larger
 /// by a third, rounded up, and two quotes; the rest is for the names.
-fn usual_bytes(answer: &impl Message) -> usize {
+fn capacity_for(answer: &impl Message) -> usize {
     const NAMES_BYTES: usize = 512;
     NAMES_BYTES + 2 * answer.encoded_len()
 }

@@ -14,7 +14,7 @@ use std::sync::{Arc, LazyLock};
 use zeroize::Zeroizing;
 
 /// Reads a request, carries it out, and writes its answer. The answer may hold plaintext.
-async fn carry_out_as<Q, R, F>(
+async fn execute_typed<Q, R, F>(
     (measures, audit): (&Measures, &Audit),
     call: Result<Call, OperationError>,
     body: &[u8],
@@ -38,7 +38,7 @@ where
     Ok(json::write(&answer))
 }
 
-fn not_built(operation: Operation) -> Refusal {
+fn unsupported(operation: Operation) -> Refusal {
     let text = format!("{operation} is not supported by this service.");
     OperationError::Kms(KmsError::UnsupportedOperation(text)).into()
 }
@@ -49,7 +49,7 @@ macro_rules! operations {
         ///
         /// # Errors
         /// When the body is not the operation's request, or the operation refuses it or is not built.
-        pub(crate) async fn carry_out(
+        pub(crate) async fn execute(
             service: &Service,
             operation: Operation,
             call: Result<Call, OperationError>,
@@ -58,11 +58,11 @@ macro_rules! operations {
             match operation {
                 $(Operation::$name => {
                     static MEASURES: LazyLock<Measures> = LazyLock::new(|| Measures::of(Operation::$name.as_str()));
-                    let run_it = async |call: Arc<Call>, request: v1::$request| service.$method(&call, request).await;
+                    let handler = async |call: Arc<Call>, request: v1::$request| service.$method(&call, request).await;
                     // On the heap: the largest operation would be the size of all.
-                    Box::pin(carry_out_as((&MEASURES, &service.audit), call, body, run_it)).await
+                    Box::pin(execute_typed((&MEASURES, &service.audit), call, body, handler)).await
                 })+
-                _ => Err(not_built(operation)),
+                _ => Err(unsupported(operation)),
             }
         }
 
@@ -76,7 +76,7 @@ macro_rules! operations {
 
         /// The operations that are built.
         #[cfg(test)]
-        const BUILT: &[Operation] = &[$(Operation::$name),+];
+        const IMPLEMENTED: &[Operation] = &[$(Operation::$name),+];
     };
 }
 
@@ -87,15 +87,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_built_yet_is_unsupported_and_nothing_else_is() {
-        let not_yet: Vec<&str> = Operation::ALL
+    fn only_custom_key_store_operations_are_unsupported() {
+        let missing: Vec<&str> = Operation::ALL
             .iter()
-            .filter(|operation| !BUILT.contains(operation))
+            .filter(|operation| !IMPLEMENTED.contains(operation))
             .map(|operation| operation.as_str())
             .collect();
         assert_eq!(Operation::ALL.len(), 56);
         assert_eq!(
-            not_yet,
+            missing,
             [
                 "CreateCustomKeyStore",
                 "DescribeCustomKeyStores",
@@ -105,15 +105,15 @@ mod tests {
                 "DisconnectCustomKeyStore",
             ]
         );
-        let told = not_built(Operation::CreateCustomKeyStore).in_json();
+        let error = unsupported(Operation::CreateCustomKeyStore).in_json();
         assert_eq!(
-            (told.code, told.status.as_u16()),
+            (error.code, error.status.as_u16()),
             ("UnsupportedOperationException", 400)
         );
     }
 
     #[test]
-    fn what_takes_rights_away_or_gives_them_is_a_change() {
+    fn only_operations_that_modify_state_are_changes() {
         for change in [
             Operation::EnableKey,
             Operation::DisableKey,
@@ -121,8 +121,8 @@ mod tests {
         ] {
             assert!(is_change(change), "{change}");
         }
-        for look in [Operation::Encrypt, Operation::ListKeys, Operation::ListGrants] {
-            assert!(!is_change(look), "{look}");
+        for read_only in [Operation::Encrypt, Operation::ListKeys, Operation::ListGrants] {
+            assert!(!is_change(read_only), "{read_only}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Accepting connections of AWS clients: bounded in number and in time, over TLS or, where the configuration says so, plain.
 
-use super::connection::{Answers, Protocols};
+use super::connection::{Protocols, RequestHandler};
 use super::open_connections::OpenConnections;
 use crate::config::Limits;
 use crate::tls::ReloadingTls;
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 const NAME: &str = "http";
 
 /// How long accepting rests when the operating system has no socket to give.
-const ACCEPT_REST: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The listener, and what it needs for each connection.
 pub(crate) struct Listening<A> {
@@ -27,7 +27,7 @@ pub(crate) struct Listening<A> {
     handshake_time: Duration,
 }
 
-impl<A: Answers> Listening<A> {
+impl<A: RequestHandler> Listening<A> {
     /// Serves `api`, plain without `tls`.
     pub(crate) fn new(api: A, tls: Option<Arc<ReloadingTls>>, limits: &Limits) -> Self {
         Self {
@@ -52,25 +52,34 @@ impl<A: Answers> Listening<A> {
             };
             match accepted {
                 Ok((socket, address)) => {
-                    connections.spawn(Arc::clone(&listening).begin(socket, address, stop.child_token()));
+                    connections.spawn(Arc::clone(&listening).serve_connection(
+                        socket,
+                        address,
+                        stop.child_token(),
+                    ));
                 }
                 Err(error) => {
                     tracing::warn!(listener = NAME, %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_REST).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
         // Whoever the operating system has let in is served: closing the listener would cut them off.
         while let Some(Ok((socket, address))) = listener.accept().now_or_never() {
-            connections.spawn(Arc::clone(&listening).begin(socket, address, stop.child_token()));
+            connections.spawn(Arc::clone(&listening).serve_connection(socket, address, stop.child_token()));
         }
         drop(listener);
         while connections.join_next().await.is_some() {}
     }
 
     /// One connection from its handshake on.
-    async fn begin(self: Arc<Self>, socket: TcpStream, address: SocketAddr, stop: CancellationToken) {
-        let open = self.connections.enter();
+    async fn serve_connection(
+        self: Arc<Self>,
+        socket: TcpStream,
+        address: SocketAddr,
+        stop: CancellationToken,
+    ) {
+        let open = self.connections.register();
         // Only latency is lost if the system refuses this.
         let _ = socket.set_nodelay(true);
         let api = Arc::clone(&self.api);
@@ -80,12 +89,12 @@ impl<A: Answers> Listening<A> {
         let accepting = TlsAcceptor::from(tls.server_config()).accept(socket);
         let accepted = tokio::select! {
             accepted = tokio::time::timeout(self.handshake_time, accepting) => accepted,
-            () = open.must_go() => return,
+            () = open.evicted() => return,
         };
         match accepted {
             Ok(Ok(stream)) => self.protocols.serve((stream, address), api, open, stop).await,
             _ => {
-                refused("handshake");
+                count_rejected_connection("handshake");
                 tracing::debug!(listener = NAME, peer = %address, "TLS handshake failed");
             }
         }
@@ -93,7 +102,7 @@ impl<A: Answers> Listening<A> {
 }
 
 /// Counts a connection that did not become one.
-pub(super) fn refused(reason: &'static str) {
+pub(super) fn count_rejected_connection(reason: &'static str) {
     metrics::counter!("kms_connections_refused_total", "listener" => NAME, "reason" => reason).increment(1);
 }
 

@@ -29,12 +29,12 @@ pub fn comes_back(operation: Operation, body: &[u8]) -> Option<bool> {
 
 /// Which access key the headers claim to be signed with, at this time in this region.
 pub fn claimed_key(headers: &HeaderMap, region: &RegionName, now: Timestamp) -> Option<AccessKeyId> {
-    let claim = sigv4::claim(headers, request::protocol(headers, None), region, now).ok()?;
-    Some(claim.access_key)
+    let auth = sigv4::parse_auth_headers(headers, request::protocol(headers, None), region, now).ok()?;
+    Some(auth.access_key)
 }
 
 /// Whether a form asks for the caller's identity.
 pub fn asks_for_identity(form: &[u8]) -> bool {
-    let asked = query::read(sigv4::Scoped::Sts, form);
-    asked.is_ok_and(|asked| asked.action == sts::GET_CALLER_IDENTITY)
+    let parsed = query::read(sigv4::AwsService::Sts, form);
+    parsed.is_ok_and(|parsed| parsed.action == sts::GET_CALLER_IDENTITY)
 }

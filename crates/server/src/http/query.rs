@@ -1,7 +1,7 @@
 //! AWS's query protocol, which STS and IAM speak: a form that names an action, and an answer in XML.
 
 use super::refusal::{Refusal, WireError};
-use super::sigv4::Scoped;
+use super::sigv4::AwsService;
 use crate::iam::Answer;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// The version of a service's API, and the namespace of its answers.
-const fn versions(service: Scoped) -> (&'static str, &'static str) {
+const fn versions(service: AwsService) -> (&'static str, &'static str) {
     match service {
-        Scoped::Iam => ("2010-05-08", "https://iam.amazonaws.com/doc/2010-05-08/"),
-        Scoped::Sts | Scoped::Kms | Scoped::CloudTrail => {
+        AwsService::Iam => ("2010-05-08", "https://iam.amazonaws.com/doc/2010-05-08/"),
+        AwsService::Sts | AwsService::Kms | AwsService::CloudTrail => {
             ("2011-06-15", "https://sts.amazonaws.com/doc/2011-06-15/")
         }
     }
@@ -20,7 +20,7 @@ const fn versions(service: Scoped) -> (&'static str, &'static str) {
 
 /// What a form asks for: an action, and its parameters by name.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct QueryRequest {
     pub(crate) action: String,
     pub(crate) parameters: BTreeMap<String, String>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Asked {
 ///
 /// # Errors
 /// When it cannot be read, names no action, or is for another version of the API.
-pub(crate) fn read(service: Scoped, form: &[u8]) -> Result<Asked, Refusal> {
+pub(crate) fn read(service: AwsService, form: &[u8]) -> Result<QueryRequest, Refusal> {
     let malformed = |text: &str| Refusal::Serialization(text.to_owned());
     let text = std::str::from_utf8(form).map_err(|_| malformed("The request body is not valid UTF-8."))?;
     let mut parameters = BTreeMap::new();
@@ -46,12 +46,12 @@ pub(crate) fn read(service: Scoped, form: &[u8]) -> Result<Asked, Refusal> {
     let action = parameters.remove("Action").ok_or(Refusal::NoOperation)?;
     match parameters.remove("Version") {
         Some(other) if other != version => Err(unknown_action(service, action)),
-        _ => Ok(Asked { action, parameters }),
+        _ => Ok(QueryRequest { action, parameters }),
     }
 }
 
 /// The refusal of an action that a service does not have.
-pub(crate) fn unknown_action(service: Scoped, action: String) -> Refusal {
+pub(crate) fn unknown_action(service: AwsService, action: String) -> Refusal {
     let (version, _) = versions(service);
     Refusal::UnknownAction(action, version)
 }
@@ -75,7 +75,7 @@ fn decode(text: &str) -> Option<Cow<'_, str>> {
 const HAS_EMPTY_RESULT: &str = "UpdateRole";
 
 /// An answer: the result by its action's name, unless there is nothing to say.
-pub(crate) fn answer(service: Scoped, action: &str, result: &Answer, request_id: &str) -> String {
+pub(crate) fn response(service: AwsService, action: &str, result: &Answer, request_id: &str) -> String {
     let (_, namespace) = versions(service);
     let mut xml = format!("<{action}Response xmlns=\"{namespace}\">");
     if *result != Answer::none() || action == HAS_EMPTY_RESULT {
@@ -117,8 +117,8 @@ pub(crate) fn percent_encoded(text: &str) -> String {
 }
 
 /// A refusal.
-pub(crate) fn error(service: Scoped, told: &WireError, request_id: &str) -> String {
-    let fault = if told.status.is_server_error() {
+pub(crate) fn error(service: AwsService, wire_error: &WireError, request_id: &str) -> String {
+    let fault = if wire_error.status.is_server_error() {
         "Receiver"
     } else {
         "Sender"
@@ -127,8 +127,8 @@ pub(crate) fn error(service: Scoped, told: &WireError, request_id: &str) -> Stri
     format!(
         "<ErrorResponse xmlns=\"{namespace}\"><Error><Type>{fault}</Type><Code>{}</Code><Message>{}</Message></Error>\
          <RequestId>{}</RequestId></ErrorResponse>",
-        told.code,
-        escape(told.message.as_deref().unwrap_or_default()),
+        wire_error.code,
+        escape(wire_error.message.as_deref().unwrap_or_default()),
         escape(request_id),
     )
 }
@@ -162,9 +162,9 @@ mod tests {
     use super::*;
     use http::StatusCode;
 
-    fn asked(form: &str) -> Result<(String, usize), Refusal> {
-        let asked = read(Scoped::Sts, form.as_bytes())?;
-        Ok((asked.action, asked.parameters.len()))
+    fn parse(form: &str) -> Result<(String, usize), Refusal> {
+        let parsed = read(AwsService::Sts, form.as_bytes())?;
+        Ok((parsed.action, parsed.parameters.len()))
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                asked(form),
+                parse(form),
                 Ok(("GetCallerIdentity".to_owned(), others)),
                 "{form}"
             );
@@ -187,68 +187,68 @@ mod tests {
     }
 
     #[test]
-    fn a_form_that_is_none_is_refused_for_what_it_is() {
+    fn malformed_forms_are_rejected_with_the_cause() {
         let serialization = |text: &str| Err(Refusal::Serialization(text.to_owned()));
         for none in ["", "Version=2011-06-15"] {
-            assert_eq!(asked(none), Err(Refusal::NoOperation));
+            assert_eq!(parse(none), Err(Refusal::NoOperation));
         }
         let other_version = "Action=GetCallerIdentity&Version=2010-05-08";
         let unknown = Refusal::UnknownAction("GetCallerIdentity".into(), "2011-06-15");
-        assert_eq!(asked(other_version), Err(unknown));
+        assert_eq!(parse(other_version), Err(unknown));
         for malformed in ["Action=%", "Action=%4", "Action=%zz", "Action=%ff", "%+1=x"] {
             assert_eq!(
-                asked(malformed),
+                parse(malformed),
                 serialization("The request has a parameter that is not correctly URL-encoded."),
                 "{malformed}"
             );
         }
         assert_eq!(
-            asked("Action=GetCallerIdentity&Action=GetCallerIdentity"),
+            parse("Action=GetCallerIdentity&Action=GetCallerIdentity"),
             serialization("The request has a duplicate parameter.")
         );
-        let not_text = read(Scoped::Sts, b"Action=\xff").map(|_| (String::new(), 0));
+        let not_text = read(AwsService::Sts, b"Action=\xff").map(|_| (String::new(), 0));
         assert_eq!(not_text, serialization("The request body is not valid UTF-8."));
     }
 
     #[test]
-    fn an_answer_has_its_result_and_its_request_id() {
+    fn response_has_its_result_and_request_id() {
         let user = Answer::one("UserName", "<a>").with("Tags", vec![Answer::one("Key", "k")]);
-        let xml = answer(Scoped::Iam, "GetUser", &Answer::one("User", user), "r-1");
+        let xml = response(AwsService::Iam, "GetUser", &Answer::one("User", user), "r-1");
         assert_eq!(
             xml,
             "<GetUserResponse xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\"><GetUserResult><User><UserName>&lt;a&gt;</UserName>\
              <Tags><member><Key>k</Key></member></Tags></User></GetUserResult><ResponseMetadata><RequestId>r-1</RequestId>\
              </ResponseMetadata></GetUserResponse>"
         );
-        assert!(!answer(Scoped::Iam, "DeleteUser", &Answer::none(), "").contains("Result"));
-        let empty = answer(Scoped::Iam, "UpdateRole", &Answer::none(), "");
+        assert!(!response(AwsService::Iam, "DeleteUser", &Answer::none(), "").contains("Result"));
+        let empty = response(AwsService::Iam, "UpdateRole", &Answer::none(), "");
         assert!(empty.contains("<UpdateRoleResult></UpdateRoleResult>"), "{empty}");
     }
 
     #[test]
-    fn text_is_escaped_so_that_it_ends_no_element() {
+    fn escaped_text_cannot_close_an_element() {
         assert_eq!(
             escape("<a href=\"x\">'&'</a>\0\u{1}\r\n\u{85}ü\u{ffff}"),
             "&lt;a href=&quot;x&quot;&gt;&apos;&amp;&apos;&lt;/a&gt;??&#13;\n&#133;ü?"
         );
-        let told = WireError {
+        let wire_error = WireError {
             code: "InvalidAction",
             status: StatusCode::BAD_REQUEST,
             message: Some("</Message><Code>x</Code>".to_owned()),
         };
-        let xml = error(Scoped::Sts, &told, "id");
+        let xml = error(AwsService::Sts, &wire_error, "id");
         assert_eq!(xml.matches("<Code>").count(), 1);
         assert!(xml.contains("&lt;/Message&gt;&lt;Code&gt;x"), "{xml}");
     }
 
     #[test]
-    fn a_fault_of_the_service_is_the_receivers() {
-        let told = |status| WireError {
+    fn server_errors_have_the_type_receiver() {
+        let wire_error = |status| WireError {
             code: "x",
             status,
             message: None,
         };
-        let type_of = |status| error(Scoped::Iam, &told(status), "");
+        let type_of = |status| error(AwsService::Iam, &wire_error(status), "");
         assert!(type_of(StatusCode::INTERNAL_SERVER_ERROR).contains("<Type>Receiver</Type>"));
         assert!(type_of(StatusCode::FORBIDDEN).contains("<Type>Sender</Type>"));
     }

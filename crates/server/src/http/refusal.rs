@@ -12,7 +12,7 @@ const TOKEN_INVALID: &str = "The security token included in the request is inval
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// A method, path or query string that the protocol does not use.
-    NotHere(&'static str),
+    WrongEndpoint(&'static str),
     /// No operation of the service model has this name.
     UnknownOperation,
     /// The same, told with the name and the version of the API.
@@ -58,7 +58,7 @@ impl Refusal {
     /// As AWS JSON tells it: the exceptions of KMS and of its protocol.
     pub(crate) fn in_json(&self) -> WireError {
         let (code, status) = match self {
-            Self::NotHere(_) => ("UnknownOperationException", StatusCode::NOT_FOUND),
+            Self::WrongEndpoint(_) => ("UnknownOperationException", StatusCode::NOT_FOUND),
             Self::UnknownOperation | Self::UnknownAction(..) | Self::NoOperation => {
                 ("UnknownOperationException", StatusCode::BAD_REQUEST)
             }
@@ -71,13 +71,13 @@ impl Refusal {
             Self::UnknownClient => ("UnrecognizedClientException", StatusCode::BAD_REQUEST),
             Self::Operation(error) => (error.exception(), error.http_status()),
         };
-        self.told(code, status)
+        self.wire_error(code, status)
     }
 
     /// As the query protocol tells it: the error codes of STS.
     pub(crate) fn in_xml(&self) -> WireError {
         let (code, status) = match self {
-            Self::NotHere(_) => ("InvalidAction", StatusCode::NOT_FOUND),
+            Self::WrongEndpoint(_) => ("InvalidAction", StatusCode::NOT_FOUND),
             Self::UnknownOperation | Self::UnknownAction(..) => ("InvalidAction", StatusCode::BAD_REQUEST),
             Self::NoOperation => ("MissingAction", StatusCode::BAD_REQUEST),
             Self::TooLarge => ("RequestEntityTooLarge", StatusCode::PAYLOAD_TOO_LARGE),
@@ -112,12 +112,12 @@ impl Refusal {
                 _ => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),
             },
         };
-        self.told(code, status)
+        self.wire_error(code, status)
     }
 
-    fn told(&self, code: &'static str, status: StatusCode) -> WireError {
+    fn wire_error(&self, code: &'static str, status: StatusCode) -> WireError {
         let message = match self {
-            Self::NotHere(text) => Some((*text).to_owned()),
+            Self::WrongEndpoint(text) => Some((*text).to_owned()),
             Self::UnknownOperation => None,
             Self::UnknownAction(name, version) => {
                 let name: String = name.chars().take(64).collect();
@@ -144,7 +144,7 @@ impl Refusal {
     /// A short word for metrics.
     pub(crate) const fn reason(&self) -> &'static str {
         match self {
-            Self::NotHere(_) | Self::UnknownOperation | Self::UnknownAction(..) | Self::NoOperation => {
+            Self::WrongEndpoint(_) | Self::UnknownOperation | Self::UnknownAction(..) | Self::NoOperation => {
                 "operation"
             }
             Self::TooLarge | Self::TooSlow => "limit",
@@ -165,7 +165,7 @@ mod tests {
 
     /// Both protocols' table, row by row, as docs/reference/http.md has it.
     #[test]
-    fn each_protocol_tells_a_refusal_by_its_own_code_and_status() {
+    fn error_codes_and_statuses_match_the_documented_table() {
         let rows = [
             (
                 OperationError::SessionExpired.into(),
@@ -173,7 +173,7 @@ mod tests {
                 ("ExpiredToken", 403),
             ),
             (
-                Refusal::NotHere("x"),
+                Refusal::WrongEndpoint("x"),
                 ("UnknownOperationException", 404),
                 ("InvalidAction", 404),
             ),
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_key_and_an_unknown_one_are_told_alike() {
+    fn deactivated_and_unknown_keys_get_the_same_error() {
         let ended = Refusal::from(OperationError::from(KmsError::AccessKeyEnded));
         assert_eq!(ended.in_json(), Refusal::UnknownClient.in_json());
         assert_eq!(ended.in_xml(), Refusal::UnknownClient.in_xml());

@@ -2,7 +2,7 @@
 
 use super::query;
 use super::refusal::Refusal;
-use super::sigv4::{Scoped, scope_service};
+use super::sigv4::{AwsService, scope_service};
 use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
@@ -15,21 +15,21 @@ const FORM: &str = "application/x-www-form-urlencoded";
 
 /// Selects the protocol, and with it the service. A form body or an `Action` in the query string means the
 /// query protocol. A request with a target is always AWS JSON, so that a signed target always counts.
-pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> Scoped {
+pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> AwsService {
     let is_form = headers.get(CONTENT_TYPE).is_some_and(|value| {
         let media_type = value.as_bytes().split(|b| *b == b';').next().unwrap_or_default();
         media_type.trim_ascii().eq_ignore_ascii_case(FORM.as_bytes())
     });
     let has_action = query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("Action=")));
     match (is_form || has_action) && !headers.contains_key(TARGET) {
-        true if scope_service(headers) == Some(Scoped::Iam.as_str()) => Scoped::Iam,
-        true => Scoped::Sts,
-        false if is_of_cloudtrail(headers) => Scoped::CloudTrail,
-        false => Scoped::Kms,
+        true if scope_service(headers) == Some(AwsService::Iam.as_str()) => AwsService::Iam,
+        true => AwsService::Sts,
+        false if is_cloudtrail(headers) => AwsService::CloudTrail,
+        false => AwsService::Kms,
     }
 }
 
-fn is_of_cloudtrail(headers: &HeaderMap) -> bool {
+fn is_cloudtrail(headers: &HeaderMap) -> bool {
     let target = headers.get(TARGET).map(HeaderValue::as_bytes).unwrap_or_default();
     target
         .strip_prefix(b"com.amazonaws.cloudtrail.v20131101.")
@@ -54,13 +54,13 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 ///
 /// # Errors
 /// What is different.
-pub(crate) fn refuse_other_places(parts: &Parts, protocol: Scoped) -> Result<(), Refusal> {
+pub(crate) fn check_method_and_uri(parts: &Parts, protocol: AwsService) -> Result<(), Refusal> {
     let has_parameters = !protocol.is_json() && parts.uri.query().is_some();
     if parts.method != Method::POST && !(parts.method == Method::GET && has_parameters) {
-        return Err(Refusal::NotHere("The HTTP method must be POST."));
+        return Err(Refusal::WrongEndpoint("The HTTP method must be POST."));
     }
     if parts.uri.path() != "/" {
-        return Err(Refusal::NotHere("The request path must be /."));
+        return Err(Refusal::WrongEndpoint("The request path must be /."));
     }
     match parts.uri.query() {
         None => Ok(()),
@@ -68,7 +68,9 @@ pub(crate) fn refuse_other_places(parts: &Parts, protocol: Scoped) -> Result<(),
             "A signature in the query is not accepted; sign the headers.".to_owned(),
         )),
         Some(_) if has_parameters => Ok(()),
-        Some(_) => Err(Refusal::NotHere("The request must not have a query string.")),
+        Some(_) => Err(Refusal::WrongEndpoint(
+            "The request must not have a query string.",
+        )),
     }
 }
 
@@ -76,7 +78,11 @@ pub(crate) fn refuse_other_places(parts: &Parts, protocol: Scoped) -> Result<(),
 ///
 /// # Errors
 /// Those of [`query::read`]. A parameter that is in both places counts as repeated.
-pub(super) fn parameters(protocol: Scoped, parts: &Parts, body: &[u8]) -> Result<query::Asked, Refusal> {
+pub(super) fn parameters(
+    protocol: AwsService,
+    parts: &Parts,
+    body: &[u8],
+) -> Result<query::QueryRequest, Refusal> {
     match parts.uri.query() {
         None => query::read(protocol, body),
         Some(query) => query::read(protocol, &Zeroizing::new([query.as_bytes(), b"&", body].concat())),
@@ -87,7 +93,7 @@ pub(super) fn parameters(protocol: Scoped, parts: &Parts, body: &[u8]) -> Result
 ///
 /// # Errors
 /// When both are there and differ.
-pub(crate) fn name_the_host(parts: &mut Parts) -> Result<(), Refusal> {
+pub(crate) fn fill_host_header(parts: &mut Parts) -> Result<(), Refusal> {
     let Some(authority) = parts.uri.authority() else {
         return Ok(());
     };
@@ -137,59 +143,69 @@ mod tests {
     fn only_a_form_without_a_target_is_the_query_protocol() {
         let of = |headers: &[(&str, &str)]| protocol(&parts("POST", "/", headers).headers, None);
         let form = ("content-type", "application/x-www-form-urlencoded; charset=utf-8");
-        assert_eq!(of(&[form]), Scoped::Sts);
+        assert_eq!(of(&[form]), AwsService::Sts);
         assert_eq!(
             of(&[("content-type", "Application/X-WWW-Form-Urlencoded")]),
-            Scoped::Sts
+            AwsService::Sts
         );
-        assert_eq!(of(&[form, (TARGET, "TrentService.Encrypt")]), Scoped::Kms);
-        assert_eq!(of(&[("content-type", "application/x-amz-json-1.1")]), Scoped::Kms);
-        assert_eq!(of(&[]), Scoped::Kms);
+        assert_eq!(of(&[form, (TARGET, "TrentService.Encrypt")]), AwsService::Kms);
+        assert_eq!(
+            of(&[("content-type", "application/x-amz-json-1.1")]),
+            AwsService::Kms
+        );
+        assert_eq!(of(&[]), AwsService::Kms);
     }
 
     #[test]
-    fn anything_but_post_to_the_root_is_refused_by_what_differs() {
-        let refused = |method, uri| refuse_other_places(&parts(method, uri, &[]), Scoped::Kms);
+    fn wrong_method_path_or_query_is_named_in_the_error() {
+        let refused = |method, uri| check_method_and_uri(&parts(method, uri, &[]), AwsService::Kms);
         assert_eq!(refused("POST", "/"), Ok(()));
         assert_eq!(
             refused("GET", "/"),
-            Err(Refusal::NotHere("The HTTP method must be POST."))
+            Err(Refusal::WrongEndpoint("The HTTP method must be POST."))
         );
         assert_eq!(
             refused("POST", "/x"),
-            Err(Refusal::NotHere("The request path must be /."))
+            Err(Refusal::WrongEndpoint("The request path must be /."))
         );
         assert_eq!(
             refused("POST", "//"),
-            Err(Refusal::NotHere("The request path must be /."))
+            Err(Refusal::WrongEndpoint("The request path must be /."))
         );
         assert_eq!(
             refused("POST", "/?a=b"),
-            Err(Refusal::NotHere("The request must not have a query string."))
+            Err(Refusal::WrongEndpoint(
+                "The request must not have a query string."
+            ))
         );
         assert_eq!(
             refused("POST", "/?"),
-            Err(Refusal::NotHere("The request must not have a query string."))
+            Err(Refusal::WrongEndpoint(
+                "The request must not have a query string."
+            ))
         );
         let presigned = "/?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Signature=00";
         assert!(matches!(refused("POST", presigned), Err(Refusal::Incomplete(_))));
     }
 
     #[test]
-    fn the_authority_becomes_the_host_and_never_contradicts_it() {
+    fn authority_fills_in_the_host_and_must_match_it() {
         let mut http2 = parts("POST", "https://127.0.0.1:7106/", &[]);
-        assert_eq!(name_the_host(&mut http2), Ok(()));
+        assert_eq!(fill_host_header(&mut http2), Ok(()));
         assert_eq!(http2.headers[HOST], "127.0.0.1:7106");
         let mut alike = parts("POST", "https://a:1/", &[("host", "a:1")]);
-        assert_eq!(name_the_host(&mut alike), Ok(()));
+        assert_eq!(fill_host_header(&mut alike), Ok(()));
         let mut other = parts("POST", "https://a:1/", &[("host", "b:1")]);
-        assert!(matches!(name_the_host(&mut other), Err(Refusal::Incomplete(_))));
+        assert!(matches!(
+            fill_host_header(&mut other),
+            Err(Refusal::Incomplete(_))
+        ));
         let mut http1 = parts("POST", "/", &[("host", "a:1")]);
-        assert_eq!(name_the_host(&mut http1), Ok(()));
+        assert_eq!(fill_host_header(&mut http1), Ok(()));
     }
 
     #[test]
-    fn a_target_is_an_operation_of_the_service_model_spelled_exactly() {
+    fn target_must_name_an_operation_exactly() {
         let of = |target| operation(&parts("POST", "/", &[(TARGET, target)]).headers);
         assert_eq!(of("TrentService.Encrypt"), Ok(Operation::Encrypt));
         assert_eq!(of("TrentService.CreateGrant"), Ok(Operation::CreateGrant));

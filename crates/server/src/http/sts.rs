@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_callers_identity_is_its_arn_account_and_a_stable_id() {
+    fn identity_has_arn_account_and_a_stable_id() {
         let caller = |name: &str| CallerIdentity {
             principal: format!("arn:aws:iam::111122223333:user/{name}").parse().unwrap(),
             id: None,

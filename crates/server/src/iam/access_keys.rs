@@ -1,6 +1,6 @@
 //! Access keys of users. Operators make, list and end them as well (`admin/access_keys.rs`).
 
-use super::editing::{Found, no_such};
+use super::editing::{AuthorizedTarget, no_such_entity};
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -15,7 +15,7 @@ use kms_domain::vocabulary::AccessKeyId;
 use kms_domain::{Command, KmsError, State};
 use std::sync::Arc;
 
-fn shown(user: &IamResource, key: &AccessKey) -> Answer {
+fn render(user: &IamResource, key: &AccessKey) -> Answer {
     let status = match key.status {
         AccessKeyStatus::Active => "Active",
         AccessKeyStatus::Inactive | AccessKeyStatus::Deleted => "Inactive",
@@ -28,9 +28,9 @@ fn shown(user: &IamResource, key: &AccessKey) -> Answer {
 /// The secret is in this answer and nowhere else.
 pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let target = iam.user_or_caller()?;
-    let making = NewAccessKey::new(&iam.service.keyring);
-    let decide = |found: &Found| {
-        let user = found.row.as_ref().ok_or_else(|| no_such(target))?;
+    let new_key = NewAccessKey::new(&iam.service.keyring);
+    let decide = |found: &AuthorizedTarget| {
+        let user = found.row.as_ref().ok_or_else(|| no_such_entity(target))?;
         if found.allowed.state().access_keys_of_user(user.id).count() as u64 >= ACCESS_KEYS_PER_PRINCIPAL_MAX
         {
             let text = format!("Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_PER_PRINCIPAL_MAX}");
@@ -40,10 +40,10 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         let principal = principal
             .parse()
             .map_err(|_| KmsError::Internal("cannot build an ARN from the user's name".into()))?;
-        let secret = making.secret_for(&iam.service.keyring, found.allowed.state(), user.account)?;
+        let secret = new_key.secret_for(&iam.service.keyring, found.allowed.state(), user.account)?;
         let wrapping_key = secret.wrapping_key;
         let command = CreateAccessKey {
-            id: making.id,
+            id: new_key.id,
             principal,
             secret,
             user: Some(user.id),
@@ -51,30 +51,30 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         let decided = Decided::new(&found.allowed, Command::CreateAccessKey(Box::new(command)));
         Ok(decided.wrapped_under(wrapping_key))
     };
-    let find = |asked: &Asked<'_, IamOperation>| iam.find(asked, target);
+    let find = |authorizer: &Asked<'_, IamOperation>| iam.authorize_target(authorizer, target);
     let changed = iam
         .service
         .change_iam(&iam.call, iam.form.parameters(), find, decide)
         .await?;
-    let id = making.id;
-    let secret = making.shown_once(&changed.reply)?;
+    let id = new_key.id;
+    let secret = new_key.shown_once(&changed.reply)?;
     let key = changed.state().access_key(&id).cloned();
     let (user, key) = changed
         .allowed
         .row
         .as_ref()
         .zip(key)
-        .ok_or_else(|| no_such(target))?;
-    let answer = shown(user, &key)
+        .ok_or_else(|| no_such_entity(target))?;
+    let answer = render(user, &key)
         .with("SecretAccessKey", secret)
         .with("CreateDate", key.creation_date);
     Ok(Answer::one("AccessKey", answer))
 }
 
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
-    iam.look_at(iam.user_or_caller()?, |state, user| {
+    iam.read_resource(iam.user_or_caller()?, |state, user| {
         let keys = state.access_keys_of_user(user.id);
-        let entry = |key: &Arc<AccessKey>| shown(user, key).with("CreateDate", key.creation_date);
+        let entry = |key: &Arc<AccessKey>| render(user, key).with("CreateDate", key.creation_date);
         iam.page("AccessKeyMetadata", keys, |key| key.id.to_string(), entry)
     })
     .await
@@ -97,14 +97,14 @@ pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
 /// As in AWS, a key that is unknown, deleted or in another account is AccessDenied.
 pub(super) async fn last_used(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, id) = (iam.account(), iam.key_id()?);
-    let look = |asked: &Asked<'_, IamOperation>| {
+    let read = |authorizer: &Asked<'_, IamOperation>| {
         let owner = |state: &State| {
             let key = state.access_key(&id)?;
             let is_own = key.principal.account() == account && key.status != AccessKeyStatus::Deleted;
             state.iam_resource(&key.user?).filter(|_| is_own).cloned()
         };
         let arn = |state: &State| owner(state).map_or_else(|| "*".to_owned(), |user| user.arn());
-        let allowed = asked.iam(account, arn)?;
+        let allowed = authorizer.iam(account, arn)?;
         let user = owner(allowed.state()).ok_or_else(|| {
             KmsError::AccessDenied(format!(
                 "User: {} is not authorized to perform iam:GetAccessKeyLastUsed on resource: access key {id}",
@@ -119,7 +119,7 @@ pub(super) async fn last_used(iam: &Iam) -> Result<Answer, OperationError> {
         };
         Ok(Answer::one("UserName", user.name.as_str()).with("AccessKeyLastUsed", used))
     };
-    iam.service.look(&iam.call, look).await
+    iam.service.look(&iam.call, read).await
 }
 
 fn no_key(id: &AccessKeyId) -> OperationError {
@@ -136,8 +136,8 @@ impl Iam {
     /// Changes an access key of the user that the request names, or of the caller.
     async fn change_key(&self, command: impl Fn(AccessKeyId) -> Command) -> Result<Answer, OperationError> {
         let (target, id) = (self.user_or_caller()?, self.key_id()?);
-        let decide = |found: &Found| {
-            let user = found.row.as_ref().ok_or_else(|| no_such(target))?;
+        let decide = |found: &AuthorizedTarget| {
+            let user = found.row.as_ref().ok_or_else(|| no_such_entity(target))?;
             let key = found.allowed.state().access_key(&id);
             let is_theirs =
                 key.is_some_and(|key| key.user == Some(user.id) && key.status != AccessKeyStatus::Deleted);
@@ -146,7 +146,7 @@ impl Iam {
                 false => Err(no_key(&id)),
             }
         };
-        let find = |asked: &Asked<'_, IamOperation>| self.find(asked, target);
+        let find = |authorizer: &Asked<'_, IamOperation>| self.authorize_target(authorizer, target);
         self.service
             .change_iam(&self.call, self.form.parameters(), find, decide)
             .await?;

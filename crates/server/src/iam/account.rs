@@ -29,8 +29,8 @@ const NOT_OFFERED: [&str; 11] = [
 
 pub(super) async fn summary(iam: &Iam) -> Result<Answer, OperationError> {
     let account = iam.account();
-    let summary = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| "*".to_owned())?;
+    let summary = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let count = |kind| state.iam_of(account, kind).count();
         let holders = [IamKind::User, IamKind::Group, IamKind::Role].into_iter();

@@ -76,7 +76,7 @@ pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationEr
             .and_then(|(_, rest)| rest.strip_suffix(name));
         path.is_some_and(|path| path.starts_with(prefix))
     };
-    iam.look_at(iam.target(kind)?, |state, row| {
+    iam.read_resource(iam.target(kind)?, |state, row| {
         let mut attached: Vec<_> = row
             .attached_policies
             .iter()

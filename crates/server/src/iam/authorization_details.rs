@@ -1,11 +1,11 @@
 //! GetAccountAuthorizationDetails: everything that auditors want to know of an account's users, groups, roles and policies.
 
 use super::attached_policies::name_and_arn;
-use super::documents::document_shown;
+use super::documents::render_document;
 use super::form::violation;
-use super::managed_policies::{built_in_shown, shown as policy_shown, version_shown};
-use super::pages::place;
-use super::tags::tags_shown;
+use super::managed_policies::{render as render_policy, render_built_in, render_version};
+use super::pages::sort_key;
+use super::tags::render_tags;
 use super::{Answer, Iam, IamOperation, groups, roles, users};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -31,18 +31,18 @@ enum Row<'s> {
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     let account = iam.account();
-    let wanted = iam.form.list("Filter");
+    let requested = iam.form.list("Filter");
     let names = KINDS.map(|(name, _)| name);
-    if !wanted.iter().all(|filter| names.contains(filter)) {
+    if !requested.iter().all(|filter| names.contains(filter)) {
         return Err(violation("filter", &format!("be one of {}", names.join(", "))));
     }
-    let details = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| "*".to_owned())?;
+    let details = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let of = |number: usize, kind: IamKind| {
             state
                 .iam_of(account, kind)
-                .map(move |row| (number, place(&row), Row::Own(row)))
+                .map(move |row| (number, sort_key(&row), Row::Own(row)))
         };
         let own = of(0, IamKind::User)
             .chain(of(1, IamKind::Group))
@@ -54,18 +54,16 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
         };
         let built_in = BUILT_IN_POLICIES.iter().filter(is_used);
         let built_in = built_in.map(|policy| (4, policy.name.to_owned(), Row::BuiltIn(policy)));
-        let is_wanted = |number: usize| wanted.is_empty() || wanted.contains(&KINDS[number].0);
+        let is_requested = |number: usize| requested.is_empty() || requested.contains(&KINDS[number].0);
         let mut rows: Vec<_> = own
             .chain(built_in)
-            .filter(|(number, ..)| is_wanted(*number))
+            .filter(|(number, ..)| is_requested(*number))
             .collect();
-        rows.sort_by(|(one, one_place, _), (other, other_place, _)| {
-            (one, one_place).cmp(&(other, other_place))
-        });
-        let (entries, marker) = iam.cut(
+        rows.sort_by(|(one, one_key, _), (other, other_key, _)| (one, one_key).cmp(&(other, other_key)));
+        let (entries, marker) = iam.paginate(
             rows.into_iter(),
-            |(number, place, _)| format!("{number} {place}"),
-            |(number, _, row)| (KINDS[number].1, shown(iam, state, &row)),
+            |(number, sort_key, _)| format!("{number} {sort_key}"),
+            |(number, _, row)| (KINDS[number].1, render(iam, state, &row)),
         )?;
         let mut lists = [
             ("UserDetailList", vec![]),
@@ -85,34 +83,34 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     iam.service.look(&iam.call, details).await
 }
 
-fn shown(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
+fn render(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
     let row = match row {
         Row::Own(row) => row,
         Row::BuiltIn(policy) => {
-            let version = version_shown(1, 1, super::managed_policies::BUILT_IN_DATE);
-            let version = version.with("Document", document_shown(policy.document));
-            return built_in_shown(state, iam.account(), policy).with("PolicyVersionList", vec![version]);
+            let version = render_version(1, 1, super::managed_policies::BUILT_IN_DATE);
+            let version = version.with("Document", render_document(policy.document));
+            return render_built_in(state, iam.account(), policy).with("PolicyVersionList", vec![version]);
         }
     };
     match row.kind() {
         IamKind::User => {
             let groups = row.groups.iter().filter_map(|id| state.iam_resource(id));
             let groups = groups.map(|group| group.name.as_str().into());
-            policies_of(state, row, "UserPolicyList", users::shown(state, row, false))
-                .with("Tags", tags_shown(row))
+            policies_of(state, row, "UserPolicyList", users::render(state, row, false))
+                .with("Tags", render_tags(row))
                 .with("GroupList", groups.collect::<Vec<Answer>>())
         }
-        IamKind::Group => policies_of(state, row, "GroupPolicyList", groups::shown(row)),
-        IamKind::Role => policies_of(state, row, "RolePolicyList", roles::shown(state, row, true))
-            .with("Tags", tags_shown(row))
-            .with("RoleLastUsed", roles::last_use_shown(iam, row))
+        IamKind::Group => policies_of(state, row, "GroupPolicyList", groups::render(row)),
+        IamKind::Role => policies_of(state, row, "RolePolicyList", roles::render(state, row, true))
+            .with("Tags", render_tags(row))
+            .with("RoleLastUsed", roles::render_last_use(iam, row))
             .with("InstanceProfileList", Vec::new()),
         IamKind::Policy => {
             let versions = row.versions.iter().map(|(number, version)| {
-                version_shown(*number, row.default_version, version.creation_date)
-                    .with("Document", document_shown(&version.document))
+                render_version(*number, row.default_version, version.creation_date)
+                    .with("Document", render_document(&version.document))
             });
-            policy_shown(state, row).with("PolicyVersionList", versions.collect::<Vec<_>>())
+            render_policy(state, row).with("PolicyVersionList", versions.collect::<Vec<_>>())
         }
         // Not among them.
         IamKind::Provider => Answer::none(),
@@ -122,7 +120,7 @@ fn shown(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
 /// The same with the policies that it has of its own, and those attached to it.
 fn policies_of(state: &State, row: &IamResource, inline: &'static str, answer: Answer) -> Answer {
     let own = row.inline_policies.iter().map(|(name, document)| {
-        Answer::one("PolicyName", name.as_str()).with("PolicyDocument", document_shown(document))
+        Answer::one("PolicyName", name.as_str()).with("PolicyDocument", render_document(document))
     });
     let attached = row
         .attached_policies

@@ -8,7 +8,7 @@ use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 
 /// A boundary as users and roles show it.
-pub(super) fn boundary_shown(state: &State, row: &IamResource) -> Option<Answer> {
+pub(super) fn render_boundary(state: &State, row: &IamResource) -> Option<Answer> {
     let (_, arn) = name_and_arn(state, &row.boundary?)?;
     let kind = Answer::one("PermissionsBoundaryType", "Policy");
     Some(kind.with("PermissionsBoundaryArn", arn))
@@ -16,7 +16,7 @@ pub(super) fn boundary_shown(state: &State, row: &IamResource) -> Option<Answer>
 
 impl Iam {
     /// Bounds a resource by the managed policy that the request names, if it does.
-    pub(super) fn give_boundary(&self, state: &State, row: &mut IamResource) -> Result<(), OperationError> {
+    pub(super) fn apply_boundary(&self, state: &State, row: &mut IamResource) -> Result<(), OperationError> {
         if let Some(arn) = self.form.get("PermissionsBoundary") {
             row.boundary = Some(attachable(state, row.account, arn)?);
         }
@@ -27,7 +27,7 @@ impl Iam {
 pub(super) async fn put(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
     iam.form.required("PermissionsBoundary")?;
     let target = iam.target(kind)?;
-    iam.edit(target, |state, row| iam.give_boundary(state, row))
+    iam.edit(target, |state, row| iam.apply_boundary(state, row))
         .await?;
     Ok(Answer::none())
 }

@@ -35,8 +35,8 @@ pub(super) async fn generate(iam: &Iam) -> Result<Answer, OperationError> {
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     let account = iam.account();
-    let report = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| "*".to_owned())?;
+    let report = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         // There is no root user, but tools expect its line to come first.
         let created = state.account(account).map(|row| time(row.creation_date));
@@ -58,7 +58,7 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
 fn user_line(iam: &Iam, state: &State, user: &IamResource) -> String {
     let mut keys: Vec<_> = state.access_keys_of_user(user.id).collect();
     keys.sort_by_key(|key| key.creation_date);
-    let [first, second] = [0, 1].map(|place| match keys.get(place) {
+    let [first, second] = [0, 1].map(|position| match keys.get(position) {
         Some(key) => key_columns(iam, key),
         None => NO_ACCESS_KEY.to_owned(),
     });

@@ -44,13 +44,13 @@ impl Iam {
             ))
             .into());
         }
-        let kept =
+        let stored =
             policy_kept(state, text, &document, self.service.keeps_sessions_by_id()).map_err(|_| {
                 KmsError::MalformedPolicyDocument(
                     "Invalid principal in policy: it names a user or role that does not exist".into(),
                 )
             })?;
-        Ok(kept.into())
+        Ok(stored.into())
     }
 }
 
@@ -64,11 +64,11 @@ pub(super) fn check_length(chars: usize, chars_max: usize) -> Result<(), Operati
 }
 
 /// A trust policy as it is shown.
-pub(super) fn trust_shown(state: &State, kept: &str) -> Answer {
-    Answer::Document(principals_shown(state, kept))
+pub(super) fn render_trust_policy(state: &State, stored: &str) -> Answer {
+    Answer::Document(principals_shown(state, stored))
 }
 
 /// A document as it is shown.
-pub(super) fn document_shown(text: &str) -> Answer {
+pub(super) fn render_document(text: &str) -> Answer {
     Answer::Document(text.to_owned())
 }

@@ -23,7 +23,7 @@ pub(super) struct Target<'t> {
 }
 
 /// A resource that the caller may do this to, if it is there.
-pub(super) struct Found {
+pub(super) struct AuthorizedTarget {
     pub(super) allowed: Authorized,
     pub(super) row: Option<Arc<IamResource>>,
 }
@@ -86,14 +86,15 @@ impl Iam {
             (IamKind::Policy, Some(arn), None) => {
                 KmsError::NotFound(format!("Policy {arn:.256} was not found.")).into()
             }
-            _ => no_such(target),
+            _ => no_such_entity(target),
         }
     }
 
     /// Authorizes an operation that names no resource.
     pub(super) async fn authorize_on_account(&self) -> Result<(), OperationError> {
         let account = self.account();
-        let authorize = |asked: &Asked<'_, IamOperation>| asked.iam(account, |_| "*".to_owned()).map(drop);
+        let authorize =
+            |authorizer: &Asked<'_, IamOperation>| authorizer.iam(account, |_| "*".to_owned()).map(drop);
         self.service.look(&self.call, authorize).await
     }
 
@@ -107,11 +108,11 @@ impl Iam {
     }
 
     /// Asks for the right to something, there or not.
-    pub(super) fn find(
+    pub(super) fn authorize_target(
         &self,
-        asked: &Asked<'_, IamOperation>,
+        authorizer: &Asked<'_, IamOperation>,
         target: Target<'_>,
-    ) -> Result<Found, OperationError> {
+    ) -> Result<AuthorizedTarget, OperationError> {
         let Target { kind, name, path } = target;
         let account = self.account();
         let named = |state: &State| {
@@ -119,23 +120,23 @@ impl Iam {
             row.filter(|row| kind != IamKind::Policy || row.path == path)
         };
         let absent = || format!("arn:aws:iam::{account}:{}{path}{name}", kind.as_str());
-        let asked = asked.with_parameters(&self.parameters);
-        let allowed = asked.iam(account, |state| named(state).map_or_else(absent, |row| row.arn()))?;
+        let authorizer = authorizer.with_parameters(&self.parameters);
+        let allowed = authorizer.iam(account, |state| named(state).map_or_else(absent, |row| row.arn()))?;
         let row = named(allowed.state());
         // Whoever gives it another name or path needs the right to that, too.
-        if let Some(arn) = row.as_ref().and_then(|row| self.arn_to_be(row)) {
-            asked.iam(account, |_| arn)?;
+        if let Some(arn) = row.as_ref().and_then(|row| self.renamed_arn(row)) {
+            authorizer.iam(account, |_| arn)?;
         }
-        if let Some(as_kept) = row.as_ref().and_then(|row| self.tags_spelt_otherwise(row)) {
-            asked
-                .with_parameters(&as_kept)
+        if let Some(stored_spellings) = row.as_ref().and_then(|row| self.stored_tag_spellings(row)) {
+            authorizer
+                .with_parameters(&stored_spellings)
                 .iam(account, |state| named(state).map_or_else(absent, |row| row.arn()))?;
         }
-        Ok(Found { allowed, row })
+        Ok(AuthorizedTarget { allowed, row })
     }
 
     /// What whoever makes something with tags needs the right to besides.
-    fn tagging(&self, kind: IamKind, tags: &Tags) -> Option<Action> {
+    fn tagging_action(&self, kind: IamKind, tags: &Tags) -> Option<Action> {
         let is_new = self.call.action.name.starts_with("Create");
         let tag = match kind {
             IamKind::User => "TagUser",
@@ -149,7 +150,7 @@ impl Iam {
 
     /// Tags of users and roles are replaced and removed in any case, but conditions compare `aws:TagKeys`
     /// exactly, so they are also evaluated with the stored spelling.
-    fn tags_spelt_otherwise(&self, row: &IamResource) -> Option<Parameters> {
+    fn stored_tag_spellings(&self, row: &IamResource) -> Option<Parameters> {
         if has_case_sensitive_tags(row.kind()) {
             return None;
         }
@@ -159,22 +160,22 @@ impl Iam {
             .into_iter()
             .map(|name| (name, name.to_lowercase()))
             .collect();
-        let is_meant = |kept: &&String| {
-            let small = kept.to_lowercase();
+        let matches_request = |stored: &&String| {
+            let lower_case = stored.to_lowercase();
             named
                 .iter()
-                .any(|(name, in_small)| name != kept && *in_small == small)
+                .any(|(name, name_in_lower_case)| name != stored && *name_in_lower_case == lower_case)
         };
-        let kept: Vec<String> = row.tags.keys().filter(is_meant).cloned().collect();
-        (!kept.is_empty()).then(|| {
+        let stored: Vec<String> = row.tags.keys().filter(matches_request).cloned().collect();
+        (!stored.is_empty()).then(|| {
             let mut parameters = Parameters::default();
-            parameters.add("aws:tagkeys", Parameter::Many(kept));
+            parameters.add("aws:tagkeys", Parameter::Many(stored));
             parameters
         })
     }
 
     /// The ARN that a resource would have if the request gave it another name or path.
-    fn arn_to_be(&self, row: &IamResource) -> Option<String> {
+    fn renamed_arn(&self, row: &IamResource) -> Option<String> {
         let name = self.form.get(match row.kind() {
             IamKind::Group => "NewGroupName",
             _ => "NewUserName",
@@ -188,23 +189,23 @@ impl Iam {
     }
 
     /// The same for what has to be there.
-    pub(super) fn existing(
+    pub(super) fn authorize_existing(
         &self,
-        asked: &Asked<'_, IamOperation>,
+        authorizer: &Asked<'_, IamOperation>,
         target: Target<'_>,
     ) -> Result<(Authorized, Arc<IamResource>), OperationError> {
-        let Found { allowed, row } = self.find(asked, target)?;
+        let AuthorizedTarget { allowed, row } = self.authorize_target(authorizer, target)?;
         Ok((allowed, row.ok_or_else(|| self.not_found(target))?))
     }
 
     /// Looks at something that has to be there.
-    pub(super) async fn look_at<T>(
+    pub(super) async fn read_resource<T>(
         &self,
         target: Target<'_>,
         answer: impl Fn(&State, &IamResource) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
-        let answer = |asked: &Asked<'_, IamOperation>| {
-            let (allowed, row) = self.existing(asked, target)?;
+        let answer = |authorizer: &Asked<'_, IamOperation>| {
+            let (allowed, row) = self.authorize_existing(authorizer, target)?;
             answer(allowed.state(), &row)
         };
         self.service.look(&self.call, answer).await
@@ -216,21 +217,21 @@ impl Iam {
         target: Target<'_>,
         tags: &Tags,
         decide: impl Fn(&State, Option<&IamResource>) -> Result<IamResource, OperationError>,
-    ) -> Result<Changed<Found>, OperationError> {
+    ) -> Result<Changed<AuthorizedTarget>, OperationError> {
         self.service
             .change_iam(
                 &self.call,
                 self.form.parameters(),
-                |asked| {
-                    let asked = asked.with_tags(tags);
-                    if let Some(tagging) = self.tagging(target.kind, tags) {
-                        self.find(&asked.to(tagging), target)?;
+                |authorizer| {
+                    let authorizer = authorizer.with_tags(tags);
+                    if let Some(tagging_action) = self.tagging_action(target.kind, tags) {
+                        self.authorize_target(&authorizer.to(tagging_action), target)?;
                     }
-                    self.find(&asked, target)
+                    self.authorize_target(&authorizer, target)
                 },
                 |found| {
-                    if let Some(held) = &found.row {
-                        self.check_modifiable(held)?;
+                    if let Some(current) = &found.row {
+                        self.check_modifiable(current)?;
                     }
                     let row = decide(found.allowed.state(), found.row.as_deref())?;
                     check_growth(found.row.as_deref(), &row)?;
@@ -248,7 +249,7 @@ impl Iam {
         &self,
         target: Target<'_>,
         edit: impl Fn(&State, &mut IamResource) -> Result<(), OperationError>,
-    ) -> Result<Changed<Found>, OperationError> {
+    ) -> Result<Changed<AuthorizedTarget>, OperationError> {
         self.put(target, &Tags::new(), |state, row| {
             let mut row = row.ok_or_else(|| self.not_found(target))?.clone();
             edit(state, &mut row)?;
@@ -276,19 +277,19 @@ impl Iam {
 
 /// The resource after a change.
 pub(super) fn changed_row(
-    changed: &Changed<Found>,
+    changed: &Changed<AuthorizedTarget>,
     target: Target<'_>,
 ) -> Result<Arc<IamResource>, OperationError> {
     let account = changed.allowed.allowed.ruling().caller.principal().account();
     let row = changed.state().iam_named(account, target.kind, target.name);
-    row.cloned().ok_or_else(|| no_such(target))
+    row.cloned().ok_or_else(|| no_such_entity(target))
 }
 
 /// Deletes a user, group or role that has nothing of its own left.
 pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
     let target = iam.target(kind)?;
     iam.edit(target, |_, row| {
-        let left = if !row.attached_policies.is_empty() {
+        let conflict = if !row.attached_policies.is_empty() {
             Some("Cannot delete entity, must detach all policies first.")
         } else if !row.inline_policies.is_empty() {
             Some("Cannot delete entity, must delete policies first.")
@@ -297,8 +298,8 @@ pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
         } else {
             None
         };
-        if let Some(left) = left {
-            return Err(KmsError::IdentityConflict(left.into()).into());
+        if let Some(conflict) = conflict {
+            return Err(KmsError::IdentityConflict(conflict.into()).into());
         }
         *row = row.ended();
         Ok(())
@@ -308,7 +309,7 @@ pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
 }
 
 /// AWS's words for what is not there.
-pub(super) fn no_such(target: Target<'_>) -> OperationError {
+pub(super) fn no_such_entity(target: Target<'_>) -> OperationError {
     let Target { kind, name, path } = target;
     KmsError::NotFound(match kind {
         IamKind::Policy => format!("Policy {path}{name} does not exist or is not attachable."),

@@ -37,7 +37,7 @@ fn statement(effect: &str, action: &str) -> PolicyText {
 
 /// How somebody calls.
 #[derive(Clone, Copy)]
-enum By {
+enum CallerKind {
     User,
     Role,
     Token,
@@ -101,13 +101,13 @@ struct Account<'p> {
 
 impl Account<'_> {
     /// With one more role, of any account.
-    fn state(&self, wanted: IamResource) -> State {
+    fn state(&self, requested: IamResource) -> State {
         let account: AccountId = OWNER.parse().unwrap();
         let row = |kind: IamKind, policies: &[PolicyText]| IamResource {
             inline_policies: policies
                 .iter()
                 .enumerate()
-                .map(|(place, policy)| (place.to_string(), policy.clone()))
+                .map(|(position, policy)| (position.to_string(), policy.clone()))
                 .collect(),
             boundary: self
                 .boundary
@@ -146,14 +146,21 @@ impl Account<'_> {
             row(IamKind::Role, self.of_role),
         );
         let provider = row(IamKind::Provider, &[]);
-        let rows = [user, group, role, boundary, provider, wanted].map(|row| Row::IamResource(Arc::new(row)));
+        let rows =
+            [user, group, role, boundary, provider, requested].map(|row| Row::IamResource(Arc::new(row)));
         State::from_rows(rows.into_iter().chain([Row::AccessKey(Arc::new(access_key))]))
     }
 
     /// `owner` has what is asked for; if that is a role, with this trust policy.
-    fn allows(&self, (action, needs): (Action, Needs), by: By, owner: &str, trust: &PolicyText) -> bool {
+    fn allows(
+        &self,
+        (action, needs): (Action, Needs),
+        by: CallerKind,
+        owner: &str,
+        trust: &PolicyText,
+    ) -> bool {
         let owner: AccountId = owner.parse().unwrap();
-        let wanted = IamResource {
+        let requested = IamResource {
             trust: Some(trust.clone()),
             ..IamResource::new(
                 IamId::from_random(IamKind::Role, [2; 17]),
@@ -164,13 +171,13 @@ impl Account<'_> {
             )
         };
         let resource = match needs {
-            Needs::Policies => Resource::Iam(owner, wanted.arn()),
-            Needs::Trust | Needs::TrustInToken => Resource::Role(owner, wanted.arn()),
+            Needs::Policies => Resource::Iam(owner, requested.arn()),
+            Needs::Trust | Needs::TrustInToken => Resource::Role(owner, requested.arn()),
             Needs::Nothing => Resource::Caller,
         };
-        let state = self.state(wanted);
+        let state = self.state(requested);
         let caller = match by {
-            By::Token => Caller::WebIdentity(Arc::new(WebIdentity {
+            CallerKind::Token => Caller::WebIdentity(Arc::new(WebIdentity {
                 provider: PROVIDER.parse().unwrap(),
                 provider_id: id(IamKind::Provider),
                 subject: "s".to_owned(),
@@ -178,12 +185,12 @@ impl Account<'_> {
                 tags: BTreeMap::new(),
                 claims: BTreeMap::new(),
             })),
-            By::User => Caller::AccessKey {
+            CallerKind::User => Caller::AccessKey {
                 principal: format!("arn:aws:iam::{OWNER}:user/x").parse().unwrap(),
                 id: key_id(),
                 revision: 1,
             },
-            By::Role => Caller::Session(Arc::new(Session {
+            CallerKind::Role => Caller::Session(Arc::new(Session {
                 id: AccessKeyId::temporary([2; 10]),
                 principal: format!("arn:aws:sts::{OWNER}:assumed-role/x/s").parse().unwrap(),
                 of: id(IamKind::Role),
@@ -230,8 +237,8 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
         let user = |of_user| Account { of_user, ..nobody() };
         let role = |of_role| Account { of_role, ..nobody() };
         let (by_trusted, trusted) = match needs {
-            Needs::TrustInToken => (By::Token, ("Federated", PROVIDER)),
-            _ => (By::User, ("AWS", OWNER)),
+            Needs::TrustInToken => (CallerKind::Token, ("Federated", PROVIDER)),
+            _ => (CallerKind::User, ("AWS", OWNER)),
         };
         let consents = trust(&["Allow"], trusted, &name);
         let refusals = [
@@ -240,32 +247,37 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
             trust(&["Allow"], ("AWS", "999999999999"), &name),
         ];
         for (account, by, by_policies, what) in [
-            (nobody(), By::User, false, "nothing"),
-            (user(&own), By::User, true, "an identity policy"),
-            (user(&other), By::User, false, "a policy about another operation"),
+            (nobody(), CallerKind::User, false, "nothing"),
+            (user(&own), CallerKind::User, true, "an identity policy"),
+            (
+                user(&other),
+                CallerKind::User,
+                false,
+                "a policy about another operation",
+            ),
             (
                 Account {
                     of_group: &own,
                     ..nobody()
                 },
-                By::User,
+                CallerKind::User,
                 true,
                 "a group",
             ),
-            (role(&own), By::Role, true, "a role"),
+            (role(&own), CallerKind::Role, true, "a role"),
             (
                 role(&own),
-                By::User,
+                CallerKind::User,
                 false,
                 "a role that the caller has not assumed",
             ),
-            (user(&denied), By::User, false, "an explicit deny"),
+            (user(&denied), CallerKind::User, false, "an explicit deny"),
             (
                 Account {
                     of_group: &denied,
                     ..user(&own)
                 },
-                By::User,
+                CallerKind::User,
                 false,
                 "an explicit deny of a group",
             ),
@@ -274,7 +286,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                     boundary: Some(&own[0]),
                     ..user(&all)
                 },
-                By::User,
+                CallerKind::User,
                 true,
                 "a boundary that allows it",
             ),
@@ -283,7 +295,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                     boundary: Some(&other[0]),
                     ..user(&all)
                 },
-                By::User,
+                CallerKind::User,
                 false,
                 "a boundary that does not",
             ),
@@ -292,7 +304,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                     session: &own,
                     ..role(&all)
                 },
-                By::Role,
+                CallerKind::Role,
                 true,
                 "a session policy that allows it",
             ),
@@ -301,17 +313,22 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                     session: &other,
                     ..role(&all)
                 },
-                By::Role,
+                CallerKind::Role,
                 false,
                 "a session policy that does not",
             ),
-            (role(&denied), By::Role, false, "an explicit deny of a role"),
+            (
+                role(&denied),
+                CallerKind::Role,
+                false,
+                "an explicit deny of a role",
+            ),
             (
                 Account {
                     boundary: Some(&denied[1]),
                     ..user(&own)
                 },
-                By::User,
+                CallerKind::User,
                 false,
                 "an explicit deny of a boundary",
             ),
@@ -320,7 +337,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                     session: &denied,
                     ..role(&own)
                 },
-                By::Role,
+                CallerKind::Role,
                 false,
                 "an explicit deny of a session",
             ),
@@ -357,8 +374,8 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                 (&denied[..], [false; 2]),
             ] {
                 let account = Account { of_user, ..nobody() };
-                let allowed =
-                    [OWNER, OTHER].map(|owner| account.allows((action, needs), By::User, owner, &names));
+                let allowed = [OWNER, OTHER]
+                    .map(|owner| account.allows((action, needs), CallerKind::User, owner, &names));
                 assert_eq!(
                     allowed, expected,
                     "{name}: a user whom the role names, with {of_user:?}"

@@ -147,10 +147,10 @@ impl Form {
                 [other, ..] if other != list => true,
                 // As SDKs send an empty one.
                 [_] => value.is_empty(),
-                [_, "member", place, ref rest @ ..] => {
+                [_, "member", position, ref rest @ ..] => {
                     let is_member = |name: &&str| MEMBERS.contains(name) || name.starts_with("ContextKey");
-                    !place.starts_with(['0', '+'])
-                        && place.parse().is_ok_and(|place: usize| place <= length)
+                    !position.starts_with(['0', '+'])
+                        && position.parse().is_ok_and(|position: usize| position <= length)
                         && rest.is_empty() == within.is_empty()
                         && rest.iter().all(is_member)
                 }
@@ -256,7 +256,7 @@ impl Form {
 
     /// The texts of a list.
     pub(crate) fn list(&self, name: &str) -> Vec<&str> {
-        let members = (1..=MEMBERS_MAX).map_while(|place| self.get(&format!("{name}.member.{place}")));
+        let members = (1..=MEMBERS_MAX).map_while(|position| self.get(&format!("{name}.member.{position}")));
         members.collect()
     }
 
@@ -264,9 +264,9 @@ impl Form {
     pub(crate) fn structures<'f>(&'f self, name: &str) -> impl Iterator<Item = Member<'f>> + use<'f> {
         let start = format!("{name}.member.");
         let form = self;
-        let members = (1..=MEMBERS_MAX).map(move |place| Member {
+        let members = (1..=MEMBERS_MAX).map(move |position| Member {
             form,
-            start: format!("{start}{place}."),
+            start: format!("{start}{position}."),
         });
         members.take_while(|member| {
             let first = form.0.range(member.start.clone()..).next();
@@ -277,7 +277,7 @@ impl Form {
     /// The `Description` of a role or policy.
     pub(super) fn description(&self) -> Result<Option<&str>, OperationError> {
         let text = self.get("Description");
-        check_length(
+        check_max_length(
             "description",
             text.map_or(0, |text| text.chars().count()),
             DESCRIPTION_CHARS_MAX,
@@ -306,13 +306,17 @@ impl Form {
     /// The tags that a request gives to a policy or provider, whose keys may differ in case only.
     pub(super) fn case_sensitive_tags(&self) -> Result<Tags, OperationError> {
         let mut tags = Vec::new();
-        for (place, tag) in (1..).zip(self.structures("Tags")) {
+        for (position, tag) in (1..).zip(self.structures("Tags")) {
             let [key, value] = ["Key", "Value"].map(|name| tag.get(name).unwrap_or_default());
-            check_tag_key(&format!("tags.{place}.member.key"), key)?;
-            check_tag_text(&format!("tags.{place}.member.value"), value, TAG_VALUE_CHARS_MAX)?;
+            check_tag_key(&format!("tags.{position}.member.key"), key)?;
+            check_tag_text(
+                &format!("tags.{position}.member.value"),
+                value,
+                TAG_VALUE_CHARS_MAX,
+            )?;
             tags.push((key.to_owned(), value.to_owned()));
         }
-        check_length("tags", tags.len(), TAGS_PER_REQUEST_MAX)?;
+        check_max_length("tags", tags.len(), TAGS_PER_REQUEST_MAX)?;
         if tags.iter().map(|(key, _)| key).collect::<BTreeSet<_>>().len() < tags.len() {
             return Err(invalid_input(REPEATED_TAG));
         }
@@ -322,7 +326,7 @@ impl Form {
     /// The keys of the tags that a request removes.
     pub(super) fn tag_keys(&self) -> Result<Vec<&str>, OperationError> {
         let keys = self.list("TagKeys");
-        check_length("tagKeys", keys.len(), TAGS_PER_REQUEST_MAX)?;
+        check_max_length("tagKeys", keys.len(), TAGS_PER_REQUEST_MAX)?;
         keys.iter().try_for_each(|key| check_tag_key("tagKeys", key))?;
         Ok(keys)
     }
@@ -341,7 +345,7 @@ pub(super) fn violation(member: &str, constraint: &str) -> OperationError {
     .into()
 }
 
-fn check_length(member: &str, length: usize, max: usize) -> Result<(), OperationError> {
+fn check_max_length(member: &str, length: usize, max: usize) -> Result<(), OperationError> {
     match length > max {
         true => Err(violation(
             member,
@@ -360,7 +364,7 @@ fn check_tag_key(member: &str, key: &str) -> Result<(), OperationError> {
 
 /// Checks the length and the ASCII characters of a tag's key or value. The state machine checks the others.
 fn check_tag_text(member: &str, text: &str, chars_max: usize) -> Result<(), OperationError> {
-    check_length(member, text.chars().count(), chars_max)?;
+    check_max_length(member, text.chars().count(), chars_max)?;
     let is_allowed = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || " _.:/=+-@".contains(c);
     match text.chars().all(is_allowed) {
         true => Ok(()),
@@ -409,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_read_a_parameter_in_the_form_in_which_its_operation_does() {
+    fn conditions_read_the_same_parameter_as_the_operation() {
         let read = |pairs: &[(&str, &str)], operation| form(pairs).parameters_of(operation);
         let removed = ("TagKeys.member.1", "team");
         assert_eq!(
@@ -423,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_structures_are_read_in_their_order_until_one_is_missing() {
+    fn lists_are_read_in_order_up_to_the_first_gap() {
         let form = form(&[
             ("ActionNames.member.1", "a"),
             ("ActionNames.member.2", "b"),
@@ -443,14 +447,14 @@ mod tests {
     }
 
     #[test]
-    fn tags_that_differ_in_case_only_are_one_twice() {
+    fn tag_keys_that_differ_only_in_case_are_duplicates() {
         let form = form(&[("Tags.member.1.Key", "Team"), ("Tags.member.2.Key", "team")]);
         let text = form.tags().unwrap_err().to_string();
         assert!(text.starts_with("Duplicate tag keys found."), "{text}");
     }
 
     #[test]
-    fn lists_and_booleans_are_read_whole_or_refused() {
+    fn malformed_lists_and_booleans_are_rejected() {
         for read in [
             ("TagKeys", ""),
             ("TagKeys.member.1", "a"),
@@ -486,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_no_number_is_named() {
+    fn missing_or_out_of_range_parameter_is_named() {
         let form = form(&[("MaxItems", "0"), ("UserName", "")]);
         let text = form.required("UserName").unwrap_err().to_string();
         assert!(text.contains("Value null at 'userName'"), "{text}");

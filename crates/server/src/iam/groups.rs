@@ -1,15 +1,15 @@
 //! Groups and their members.
 
-use super::editing::{Target, no_such};
-use super::pages::place;
-use super::users::member_shown;
+use super::editing::{Target, no_such_entity};
+use super::pages::sort_key;
+use super::users::render_member;
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 
-pub(super) fn shown(group: &IamResource) -> Answer {
+pub(super) fn render(group: &IamResource) -> Answer {
     Answer::one("Path", group.path.as_str())
         .with("GroupName", group.name.as_str())
         .with("GroupId", group.id.to_string())
@@ -19,25 +19,25 @@ pub(super) fn shown(group: &IamResource) -> Answer {
 
 pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let target = iam.new_target(IamKind::Group, "GroupName")?;
-    let group = iam.create(target, Tags::new(), |_, _| Ok(()), |_, row| shown(row));
+    let group = iam.create(target, Tags::new(), |_, _| Ok(()), |_, row| render(row));
     Ok(Answer::one("Group", group.await?))
 }
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
-    iam.look_at(iam.target(IamKind::Group)?, |state, group| {
+    iam.read_resource(iam.target(IamKind::Group)?, |state, group| {
         // Whoever refers to a group is a member; in the order of names, whatever the order of ids is.
         let mut members: Vec<_> = state.iam_referring_to(group.id).collect();
-        members.sort_by_key(place);
-        let page = iam.page("Users", members.into_iter(), place, |row| {
-            member_shown(state, row)
+        members.sort_by_key(sort_key);
+        let page = iam.page("Users", members.into_iter(), sort_key, |row| {
+            render_member(state, row)
         })?;
-        Ok(page.with("Group", shown(group)))
+        Ok(page.with("Group", render(group)))
     })
     .await
 }
 
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
-    iam.list_all(IamKind::Group, "Groups", |_, row| shown(row)).await
+    iam.list_all(IamKind::Group, "Groups", |_, row| render(row)).await
 }
 
 pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
@@ -57,15 +57,15 @@ pub(super) async fn set_member(iam: &Iam, is_member: bool) -> Result<Answer, Ope
     Ok(Answer::none())
 }
 
-pub(super) async fn of_user(iam: &Iam) -> Result<Answer, OperationError> {
-    iam.look_at(iam.target(IamKind::User)?, |state, user| {
+pub(super) async fn list_for_user(iam: &Iam) -> Result<Answer, OperationError> {
+    iam.read_resource(iam.target(IamKind::User)?, |state, user| {
         let mut groups: Vec<_> = user
             .groups
             .iter()
             .filter_map(|id| state.iam_resource(id))
             .collect();
-        groups.sort_by_key(place);
-        iam.page("Groups", groups.into_iter(), place, |row| shown(row))
+        groups.sort_by_key(sort_key);
+        iam.page("Groups", groups.into_iter(), sort_key, |row| render(row))
     })
     .await
 }
@@ -80,8 +80,8 @@ impl Iam {
     ) -> Result<(), OperationError> {
         self.put(named, &Tags::new(), |state, row| {
             let other = state.iam_named(self.account(), changed.kind, changed.name);
-            let mut other = IamResource::clone(other.ok_or_else(|| no_such(changed))?);
-            let named = row.ok_or_else(|| no_such(named))?;
+            let mut other = IamResource::clone(other.ok_or_else(|| no_such_entity(changed))?);
+            let named = row.ok_or_else(|| no_such_entity(named))?;
             change(named, &mut other);
             Ok(other)
         })

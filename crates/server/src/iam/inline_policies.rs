@@ -1,6 +1,6 @@
 //! Policies that a user, group or role has for itself.
 
-use super::documents::{check_length, document_shown, inline_policy_chars_max};
+use super::documents::{check_length, inline_policy_chars_max, render_document};
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
@@ -41,20 +41,20 @@ pub(super) async fn put(iam: &Iam, kind: IamKind) -> Result<Answer, OperationErr
 
 pub(super) async fn get(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
     let name = iam.form.required("PolicyName")?;
-    iam.look_at(iam.target(kind)?, |_, row| {
+    iam.read_resource(iam.target(kind)?, |_, row| {
         let document = row
             .inline_policies
             .get(name)
             .ok_or_else(|| not_found(name, kind))?;
         Ok(Answer::one(name_of(kind), row.name.as_str())
             .with("PolicyName", name)
-            .with("PolicyDocument", document_shown(document)))
+            .with("PolicyDocument", render_document(document)))
     })
     .await
 }
 
 pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
-    iam.look_at(iam.target(kind)?, |_, row| {
+    iam.read_resource(iam.target(kind)?, |_, row| {
         let names = row.inline_policies.keys();
         iam.page(
             "PolicyNames",

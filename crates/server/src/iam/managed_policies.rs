@@ -1,11 +1,11 @@
 //! Managed policies and their versions.
 
 use super::attached_policies::name_and_arn;
-use super::documents::{MANAGED_POLICY_CHARS_MAX, document_shown};
+use super::documents::{MANAGED_POLICY_CHARS_MAX, render_document};
 use super::editing::{changed_row, no_policy, no_policy_version};
 use super::form::violation;
-use super::pages::{ALL_ITEMS, place};
-use super::tags::tags_shown;
+use super::pages::{ALL_ITEMS, sort_key};
+use super::tags::render_tags;
 use super::{Answer, Form, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -17,7 +17,7 @@ use kms_domain::{KmsError, State};
 /// What is shown of the policies that every account has: they have been there for ever.
 pub(super) const BUILT_IN_DATE: Timestamp = Timestamp(0);
 
-pub(super) fn shown(state: &State, policy: &IamResource) -> Answer {
+pub(super) fn render(state: &State, policy: &IamResource) -> Answer {
     let newest = policy
         .versions
         .values()
@@ -28,17 +28,17 @@ pub(super) fn shown(state: &State, policy: &IamResource) -> Answer {
         .with("Arn", policy.arn())
         .with("Path", policy.path.as_str())
         .with("DefaultVersionId", format!("v{}", policy.default_version));
-    counted(answer, state, (policy.account, policy.id))
+    with_usage_counts(answer, state, (policy.account, policy.id))
         .with_some(
             "Description",
             Some(policy.description.as_str()).filter(|text| !text.is_empty()),
         )
         .with("CreateDate", policy.creation_date)
         .with("UpdateDate", newest.unwrap_or(policy.creation_date))
-        .with("Tags", tags_shown(policy))
+        .with("Tags", render_tags(policy))
 }
 
-pub(super) fn built_in_shown(state: &State, account: AccountId, policy: &BuiltInPolicy) -> Answer {
+pub(super) fn render_built_in(state: &State, account: AccountId, policy: &BuiltInPolicy) -> Answer {
     let id = policy.id();
     let answer = Answer::one("PolicyName", policy.name)
         .with_some("PolicyId", id.map(|id| id.to_string()))
@@ -46,7 +46,7 @@ pub(super) fn built_in_shown(state: &State, account: AccountId, policy: &BuiltIn
         .with("Path", policy.path)
         .with("DefaultVersionId", "v1");
     let answer = match id {
-        Some(id) => counted(answer, state, (account, id)),
+        Some(id) => with_usage_counts(answer, state, (account, id)),
         None => answer,
     };
     answer
@@ -57,7 +57,7 @@ pub(super) fn built_in_shown(state: &State, account: AccountId, policy: &BuiltIn
 }
 
 /// How often an account has it attached, and how often for a boundary.
-fn counted(answer: Answer, state: &State, (account, id): (AccountId, IamId)) -> Answer {
+fn with_usage_counts(answer: Answer, state: &State, (account, id): (AccountId, IamId)) -> Answer {
     let count = |usage: Usage| {
         let referring = state.iam_referring_to(id);
         referring
@@ -81,9 +81,9 @@ enum Usage {
 
 impl Usage {
     /// The one that a request asks for.
-    fn wanted(form: &Form) -> Result<Self, OperationError> {
-        let wanted = form.one_of("PolicyUsageFilter", &["PermissionsPolicy", "PermissionsBoundary"])?;
-        Ok(match wanted {
+    fn requested(form: &Form) -> Result<Self, OperationError> {
+        let requested = form.one_of("PolicyUsageFilter", &["PermissionsPolicy", "PermissionsBoundary"])?;
+        Ok(match requested {
             Some("PermissionsPolicy") => Self::Attached,
             Some(_) => Self::Boundary,
             None => Self::Either,
@@ -101,7 +101,7 @@ impl Usage {
     }
 }
 
-pub(super) fn version_shown(number: u32, default: u32, date: Timestamp) -> Answer {
+pub(super) fn render_version(number: u32, default: u32, date: Timestamp) -> Answer {
     Answer::one("VersionId", format!("v{number}"))
         .with("IsDefaultVersion", number == default)
         .with("CreateDate", date)
@@ -115,8 +115,9 @@ impl Iam {
             return Ok(None);
         };
         let account = self.account();
-        let may = |asked: &Asked<'_, IamOperation>| asked.iam(account, |_| arn.to_owned()).map(drop);
-        self.service.look(&self.call, may).await?;
+        let authorize =
+            |authorizer: &Asked<'_, IamOperation>| authorizer.iam(account, |_| arn.to_owned()).map(drop);
+        self.service.look(&self.call, authorize).await?;
         Ok(Some(policy))
     }
 
@@ -127,11 +128,11 @@ impl Iam {
     ) -> Result<Answer, OperationError> {
         let account = self.account();
         let arn = self.form.required("PolicyArn")?;
-        let look = |asked: &Asked<'_, IamOperation>| {
-            let allowed = asked.iam(account, |_| arn.to_owned())?;
+        let read = |authorizer: &Asked<'_, IamOperation>| {
+            let allowed = authorizer.iam(account, |_| arn.to_owned())?;
             answer(allowed.state())
         };
-        self.service.look(&self.call, look).await
+        self.service.look(&self.call, read).await
     }
 
     fn version(&self) -> Result<u32, OperationError> {
@@ -166,7 +167,7 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
             .clone_into(&mut row.description);
         Ok(())
     };
-    let policy = iam.create(target, iam.form.case_sensitive_tags()?, fill, shown);
+    let policy = iam.create(target, iam.form.case_sensitive_tags()?, fill, render);
     Ok(Answer::one("Policy", policy.await?))
 }
 
@@ -176,28 +177,28 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
             .show_built_in(|state| {
                 Ok(Answer::one(
                     "Policy",
-                    built_in_shown(state, iam.account(), built_in),
+                    render_built_in(state, iam.account(), built_in),
                 ))
             })
             .await;
     }
-    let policy = iam.look_at(iam.target(IamKind::Policy)?, |state, row| Ok(shown(state, row)));
+    let policy = iam.read_resource(iam.target(IamKind::Policy)?, |state, row| Ok(render(state, row)));
     Ok(Answer::one("Policy", policy.await?))
 }
 
 /// The account's own, and those that every account has, unless one or the other is asked for.
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
-    let (account, usage) = (iam.account(), Usage::wanted(&iam.form)?);
+    let (account, usage) = (iam.account(), Usage::requested(&iam.form)?);
     let scope = iam.form.one_of("Scope", &["All", "AWS", "Local"])?;
     let prefix = iam.form.path_prefix()?;
     let only_attached = iam.form.flag("OnlyAttached")?;
-    let list = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| format!("arn:aws:iam::{account}:policy{prefix}"))?;
+    let list = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:policy{prefix}"))?;
         let state = allowed.state();
         let own = state
             .iam_of(account, IamKind::Policy)
             .filter(|row| row.path.starts_with(prefix));
-        let own = own.map(|row| (place(&row), row.id, shown(state, row)));
+        let own = own.map(|row| (sort_key(&row), row.id, render(state, row)));
         let built_in = BUILT_IN_POLICIES
             .iter()
             .filter(|policy| policy.path.starts_with(prefix) && state.has_level(policy.level))
@@ -206,7 +207,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
                 Some((
                     format!("{name} "),
                     policy.id()?,
-                    built_in_shown(state, account, policy),
+                    render_built_in(state, account, policy),
                 ))
             });
         let own = own.filter(|_| scope != Some("AWS"));
@@ -222,7 +223,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
         iam.page(
             "Policies",
             all.into_iter(),
-            |(place, ..)| place.clone(),
+            |(sort_key, ..)| sort_key.clone(),
             |(.., answer)| answer,
         )
     };
@@ -269,7 +270,7 @@ pub(super) async fn create_version(iam: &Iam) -> Result<Answer, OperationError> 
     };
     let changed = iam.edit(target, edit).await?;
     let row = changed_row(&changed, target)?;
-    let version = version_shown(row.last_version, row.default_version, iam.call.context.time);
+    let version = render_version(row.last_version, row.default_version, iam.call.context.time);
     Ok(Answer::one("PolicyVersion", version))
 }
 
@@ -279,30 +280,31 @@ pub(super) async fn get_version(iam: &Iam) -> Result<Answer, OperationError> {
         if number != 1 {
             return Err(iam.no_version());
         }
-        let version = version_shown(1, 1, BUILT_IN_DATE).with("Document", document_shown(built_in.document));
+        let version =
+            render_version(1, 1, BUILT_IN_DATE).with("Document", render_document(built_in.document));
         return Ok(Answer::one("PolicyVersion", version));
     }
-    iam.look_at(iam.target(IamKind::Policy)?, |_, row| {
+    iam.read_resource(iam.target(IamKind::Policy)?, |_, row| {
         let version = row.versions.get(&number).ok_or_else(|| iam.no_version())?;
-        let shown = version_shown(number, row.default_version, version.creation_date);
-        let document = document_shown(&version.document);
-        Ok(Answer::one("PolicyVersion", shown.with("Document", document)))
+        let metadata = render_version(number, row.default_version, version.creation_date);
+        let document = render_document(&version.document);
+        Ok(Answer::one("PolicyVersion", metadata.with("Document", document)))
     })
     .await
 }
 
 pub(super) async fn list_versions(iam: &Iam) -> Result<Answer, OperationError> {
     if iam.built_in().await?.is_some() {
-        let version = version_shown(1, 1, BUILT_IN_DATE);
+        let version = render_version(1, 1, BUILT_IN_DATE);
         return iam.page_in_order("Versions", vec![version]);
     }
-    iam.look_at(iam.target(IamKind::Policy)?, |_, row| {
+    iam.read_resource(iam.target(IamKind::Policy)?, |_, row| {
         // The newest version comes first.
         iam.page(
             "Versions",
             row.versions.iter().rev(),
             |(number, _)| format!("{:010}", u32::MAX - **number),
-            |(number, version)| version_shown(*number, row.default_version, version.creation_date),
+            |(number, version)| render_version(*number, row.default_version, version.creation_date),
         )
     })
     .await
@@ -338,13 +340,13 @@ pub(super) async fn delete_version(iam: &Iam) -> Result<Answer, OperationError> 
 /// Whom a policy is attached to.
 pub(super) async fn list_entities(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, arn) = (iam.account(), iam.form.required("PolicyArn")?);
-    let (usage, prefix) = (Usage::wanted(&iam.form)?, iam.form.path_prefix()?);
-    let wanted = iam.form.one_of(
+    let (usage, prefix) = (Usage::requested(&iam.form)?, iam.form.path_prefix()?);
+    let requested = iam.form.one_of(
         "EntityFilter",
         &["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"],
     )?;
-    let list = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| arn.to_owned())?;
+    let list = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| arn.to_owned())?;
         let state = allowed.state();
         let policy =
             super::attached_policies::policy_with_arn(state, account, arn).ok_or_else(|| no_policy(arn))?;
@@ -352,9 +354,11 @@ pub(super) async fn list_entities(iam: &Iam) -> Result<Answer, OperationError> {
         let entities = state
             .iam_referring_to(policy)
             .filter(|row| row.account == account && usage.is_of(row, policy) && row.path.starts_with(prefix))
-            .filter(|row| wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(row.kind().as_str())));
+            .filter(|row| {
+                requested.is_none_or(|requested| requested.eq_ignore_ascii_case(row.kind().as_str()))
+            });
         let (entities, marker) =
-            iam.cut_with_default(ALL_ITEMS, entities, |row| row.id.to_string(), |row| row)?;
+            iam.paginate_with_default(ALL_ITEMS, entities, |row| row.id.to_string(), |row| row)?;
         let of = |kind: IamKind, name: &'static str, id: &'static str| -> Vec<Answer> {
             let rows = entities.iter().filter(|row| row.kind() == kind);
             rows.map(|row| Answer::one(name, row.name.as_str()).with(id, row.id.to_string()))

@@ -1,7 +1,7 @@
 //! Providers of web identities (OpenID Connect): whose tokens begin sessions of roles whose trust policies name them.
 
-use super::editing::no_such;
-use super::tags::tags_shown;
+use super::editing::no_such_entity;
+use super::tags::render_tags;
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -15,7 +15,7 @@ impl Iam {
     async fn edit_provider(&self, edit: impl Fn(&mut Provider)) -> Result<Answer, OperationError> {
         let target = self.target(IamKind::Provider)?;
         self.edit(target, |_, row| {
-            edit(row.provider.as_mut().ok_or_else(|| no_such(target))?);
+            edit(row.provider.as_mut().ok_or_else(|| no_such_entity(target))?);
             Ok(())
         })
         .await?;
@@ -46,30 +46,30 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         row.provider = Some(provider.clone());
         Ok(())
     };
-    let shown = |_: &State, row: &IamResource| {
-        Answer::one("OpenIDConnectProviderArn", row.arn()).with("Tags", tags_shown(row))
+    let render = |_: &State, row: &IamResource| {
+        Answer::one("OpenIDConnectProviderArn", row.arn()).with("Tags", render_tags(row))
     };
-    iam.create(target, iam.form.case_sensitive_tags()?, fill, shown)
+    iam.create(target, iam.form.case_sensitive_tags()?, fill, render)
         .await
 }
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
-    let shown = |_: &State, row: &IamResource| {
+    let render = |_: &State, row: &IamResource| {
         let provider = row.provider.clone().unwrap_or_default();
         let list = |texts: Vec<String>| texts.into_iter().map(Answer::from).collect::<Vec<_>>();
         Ok(Answer::one("Url", row.name.as_str())
             .with("ClientIDList", list(provider.client_ids.into_iter().collect()))
             .with("ThumbprintList", list(provider.thumbprints))
             .with("CreateDate", row.creation_date)
-            .with("Tags", tags_shown(row)))
+            .with("Tags", render_tags(row)))
     };
-    iam.look_at(iam.target(IamKind::Provider)?, shown).await
+    iam.read_resource(iam.target(IamKind::Provider)?, render).await
 }
 
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
     let account = iam.account();
-    let list = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| format!("arn:aws:iam::{account}:oidc-provider/*"))?;
+    let list = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:oidc-provider/*"))?;
         let all = allowed.state().iam_of(account, IamKind::Provider);
         let all: Vec<Answer> = all.map(|row| Answer::one("Arn", row.arn())).collect();
         Ok(Answer::one("OpenIDConnectProviderList", all))

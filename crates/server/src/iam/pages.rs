@@ -28,10 +28,10 @@ impl Iam {
         &self,
         member: &'static str,
         rows: impl Iterator<Item = R>,
-        place_of: impl Fn(&R) -> String,
+        sort_key_of: impl Fn(&R) -> String,
         entry: impl Fn(R) -> Answer,
     ) -> Result<Answer, OperationError> {
-        let (entries, marker) = self.cut(rows, place_of, entry)?;
+        let (entries, marker) = self.paginate(rows, sort_key_of, entry)?;
         Ok(Answer::one(member, entries).with_marker(marker))
     }
 
@@ -42,31 +42,31 @@ impl Iam {
         entries: Vec<Answer>,
     ) -> Result<Answer, OperationError> {
         let rows = entries.into_iter().enumerate();
-        let (entries, marker) = self.cut_with_default(
+        let (entries, marker) = self.paginate_with_default(
             ALL_ITEMS,
             rows,
-            |(place, _)| format!("{place:010}"),
+            |(sort_key, _)| format!("{sort_key:010}"),
             |(_, entry)| entry,
         )?;
         Ok(Answer::one(member, entries).with_marker(marker))
     }
 
     /// The entries of a page, and the marker of the next one.
-    pub(super) fn cut<R, E>(
+    pub(super) fn paginate<R, E>(
         &self,
         rows: impl Iterator<Item = R>,
-        place_of: impl Fn(&R) -> String,
+        sort_key_of: impl Fn(&R) -> String,
         entry: impl Fn(R) -> E,
     ) -> Result<(Vec<E>, Option<String>), OperationError> {
-        self.cut_with_default(PAGE_ITEMS, rows, place_of, entry)
+        self.paginate_with_default(PAGE_ITEMS, rows, sort_key_of, entry)
     }
 
-    /// [`Iam::cut`] with another default for `MaxItems`.
-    pub(super) fn cut_with_default<R, E>(
+    /// [`Iam::paginate`] with another default for `MaxItems`.
+    pub(super) fn paginate_with_default<R, E>(
         &self,
         default_items: u32,
         rows: impl Iterator<Item = R>,
-        place_of: impl Fn(&R) -> String,
+        sort_key_of: impl Fn(&R) -> String,
         entry: impl Fn(R) -> E,
     ) -> Result<(Vec<E>, Option<String>), OperationError> {
         let (name, account) = (self.call.action.name, self.account());
@@ -76,18 +76,18 @@ impl Iam {
             .map(|marker| self.service.markers.open(name, account, marker))
             .transpose()?;
         let mut rows = rows
-            .filter(|row| after.as_ref().is_none_or(|after| place_of(row) > *after))
+            .filter(|row| after.as_ref().is_none_or(|after| sort_key_of(row) > *after))
             .peekable();
         let mut last = None;
         let mut entries = Vec::new();
         while entries.len() < items as usize
             && let Some(row) = rows.next()
         {
-            last = Some(place_of(&row));
+            last = Some(sort_key_of(&row));
             entries.push(entry(row));
         }
         let marker = last.filter(|_| rows.peek().is_some());
-        let marker = marker.map(|place| self.service.markers.seal(name, account, &place));
+        let marker = marker.map(|sort_key| self.service.markers.seal(name, account, &sort_key));
         Ok((entries, marker))
     }
 
@@ -100,20 +100,20 @@ impl Iam {
     ) -> Result<Answer, OperationError> {
         let prefix = self.form.path_prefix()?;
         let account = self.account();
-        let list = |asked: &Asked<'_, IamOperation>| {
+        let list = |authorizer: &Asked<'_, IamOperation>| {
             let all = format!("arn:aws:iam::{account}:{}{prefix}", kind.as_str());
-            let allowed = asked.iam(account, |_| all)?;
+            let allowed = authorizer.iam(account, |_| all)?;
             let state = allowed.state();
             let rows = state
                 .iam_of(account, kind)
                 .filter(|row| row.path.starts_with(prefix));
-            self.page(member, rows, place, |row| entry(state, row))
+            self.page(member, rows, sort_key, |row| entry(state, row))
         };
         self.service.look(&self.call, list).await
     }
 }
 
 /// Where a resource stands among those of its kind.
-pub(super) fn place(row: &&Arc<IamResource>) -> String {
+pub(super) fn sort_key(row: &&Arc<IamResource>) -> String {
     format!("{} {}", row.name.to_ascii_lowercase(), row.id)
 }

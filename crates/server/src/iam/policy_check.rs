@@ -2,7 +2,7 @@
 //! have their intended effect here, for `kmsctl policy check`.
 
 use super::documents::check_length;
-use super::pages::place;
+use super::pages::sort_key;
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -22,7 +22,7 @@ enum Holder<'s> {
 }
 
 /// Checks the document in the request.
-pub(super) async fn of_document(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn check_document(iam: &Iam) -> Result<Answer, OperationError> {
     let text = iam.form.required("PolicyDocument")?;
     // No larger policy can be stored, and the cost of some checks grows with the square of the size.
     check_length(counted_length(text), POLICY_BYTES_MAX)?;
@@ -31,11 +31,11 @@ pub(super) async fn of_document(iam: &Iam) -> Result<Answer, OperationError> {
         Some("trust") => Kind::Trust,
         _ => Kind::Identity,
     };
-    let check = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(iam.account(), |_| "*".to_owned())?;
+    let check = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(iam.account(), |_| "*".to_owned())?;
         let checker = PolicyChecker::new(allowed.state(), &iam.call.context, IamOperation::ALL);
         let findings = checker.check(text, kind, None).into_iter();
-        let findings: Vec<Answer> = findings.map(|finding| shown(Answer::none(), finding)).collect();
+        let findings: Vec<Answer> = findings.map(|finding| render(Answer::none(), finding)).collect();
         Ok(Answer::one("Findings", findings))
     };
     iam.service.look(&iam.call, check).await
@@ -43,15 +43,15 @@ pub(super) async fn of_document(iam: &Iam) -> Result<Answer, OperationError> {
 
 /// Checks the stored policies of the caller's account. `MaxItems` counts users, groups, roles, managed
 /// policies and keys, so a page may have no findings and still be followed by another.
-pub(super) async fn of_account(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn check_account(iam: &Iam) -> Result<Answer, OperationError> {
     let account = iam.account();
-    let check = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| "*".to_owned())?;
+    let check = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let checker = PolicyChecker::new(state, &iam.call.context, IamOperation::ALL);
         let rows = HOLDER_KINDS.into_iter().enumerate().flat_map(|(number, kind)| {
             let rows = state.iam_of(account, kind);
-            rows.map(move |row| (format!("{number} {}", place(&row)), Holder::Iam(row)))
+            rows.map(move |row| (format!("{number} {}", sort_key(&row)), Holder::Iam(row)))
         });
         let keys = state.keys_of(account, None);
         // The policy of a service's key cannot be changed.
@@ -59,12 +59,12 @@ pub(super) async fn of_account(iam: &Iam) -> Result<Answer, OperationError> {
         let keys = keys.map(|key| (format!("key {}", key.name.key_id), Holder::Key(key.name.key_id)));
         let mut holders: Vec<_> = rows.chain(keys).collect();
         holders.sort_by(|(one, _), (other, _)| one.cmp(other));
-        let (findings, marker) = iam.cut(
+        let (findings, marker) = iam.paginate(
             holders.into_iter(),
-            |(place, _)| place.clone(),
+            |(sort_key, _)| sort_key.clone(),
             |(_, holder)| match holder {
-                Holder::Iam(row) => of_iam_resource(&checker, row),
-                Holder::Key(key_id) => of_key(&checker, iam, asked, key_id),
+                Holder::Iam(row) => check_iam_resource(&checker, row),
+                Holder::Key(key_id) => check_key(&checker, iam, authorizer, key_id),
             },
         )?;
         Ok(Answer::one("Findings", findings.concat()).with_marker(marker))
@@ -72,7 +72,7 @@ pub(super) async fn of_account(iam: &Iam) -> Result<Answer, OperationError> {
     iam.service.look(&iam.call, check).await
 }
 
-fn of_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<Answer> {
+fn check_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<Answer> {
     let inline = row
         .inline_policies
         .iter()
@@ -91,16 +91,16 @@ fn of_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<Answer
         .flat_map(|(name, text, kind)| {
             let policy = Answer::one("ResourceArn", row.arn()).with("PolicyName", name);
             let findings = checker.check(text, kind, None).into_iter();
-            findings.map(move |finding| shown(policy.clone(), finding))
+            findings.map(move |finding| render(policy.clone(), finding))
         });
     findings.collect()
 }
 
 /// Findings quote the policy, so the caller needs `kms:GetKeyPolicy` on the key.
-fn of_key(
+fn check_key(
     checker: &PolicyChecker<'_>,
     iam: &Iam,
-    asked: &Asked<'_, IamOperation>,
+    authorizer: &Asked<'_, IamOperation>,
     key_id: KeyId,
 ) -> Vec<Answer> {
     let arn = format!(
@@ -109,20 +109,20 @@ fn of_key(
         iam.account()
     );
     let policy = Answer::one("ResourceArn", arn.as_str()).with("PolicyName", "key policy");
-    let Ok(Resource::Key(resolved)) = asked.key_to_explain(&KeyReference::KeyId(key_id)) else {
+    let Ok(Resource::Key(resolved)) = authorizer.key_to_explain(&KeyReference::KeyId(key_id)) else {
         let message = "the policy was not checked, because the caller lacks kms:GetKeyPolicy on this key";
         return vec![policy.with("Problem", "NotChecked").with("Message", message)];
     };
     let findings = checker
         .check(&resolved.key.policy, Kind::Key, Some(&arn))
         .into_iter();
-    findings.map(|finding| shown(policy.clone(), finding)).collect()
+    findings.map(|finding| render(policy.clone(), finding)).collect()
 }
 
 /// Adds a finding to the members that identify its policy. Statements are counted from 1.
-fn shown(policy: Answer, finding: Finding) -> Answer {
+fn render(policy: Answer, finding: Finding) -> Answer {
     policy
-        .with_some("Statement", finding.statement.map(|place| place + 1))
+        .with_some("Statement", finding.statement.map(|index| index + 1))
         .with_some("Sid", finding.sid.map(|sid| format!("{sid:.128}")))
         .with("Problem", finding.problem.as_str())
         .with("Message", finding.message)

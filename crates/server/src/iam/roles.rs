@@ -1,11 +1,11 @@
 //! Roles, and who may assume them.
 
-use super::boundaries::boundary_shown;
-use super::documents::trust_shown;
+use super::boundaries::render_boundary;
+use super::documents::render_trust_policy;
 use super::editing::changed_row;
 use super::form::invalid_input;
 use super::service_linked_roles::PATH_PREFIX;
-use super::tags::tags_shown;
+use super::tags::render_tags;
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_domain::State;
@@ -16,8 +16,8 @@ use kms_domain::vocabulary::IamKind;
 /// How long a session may last, in seconds.
 pub(super) const SESSION_SECONDS: (u32, u32) = (3_600, 43_200);
 
-pub(super) fn shown(state: &State, role: &IamResource, is_listed: bool) -> Answer {
-    let trust = role.trust.as_ref().map(|trust| trust_shown(state, trust));
+pub(super) fn render(state: &State, role: &IamResource, is_listed: bool) -> Answer {
+    let trust = role.trust.as_ref().map(|trust| render_trust_policy(state, trust));
     let answer = Answer::one("Path", role.path.as_str())
         .with("RoleName", role.name.as_str())
         .with("RoleId", role.id.to_string())
@@ -29,15 +29,15 @@ pub(super) fn shown(state: &State, role: &IamResource, is_listed: bool) -> Answe
             Some(role.description.as_str()).filter(|text| !text.is_empty()),
         )
         .with("MaxSessionDuration", role.session_seconds_max as usize)
-        .with_some("PermissionsBoundary", boundary_shown(state, role));
+        .with_some("PermissionsBoundary", render_boundary(state, role));
     match is_listed || role.tags.is_empty() {
         true => answer,
-        false => answer.with("Tags", tags_shown(role)),
+        false => answer.with("Tags", render_tags(role)),
     }
 }
 
 /// `RoleLastUsed`, which is empty for a role that has not been used.
-pub(super) fn last_use_shown(iam: &Iam, role: &IamResource) -> Answer {
+pub(super) fn render_last_use(iam: &Iam, role: &IamResource) -> Answer {
     match iam.service.last_use(IdentityId::IamResource(role.id)) {
         Some(used) => Answer::one("LastUsedDate", used.at).with("Region", used.region.as_str()),
         None => Answer::none(),
@@ -61,23 +61,23 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
             .unwrap_or_default()
             .clone_into(&mut row.description);
         row.session_seconds_max = seconds;
-        iam.give_boundary(state, row)
+        iam.apply_boundary(state, row)
     };
     let role = iam.create(target, iam.form.tags()?, fill, |state, row| {
-        shown(state, row, false)
+        render(state, row, false)
     });
     Ok(Answer::one("Role", role.await?))
 }
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
-    let role = iam.look_at(iam.target(IamKind::Role)?, |state, row| {
-        Ok(shown(state, row, false).with("RoleLastUsed", last_use_shown(iam, row)))
+    let role = iam.read_resource(iam.target(IamKind::Role)?, |state, row| {
+        Ok(render(state, row, false).with("RoleLastUsed", render_last_use(iam, row)))
     });
     Ok(Answer::one("Role", role.await?))
 }
 
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
-    iam.list_all(IamKind::Role, "Roles", |state, row| shown(state, row, true))
+    iam.list_all(IamKind::Role, "Roles", |state, row| render(state, row, true))
         .await
 }
 
@@ -107,7 +107,7 @@ pub(super) async fn update_description(iam: &Iam) -> Result<Answer, OperationErr
     };
     let changed = iam.edit(target, edit).await?;
     let role = changed_row(&changed, target)?;
-    Ok(Answer::one("Role", shown(changed.state(), &role, false)))
+    Ok(Answer::one("Role", render(changed.state(), &role, false)))
 }
 
 pub(super) async fn update_trust(iam: &Iam) -> Result<Answer, OperationError> {

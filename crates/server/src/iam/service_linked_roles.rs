@@ -112,8 +112,8 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         }
         Ok(())
     };
-    let shown = |state: &State, row: &IamResource| roles::shown(state, row, false);
-    match iam.create(target, Tags::new(), fill, shown).await {
+    let render = |state: &State, row: &IamResource| roles::render(state, row, false);
+    match iam.create(target, Tags::new(), fill, render).await {
         Err(OperationError::Kms(KmsError::AlreadyExists(_))) => Err(invalid_input(format!(
             "Service role name {name} has been taken in this account, please try a different suffix."
         ))),
@@ -145,8 +145,8 @@ pub(super) async fn deletion_status(iam: &Iam) -> Result<Answer, OperationError>
         .trim_start_matches("task")
         .rsplit_once('/')
         .unwrap_or_default();
-    let status = |asked: &Asked<'_, IamOperation>| {
-        let allowed = asked.iam(account, |_| format!("arn:aws:iam::{account}:role{role}"))?;
+    let status = |authorizer: &Asked<'_, IamOperation>| {
+        let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:role{role}"))?;
         let row = id.parse().ok().and_then(|id| allowed.state().iam_resource(&id));
         match row.is_some_and(|row| row.deleted && row.account == account && task_id(row) == task) {
             true => Ok(Answer::one("Status", "SUCCEEDED")),

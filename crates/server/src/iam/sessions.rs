@@ -6,7 +6,7 @@ mod request;
 pub(crate) use parameters::{check_sts_parameters, role_arn};
 pub(crate) use request::SessionRequest;
 
-use super::acting::{ACT_FOR_CALLER, act_for_caller};
+use super::act_for_caller::{ACT_FOR_CALLER, act_for_caller};
 use super::attached_policies::policy_with_arn;
 use super::editing::no_policy;
 use super::{Answer, Form};
@@ -103,7 +103,7 @@ async fn assume_role(
         Caller::Session(session) if session.of.kind() == IamKind::Role => Some(&**session),
         _ => None,
     };
-    let lasting = lasting(form, &mut tags, chained)?;
+    let lasting = inherited_attributes(form, &mut tags, chained)?;
     let seconds = form.number(
         "DurationSeconds",
         (ROLE_SECONDS.0, ROLE_SECONDS_MAX),
@@ -122,15 +122,15 @@ async fn assume_role(
         parameters.add("sts:transitivetagkeys", Parameter::Many(lasting.tag_keys.clone()));
     }
     let id = AccessKeyId::temporary(service.keyring.random_bytes());
-    let begin = |asked: &Asked<'_, StsOperation>| {
-        let asked = asked.with_tags(&tags);
-        let asked = asked.with_parameters(&parameters);
-        let allowed = asked.role(arn)?;
+    let begin = |authorizer: &Asked<'_, StsOperation>| {
+        let authorizer = authorizer.with_tags(&tags);
+        let authorizer = authorizer.with_parameters(&parameters);
+        let allowed = authorizer.role(arn)?;
         if !tags.is_empty() {
-            asked.to(Action::Sts("TagSession")).role(arn)?;
+            authorizer.to(Action::Sts("TagSession")).role(arn)?;
         }
         if lasting.source_identity.is_some() {
-            asked.to(Action::Sts("SetSourceIdentity")).role(arn)?;
+            authorizer.to(Action::Sts("SetSourceIdentity")).role(arn)?;
         }
         let state = allowed.state();
         let role = principal_named(state, arn).filter(|row| row.kind() == IamKind::Role);
@@ -179,12 +179,18 @@ async fn assume_role(
 
 /// What a new session passes on: what is asked for, and what it gets from the one in which it is `chained`, which it cannot change. Those tags
 /// are added to its own.
-fn lasting(form: &Form, tags: &mut Tags, chained: Option<&Session>) -> Result<Lasting, OperationError> {
+fn inherited_attributes(
+    form: &Form,
+    tags: &mut Tags,
+    chained: Option<&Session>,
+) -> Result<Lasting, OperationError> {
     let refused = |text: &str| OperationError::InvalidParameterValue(text.into());
     let keys: Vec<_> = tags.keys().map(|own| (own.to_lowercase(), own)).collect();
     let own = |name: &str| {
-        let small = name.to_lowercase();
-        keys.iter().find(|(own, _)| *own == small).map(|(_, own)| *own)
+        let lower_case = name.to_lowercase();
+        keys.iter()
+            .find(|(own, _)| *own == lower_case)
+            .map(|(_, own)| *own)
     };
     let mut lasting = chained.map(|before| before.lasting.clone()).unwrap_or_default();
     if lasting.tag_keys.iter().any(|name| own(name).is_some()) {
@@ -225,8 +231,8 @@ async fn get_session_token(
     let seconds = form.number("DurationSeconds", USER_SECONDS, USER_SECONDS_DEFAULT)?;
     let token_chars_min = minimum_token_size(form)?;
     let id = AccessKeyId::temporary(service.keyring.random_bytes());
-    let begin = |asked: &Asked<'_, StsOperation>| {
-        let allowed = asked.caller()?;
+    let begin = |authorizer: &Asked<'_, StsOperation>| {
+        let allowed = authorizer.caller()?;
         let state = allowed.state();
         let user = match &call.context.caller {
             Caller::AccessKey { id, .. } => state.access_key(id).and_then(|key| key.user),

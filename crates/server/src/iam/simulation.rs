@@ -1,6 +1,6 @@
 //! SimulatePrincipalPolicy and SimulateCustomPolicy: what policies would decide, by the code that decides; and which circumstances they ask about.
 
-use super::editing::{Target, no_such};
+use super::editing::{Target, no_such_entity};
 use super::form::{Member, invalid_input, violation};
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
@@ -14,7 +14,7 @@ use kms_policy::{Decision, Document, Kind, Layer, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a request asks about, and under which circumstances.
-struct Questions<'f> {
+struct Simulation<'f> {
     actions: Vec<&'f str>,
     resources: Vec<&'f str>,
     context: BTreeMap<String, Vec<String>>,
@@ -34,7 +34,7 @@ impl Iam {
             .collect::<Result<_, _>>()?)
     }
 
-    fn questions(&self) -> Result<Questions<'_>, OperationError> {
+    fn simulation(&self) -> Result<Simulation<'_>, OperationError> {
         let mut resources = self.form.list("ResourceArns");
         if resources.is_empty() {
             resources.push("*");
@@ -48,9 +48,10 @@ impl Iam {
             let text = format!("Invalid Action Name: {other} must have the form service:Name");
             return Err(invalid_input(text));
         }
-        if actions.len() * resources.len() > QUESTIONS_MAX {
-            let text =
-                format!("at most {QUESTIONS_MAX} pairs of an action and a resource can be simulated at once");
+        if actions.len() * resources.len() > EVALUATIONS_MAX {
+            let text = format!(
+                "at most {EVALUATIONS_MAX} pairs of an action and a resource can be simulated at once"
+            );
             return Err(KmsError::Validation(text).into());
         }
         let mut boundaries = self.documents("PermissionsBoundaryPolicyInputList")?;
@@ -64,7 +65,7 @@ impl Iam {
             .structures("ContextEntries")
             .map(|entry| context_entry(&entry));
         let resource_policy = self.form.get("ResourcePolicy");
-        Ok(Questions {
+        Ok(Simulation {
             actions,
             resources,
             context: entries.collect::<Result<_, _>>()?,
@@ -138,99 +139,102 @@ fn policy_source(arn: &str) -> Result<Target<'_>, OperationError> {
 }
 
 /// Pairs of an action and a resource in one request.
-const QUESTIONS_MAX: usize = 1_000;
+const EVALUATIONS_MAX: usize = 1_000;
 
 impl Iam {
     /// Answers about the principal that the request names.
-    pub(super) async fn look_at_principal(
+    pub(super) async fn read_principal(
         &self,
         answer: impl Fn(&Asked<'_, IamOperation>, &State, &IamResource) -> Result<Answer, OperationError>,
     ) -> Result<Answer, OperationError> {
         let (account, arn) = (self.account(), self.form.required("PolicySourceArn")?);
         let source = policy_source(arn)?;
-        let look = |asked: &Asked<'_, IamOperation>| {
-            let allowed = asked.iam(account, |_| arn.to_owned())?;
+        let read = |authorizer: &Asked<'_, IamOperation>| {
+            let allowed = authorizer.iam(account, |_| arn.to_owned())?;
             let state = allowed.state();
             let principal = state.iam_named(account, source.kind, source.name);
             let principal = principal
                 .filter(|row| row.arn() == arn)
-                .ok_or_else(|| no_such(source))?;
-            answer(asked, state, principal)
+                .ok_or_else(|| no_such_entity(source))?;
+            answer(authorizer, state, principal)
         };
-        self.service.look(&self.call, look).await
+        self.service.look(&self.call, read).await
     }
 }
 
-pub(super) async fn of_principal(iam: &Iam) -> Result<Answer, OperationError> {
-    let questions = iam.questions()?;
+pub(super) async fn simulate_principal(iam: &Iam) -> Result<Answer, OperationError> {
+    let simulation = iam.simulation()?;
     if let Some(key) = iam.form.get("KeyId") {
         return super::simulation_on_key::simulate(iam, key).await;
     }
-    iam.look_at_principal(|_, state, principal| {
+    iam.read_principal(|_, state, principal| {
         let boundary = principal.boundary.and_then(|id| match BuiltInPolicy::of(&id) {
             Some(policy) => Some(policy.document),
             None => state.iam_resource(&id)?.document().map(|text| &**text),
         });
         // A stored document may contain what `read_policy` rejects.
         let boundary = boundary.and_then(|text| Document::parse(text, Kind::Identity).ok());
-        answered(iam, &questions, &Rights::of(state, principal), boundary.as_ref())
+        evaluate_all(iam, &simulation, &Rights::of(state, principal), boundary.as_ref())
     })
     .await
 }
 
 /// Which condition keys the policies of somebody read, and those that the request gives.
-pub(super) async fn keys_of_principal(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn context_keys_for_principal(iam: &Iam) -> Result<Answer, OperationError> {
     let given = iam.documents("PolicyInputList")?;
-    iam.look_at_principal(|_, state, principal| {
-        Ok(keys_shown(&given, Rights::of(state, principal).condition_keys()))
+    iam.read_principal(|_, state, principal| {
+        Ok(render_context_keys(
+            &given,
+            Rights::of(state, principal).condition_keys(),
+        ))
     })
     .await
 }
 
-pub(super) async fn keys_of_documents(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn context_keys_for_custom(iam: &Iam) -> Result<Answer, OperationError> {
     let (given, account) = (iam.documents("PolicyInputList")?, iam.account());
-    let look = |asked: &Asked<'_, IamOperation>| {
-        asked.iam(account, |_| "*".to_owned())?;
-        Ok(keys_shown(&given, BTreeSet::new()))
+    let read = |authorizer: &Asked<'_, IamOperation>| {
+        authorizer.iam(account, |_| "*".to_owned())?;
+        Ok(render_context_keys(&given, BTreeSet::new()))
     };
-    iam.service.look(&iam.call, look).await
+    iam.service.look(&iam.call, read).await
 }
 
-fn keys_shown<'k>(given: &'k [Document], mut keys: BTreeSet<&'k str>) -> Answer {
+fn render_context_keys<'k>(given: &'k [Document], mut keys: BTreeSet<&'k str>) -> Answer {
     keys.extend(given.iter().flat_map(Document::condition_keys));
     let keys: Vec<Answer> = keys.into_iter().map(Answer::from).collect();
     Answer::one("ContextKeyNames", keys)
 }
 
-pub(super) async fn of_documents(iam: &Iam) -> Result<Answer, OperationError> {
-    let (questions, account) = (iam.questions()?, iam.account());
-    let look = |asked: &Asked<'_, IamOperation>| {
-        asked.iam(account, |_| "*".to_owned())?;
-        answered(iam, &questions, &Rights::none(account), None)
+pub(super) async fn simulate_custom(iam: &Iam) -> Result<Answer, OperationError> {
+    let (simulation, account) = (iam.simulation()?, iam.account());
+    let read = |authorizer: &Asked<'_, IamOperation>| {
+        authorizer.iam(account, |_| "*".to_owned())?;
+        evaluate_all(iam, &simulation, &Rights::none(account), None)
     };
-    iam.service.look(&iam.call, look).await
+    iam.service.look(&iam.call, read).await
 }
 
 /// Evaluates every action on every resource. The request may replace the principal's `own_boundary`.
-fn answered(
+fn evaluate_all(
     iam: &Iam,
-    questions: &Questions<'_>,
+    simulation: &Simulation<'_>,
     rights: &Rights<'_>,
     own_boundary: Option<&Document>,
 ) -> Result<Answer, OperationError> {
-    let boundary = questions.boundary.as_ref().or(own_boundary);
-    let missing = missing_context(questions, rights);
+    let boundary = simulation.boundary.as_ref().or(own_boundary);
+    let missing = missing_context(simulation, rights);
     let mut results = Vec::new();
-    for action in &questions.actions {
-        for resource in &questions.resources {
+    for action in &simulation.actions {
+        for resource in &simulation.resources {
             let request = Simulated {
                 action,
                 resource,
-                context: &questions.context,
-                resource_policy: questions.resource_policy.as_ref(),
-                resource_owner: questions.resource_owner,
-                caller_arn: questions.caller_arn,
-                documents: &questions.documents,
+                context: &simulation.context,
+                resource_policy: simulation.resource_policy.as_ref(),
+                resource_owner: simulation.resource_owner,
+                caller_arn: simulation.caller_arn,
+                documents: &simulation.documents,
                 boundary,
             };
             let decision = rights.simulate(&request);
@@ -239,7 +243,7 @@ fn answered(
                 Reason::Denied(_) => "explicitDeny",
                 _ => "implicitDeny",
             };
-            let matched = matched_statements(questions, rights, decision);
+            let matched = matched_statements(simulation, rights, decision);
             let by_boundary = boundary.map(|boundary| {
                 Answer::one(
                     "AllowedByPermissionsBoundary",
@@ -275,15 +279,15 @@ fn answered(
 const MISSING_KEYS_MAX: usize = 32;
 
 /// The condition keys that the simulated policies read and `ContextEntries` lacks.
-fn missing_context(questions: &Questions<'_>, rights: &Rights<'_>) -> Vec<Answer> {
-    let given = questions
+fn missing_context(simulation: &Simulation<'_>, rights: &Rights<'_>) -> Vec<Answer> {
+    let given = simulation
         .documents
         .iter()
-        .chain(&questions.resource_policy)
-        .chain(&questions.boundary);
+        .chain(&simulation.resource_policy)
+        .chain(&simulation.boundary);
     let mut keys = rights.condition_keys();
     keys.extend(given.flat_map(Document::condition_keys));
-    keys.retain(|key| !questions.context.contains_key(*key) && key.len() <= CONTEXT_KEY_BYTES_MAX);
+    keys.retain(|key| !simulation.context.contains_key(*key) && key.len() <= CONTEXT_KEY_BYTES_MAX);
     keys.into_iter()
         .take(MISSING_KEYS_MAX)
         .map(Answer::from)
@@ -313,7 +317,7 @@ fn boundary_allows(iam: &Iam, boundary: &Document, request: Simulated<'_>) -> bo
         .allowed
 }
 
-fn matched_statements(questions: &Questions<'_>, rights: &Rights<'_>, decision: Decision) -> Vec<Answer> {
+fn matched_statements(simulation: &Simulation<'_>, rights: &Rights<'_>, decision: Decision) -> Vec<Answer> {
     let (Reason::Allowed(statement) | Reason::Denied(statement)) = decision.reason else {
         return Vec::new();
     };
@@ -321,8 +325,11 @@ fn matched_statements(questions: &Questions<'_>, rights: &Rights<'_>, decision: 
         Layer::Resource => "resource",
         _ => "user",
     };
-    let own = statement.document.checked_sub(questions.documents.len());
-    let id = match (statement.layer, own.and_then(|place| rights.policy_name(place))) {
+    let own = statement.document.checked_sub(simulation.documents.len());
+    let id = match (
+        statement.layer,
+        own.and_then(|position| rights.policy_name(position)),
+    ) {
         (Layer::Resource, _) => "ResourcePolicy".to_owned(),
         (Layer::Boundary, _) => "PermissionsBoundary".to_owned(),
         (_, Some(name)) => name.to_owned(),

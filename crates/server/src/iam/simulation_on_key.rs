@@ -22,13 +22,13 @@ use std::sync::Arc;
 const LISTED_MAX: usize = 64;
 
 /// What stands before the name of a pair of the encryption context.
-const PAIR: &str = "kms:EncryptionContext:";
+const ENCRYPTION_CONTEXT_PREFIX: &str = "kms:EncryptionContext:";
 
 /// Of a role's session.
 const SESSION_NAME: &str = "simulated";
 
 /// Parameters that put something else in the place of what is there.
-const SUPPOSED: [&str; 6] = [
+const HYPOTHETICAL_PARAMETERS: [&str; 6] = [
     "CallerArn",
     "PolicyInputList",
     "PermissionsBoundaryPolicyInputList",
@@ -39,7 +39,7 @@ const SUPPOSED: [&str; 6] = [
 
 pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationError> {
     let form = &iam.form;
-    if let Some(name) = SUPPOSED
+    if let Some(name) = HYPOTHETICAL_PARAMETERS
         .iter()
         .find(|name| form.get(name).is_some() || !form.list(name).is_empty())
     {
@@ -64,12 +64,12 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
         )));
     }
     let reference = key_reference("keyId", key, KeyForms::Any)?;
-    let (mut given, pairs) = circumstances(iam)?;
+    let (mut given, pairs) = context_entries(iam)?;
     let reads_last_use = [Operation::DisableKey, Operation::ScheduleKeyDeletion].map(Action::Kms);
     if actions.iter().any(|action| reads_last_use.contains(action))
         && let Resource::Key(key) = iam
             .service
-            .look(&iam.call, |asked| asked.key_to_explain(&reference))
+            .look(&iam.call, |authorizer| authorizer.key_to_explain(&reference))
             .await?
     {
         let newest = iam
@@ -79,13 +79,13 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
             .await;
         given.unflushed_use = newest.map(|usage| usage.at);
     }
-    iam.look_at_principal(|asked, state, principal| {
+    iam.read_principal(|authorizer, state, principal| {
         if principal.kind() == IamKind::Group {
             return Err(invalid(
                 "with KeyId, PolicySourceArn must name a user or role, because a group cannot make calls",
             ));
         }
-        let key = asked.key_to_explain(&reference)?;
+        let key = authorizer.key_to_explain(&reference)?;
         let context = Context {
             caller: caller_as(state, principal, iam.call.context.time).map_err(invalid)?,
             ..iam.call.context.clone()
@@ -147,7 +147,7 @@ fn action_named(name: &str) -> Result<Action, OperationError> {
 }
 
 /// What the request says that conditions read, and the encryption context among it.
-fn circumstances(iam: &Iam) -> Result<(Parameters, EncryptionContext), OperationError> {
+fn context_entries(iam: &Iam) -> Result<(Parameters, EncryptionContext), OperationError> {
     let (mut parameters, mut pairs) = (Parameters::default(), BTreeMap::new());
     for entry in iam.form.structures("ContextEntries") {
         let name = entry.get("ContextKeyName").unwrap_or_default();
@@ -157,8 +157,8 @@ fn circumstances(iam: &Iam) -> Result<(Parameters, EncryptionContext), Operation
             .map(str::to_owned)
             .collect();
         let pair = name
-            .split_at_checked(PAIR.len())
-            .filter(|(start, _)| start.eq_ignore_ascii_case(PAIR));
+            .split_at_checked(ENCRYPTION_CONTEXT_PREFIX.len())
+            .filter(|(start, _)| start.eq_ignore_ascii_case(ENCRYPTION_CONTEXT_PREFIX));
         match (pair, <[String; 1]>::try_from(values)) {
             (Some((_, pair)), Ok([value])) => drop(pairs.insert(pair.to_owned(), value)),
             (Some(_), Err(_)) => {

@@ -9,11 +9,11 @@ use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 
 /// Tags as they are shown, in the order of their keys.
-pub(super) fn tags_shown(row: &IamResource) -> Vec<Answer> {
-    row.tags.iter().map(tag_shown).collect()
+pub(super) fn render_tags(row: &IamResource) -> Vec<Answer> {
+    row.tags.iter().map(render_tag).collect()
 }
 
-fn tag_shown((key, value): (&String, &String)) -> Answer {
+fn render_tag((key, value): (&String, &String)) -> Answer {
     Answer::one("Key", key.as_str()).with("Value", value.as_str())
 }
 
@@ -62,9 +62,10 @@ pub(super) async fn untag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationE
 }
 
 pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
-    let page = |tags: &Tags| iam.page("Tags", tags.iter(), |(key, _)| (*key).clone(), tag_shown);
+    let page = |tags: &Tags| iam.page("Tags", tags.iter(), |(key, _)| (*key).clone(), render_tag);
     if kind == IamKind::Policy && iam.built_in().await?.is_some() {
         return page(&Tags::new());
     }
-    iam.look_at(iam.target(kind)?, |_, row| page(&row.tags)).await
+    iam.read_resource(iam.target(kind)?, |_, row| page(&row.tags))
+        .await
 }

@@ -1,8 +1,8 @@
 //! Users.
 
-use super::boundaries::boundary_shown;
+use super::boundaries::render_boundary;
 use super::editing::{Target, changed_row};
-use super::tags::tags_shown;
+use super::tags::render_tags;
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_authz::Caller;
@@ -12,22 +12,22 @@ use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::{KmsError, State};
 
-pub(super) fn shown(state: &State, user: &IamResource, with_tags: bool) -> Answer {
+pub(super) fn render(state: &State, user: &IamResource, with_tags: bool) -> Answer {
     let answer = Answer::one("Path", user.path.as_str())
         .with("UserName", user.name.as_str())
         .with("UserId", user.id.to_string())
         .with("Arn", user.arn())
         .with("CreateDate", user.creation_date)
-        .with_some("PermissionsBoundary", boundary_shown(state, user));
+        .with_some("PermissionsBoundary", render_boundary(state, user));
     match with_tags && !user.tags.is_empty() {
-        true => answer.with("Tags", tags_shown(user)),
+        true => answer.with("Tags", render_tags(user)),
         false => answer,
     }
 }
 
 /// As members of groups are shown.
-pub(super) fn member_shown(state: &State, user: &IamResource) -> Answer {
-    shown(state, user, false)
+pub(super) fn render_member(state: &State, user: &IamResource) -> Answer {
+    render(state, user, false)
 }
 
 impl Iam {
@@ -48,7 +48,7 @@ impl Iam {
         target: Target<'_>,
         tags: Tags,
         fill: impl Fn(&State, &mut IamResource) -> Result<(), OperationError>,
-        shown: impl Fn(&State, &IamResource) -> Answer,
+        render: impl Fn(&State, &IamResource) -> Answer,
     ) -> Result<Answer, OperationError> {
         let id = self.new_id(target.kind);
         let created = self.put(target, &tags, |state, _| {
@@ -64,7 +64,7 @@ impl Iam {
             Ok(row)
         });
         let created = created.await?;
-        Ok(shown(created.state(), &*changed_row(&created, target)?))
+        Ok(render(created.state(), &*changed_row(&created, target)?))
     }
 
     /// Gives a user or group another name or path.
@@ -109,20 +109,20 @@ fn already_exists(Target { kind, name, .. }: Target<'_>) -> KmsError {
 
 pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let target = iam.new_target(IamKind::User, "UserName")?;
-    let fill = |state: &State, row: &mut IamResource| iam.give_boundary(state, row);
+    let fill = |state: &State, row: &mut IamResource| iam.apply_boundary(state, row);
     let user = iam.create(target, iam.form.tags()?, fill, |state, row| {
-        shown(state, row, true)
+        render(state, row, true)
     });
     Ok(Answer::one("User", user.await?))
 }
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
-    let user = iam.look_at(iam.user_or_caller()?, |state, row| Ok(shown(state, row, true)));
+    let user = iam.read_resource(iam.user_or_caller()?, |state, row| Ok(render(state, row, true)));
     Ok(Answer::one("User", user.await?))
 }
 
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
-    iam.list_all(IamKind::User, "Users", |state, row| shown(state, row, false))
+    iam.list_all(IamKind::User, "Users", |state, row| render(state, row, false))
         .await
 }
 

@@ -64,42 +64,39 @@ impl Fetcher {
     /// # Errors
     /// In words, why there are none.
     pub(super) async fn key_set(&self, address: &str) -> Result<String, String> {
-        let asking = async {
+        let fetch = async {
             #[derive(Deserialize)]
             struct Discovered {
                 issuer: String,
                 jwks_uri: String,
             }
-            let place = format!(
+            let url = format!(
                 "https://{}/.well-known/openid-configuration",
                 address.trim_end_matches('/')
             );
-            let discovered = self.get(&place).await?;
-            let Discovered { issuer, jwks_uri } = parse_json(&discovered).ok_or_else(|| {
-                format!("{place} is not a JSON object with the members issuer and jwks_uri")
-            })?;
+            let discovered = self.get(&url).await?;
+            let Discovered { issuer, jwks_uri } = parse_json(&discovered)
+                .ok_or_else(|| format!("{url} is not a JSON object with the members issuer and jwks_uri"))?;
             // OpenID Connect Discovery 1.0, section 4.3.
             if issuer.strip_prefix("https://") != Some(address) {
                 let issuer: String = issuer.chars().take(256).collect();
                 return Err(format!(
-                    "{place} names the issuer {issuer:?}, which differs from the provider's URL"
+                    "{url} names the issuer {issuer:?}, which differs from the provider's URL"
                 ));
             }
             let keys = verification_keys(&self.get(&jwks_uri).await?);
             let keys = keys.ok_or_else(|| format!("{jwks_uri} is not a JSON Web Key Set"))?;
             serde_json::to_string(&keys).map_err(|error| error.to_string())
         };
-        let told = tokio::time::timeout(FETCH_TIME, asking).await;
-        told.unwrap_or_else(|_| Err(format!("no response within {} s", FETCH_TIME.as_secs())))
+        let result = tokio::time::timeout(FETCH_TIME, fetch).await;
+        result.unwrap_or_else(|_| Err(format!("no response within {} s", FETCH_TIME.as_secs())))
     }
 
     /// What an address answers to a GET.
-    async fn get(&self, place: &str) -> Result<Bytes, String> {
-        let uri: Uri = place
-            .parse()
-            .map_err(|_| format!("{place:?} is not a valid URL"))?;
+    async fn get(&self, url: &str) -> Result<Bytes, String> {
+        let uri: Uri = url.parse().map_err(|_| format!("{url:?} is not a valid URL"))?;
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"));
-        let authority = authority.ok_or_else(|| format!("{place:?} does not begin with https://"))?;
+        let authority = authority.ok_or_else(|| format!("{url:?} does not begin with https://"))?;
         let tls = self
             .tls
             .as_ref()
@@ -111,7 +108,8 @@ impl Fetcher {
         })?;
         let failed = |error: &dyn std::fmt::Display| format!("{authority}: {error}");
         let socket = connect(authority.host(), authority.port_u16().unwrap_or(HTTPS_PORT)).await?;
-        let name = ServerName::try_from(bare(authority.host()).to_owned()).map_err(|error| failed(&error))?;
+        let name = ServerName::try_from(without_brackets(authority.host()).to_owned())
+            .map_err(|error| failed(&error))?;
         let stream = tls.connect(name, socket).await.map_err(|error| failed(&error))?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
@@ -124,20 +122,20 @@ impl Fetcher {
             .header(USER_AGENT, concat!("concord-kms/", env!("CARGO_PKG_VERSION")))
             .body(Empty::<Bytes>::new())
             .map_err(|error| failed(&error))?;
-        let answer = sender
+        let response = sender
             .send_request(request)
             .await
             .map_err(|error| failed(&error))?;
-        match answer.status() {
+        match response.status() {
             StatusCode::OK => {}
             status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
                 return Err(format!(
-                    "{place} returned {status}; it must be readable without credentials"
+                    "{url} returned {status}; it must be readable without credentials"
                 ));
             }
-            status => return Err(format!("{place} returned {status}")),
+            status => return Err(format!("{url} returned {status}")),
         }
-        let body = Limited::new(answer.into_body(), KEY_SET_BYTES_MAX)
+        let body = Limited::new(response.into_body(), KEY_SET_BYTES_MAX)
             .collect()
             .await;
         Ok(body.map_err(|error| failed(&error))?.to_bytes())
@@ -167,12 +165,12 @@ fn authorities(file: Option<&Path>) -> Result<RootCertStore, String> {
 }
 
 async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
-    let found = tokio::net::lookup_host((bare(host), port)).await;
+    let found = tokio::net::lookup_host((without_brackets(host), port)).await;
     let addresses = found.map_err(|error| format!("cannot resolve {host}: {error}"))?;
     let mut outcome = Err(format!(
         "{host} resolves only to link-local or unspecified addresses"
     ));
-    for address in addresses.filter(is_asked) {
+    for address in addresses.filter(is_allowed_address) {
         match TcpStream::connect(address).await {
             Ok(socket) => return Ok(socket),
             Err(error) => outcome = Err(format!("cannot connect to {host}: {error}")),
@@ -182,7 +180,7 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
 }
 
 /// Where machines are told their own credentials, no provider lives.
-fn is_asked(address: &SocketAddr) -> bool {
+fn is_allowed_address(address: &SocketAddr) -> bool {
     match address.ip().to_canonical() {
         IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_unspecified(),
         IpAddr::V6(ip) => !ip.is_unicast_link_local() && !ip.is_unspecified(),
@@ -190,7 +188,7 @@ fn is_asked(address: &SocketAddr) -> bool {
 }
 
 /// An IPv6 address in a URL stands in brackets.
-fn bare(host: &str) -> &str {
+fn without_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
@@ -199,7 +197,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_node_asks_nobody_whom_its_configuration_does_not_name() {
+    async fn unconfigured_hosts_are_never_contacted() {
         let nobody = Fetcher::new(None).unwrap();
         let refused = nobody.key_set("issuer.example").await.unwrap_err();
         assert!(refused.contains("may not contact issuer.example"), "{refused}");
@@ -222,8 +220,8 @@ mod tests {
     }
 
     #[test]
-    fn link_local_addresses_are_never_asked() {
-        for (address, asked) in [
+    fn link_local_addresses_are_never_contacted() {
+        for (address, is_allowed) in [
             ("169.254.169.254:443", false),
             ("[fe80::1]:443", false),
             ("[::ffff:169.254.169.254]:443", false),
@@ -231,7 +229,11 @@ mod tests {
             ("127.0.0.1:443", true),
             ("192.0.2.1:443", true),
         ] {
-            assert_eq!(is_asked(&address.parse().unwrap()), asked, "{address}");
+            assert_eq!(
+                is_allowed_address(&address.parse().unwrap()),
+                is_allowed,
+                "{address}"
+            );
         }
     }
 }

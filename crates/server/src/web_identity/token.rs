@@ -53,17 +53,17 @@ pub(super) fn identity(
         _ => return Err(missing("aud")),
     };
     // The client that has asked for the token goes first, as at AWS: Keycloak names it there alone.
-    let meant = text("azp")
+    let client_id = text("azp")
         .into_iter()
         .chain(audience)
         .find(|one| client_ids.is_some_and(|ids| ids.contains(*one)));
-    let meant = meant
+    let client_id = client_id
         .ok_or_else(|| TokenRefused::invalid("Incorrect token audience"))?
         .to_owned();
     let address = provider.name.to_lowercase();
     let mut known = condition_keys(claims, &address, trust_policy);
     // Whatever else the token is meant for, conditions see the client of this provider.
-    if let Some(original) = known.insert(format!("{address}:aud"), Parameter::One(meant.clone().into())) {
+    if let Some(original) = known.insert(format!("{address}:aud"), Parameter::One(client_id.clone().into())) {
         known.insert(format!("{address}:oaud"), original);
     }
     Ok(WebIdentity {
@@ -73,7 +73,7 @@ pub(super) fn identity(
             .map_err(|_| TokenRefused::invalid("The provider's ARN is not valid"))?,
         provider_id: provider.id,
         subject: subject.to_owned(),
-        audience: meant,
+        audience: client_id,
         tags: session_tags(claims)?,
         claims: known,
     })
@@ -141,7 +141,7 @@ mod tests {
         }
     }
 
-    fn prove(token: &str, key_set: &str) -> Result<WebIdentity, TokenRefused> {
+    fn verify_token(token: &str, key_set: &str) -> Result<WebIdentity, TokenRefused> {
         let (token, keys) = (
             UnverifiedToken::parse(token)?,
             read_keys(&usable_keys(key_set).unwrap())?,
@@ -150,9 +150,9 @@ mod tests {
     }
 
     #[test]
-    fn a_token_of_the_provider_for_its_client_proves_its_subject() {
+    fn valid_token_yields_its_subject_audience_and_claims() {
         let (pair, keys) = key_pair("k1");
-        let identity = prove(&signed(&pair, "k1", &claims()), &keys).unwrap();
+        let identity = verify_token(&signed(&pair, "k1", &claims()), &keys).unwrap();
         assert_eq!(
             (identity.subject.as_str(), identity.audience.as_str()),
             ("job", "sts.amazonaws.com")
@@ -174,14 +174,14 @@ mod tests {
     }
 
     #[test]
-    fn the_client_that_asked_for_a_token_is_its_audience_and_tags_are_read_in_both_forms() {
+    fn azp_sets_the_audience_and_both_tag_formats_are_read() {
         let (pair, keys) = key_pair("k1");
         let mut claims = claims();
         claims["aud"] = json!("account");
         claims["azp"] = json!("sts.amazonaws.com");
         claims[TAGS] = json!({"principal_tags": {"team": ["shop"]}});
         claims[format!("{ONE_TAG}stage")] = json!("test");
-        let identity = prove(&signed(&pair, "k1", &claims), &keys).unwrap();
+        let identity = verify_token(&signed(&pair, "k1", &claims), &keys).unwrap();
         assert_eq!(identity.audience, "sts.amazonaws.com");
         assert_eq!(
             identity.claims["issuer.example:oaud"],
@@ -189,11 +189,11 @@ mod tests {
         );
         assert_eq!(json!(identity.tags), json!({"team": "shop", "stage": "test"}));
         claims[format!("{ONE_TAG}stage")] = json!(7);
-        assert!(prove(&signed(&pair, "k1", &claims), &keys).is_err());
+        assert!(verify_token(&signed(&pair, "k1", &claims), &keys).is_err());
     }
 
     #[test]
-    fn a_token_signed_with_es512_is_held_to_the_same() {
+    fn es512_tokens_get_the_same_checks() {
         let [pair, other] =
             [(); 2].map(|()| EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap());
         let (x, y) = pair.public_key().as_ref()[1..].split_at(66);
@@ -203,26 +203,26 @@ mod tests {
                 .to_string();
         let header = json!({"alg": "ES512", "kid": "k1"});
         assert_eq!(
-            prove(&signed_with(&pair, &header, &claims()), &keys)
+            verify_token(&signed_with(&pair, &header, &claims()), &keys)
                 .unwrap()
                 .subject,
             "job"
         );
-        assert!(prove(&signed_with(&other, &header, &claims()), &keys).is_err());
+        assert!(verify_token(&signed_with(&other, &header, &claims()), &keys).is_err());
         for header in [
             json!({"alg": "ES512", "kid": "k2"}),
             json!({"alg": "ES256", "kid": "k1"}),
             json!({"alg": "ES512", "kid": "k1", "crit": ["exp"]}),
         ] {
             assert!(
-                prove(&signed_with(&pair, &header, &claims()), &keys).is_err(),
+                verify_token(&signed_with(&pair, &header, &claims()), &keys).is_err(),
                 "{header}"
             );
         }
     }
 
     #[test]
-    fn whatever_is_wrong_with_a_token_it_proves_nobody() {
+    fn token_with_bad_claims_or_signature_is_rejected() {
         let (pair, keys) = key_pair("k1");
         for (name, value, code) in [
             ("iss", json!("https://issuer.example"), "InvalidIdentityToken"),
@@ -235,27 +235,27 @@ mod tests {
         ] {
             let mut claims = claims();
             claims[name] = value;
-            let refused = prove(&signed(&pair, "k1", &claims), &keys).unwrap_err();
+            let refused = verify_token(&signed(&pair, "k1", &claims), &keys).unwrap_err();
             assert_eq!(refused.code(), code, "{name}");
         }
         // Another key under the same name, and a name that the provider does not tell.
         let (other, _) = key_pair("k1");
-        assert!(prove(&signed(&other, "k1", &claims()), &keys).is_err());
-        assert!(prove(&signed(&pair, "k2", &claims()), &keys).is_err());
+        assert!(verify_token(&signed(&other, "k1", &claims()), &keys).is_err());
+        assert!(verify_token(&signed(&pair, "k2", &claims()), &keys).is_err());
         let token = signed(&pair, "k1", &claims());
         for place in (0..token.len()).step_by(7) {
             let mut altered = token.clone().into_bytes();
             altered[place] = if altered[place] == b'A' { b'B' } else { b'A' };
             let altered = String::from_utf8(altered).unwrap();
             assert!(
-                prove(&altered, &keys).is_err() || place + 2 >= token.len(),
+                verify_token(&altered, &keys).is_err() || place + 2 >= token.len(),
                 "{place}"
             );
         }
     }
 
     #[test]
-    fn what_anybody_could_have_signed_proves_nothing() {
+    fn symmetric_unsigned_and_malformed_tokens_are_rejected() {
         let (_, keys) = key_pair("k1");
         let secret = EncodingKey::from_secret(b"secret").unwrap();
         let header = Header {
@@ -271,7 +271,7 @@ mod tests {
             "a.b.c".to_owned(),
             "x".repeat(20_001),
         ] {
-            assert!(prove(&token, &keys).is_err());
+            assert!(verify_token(&token, &keys).is_err());
         }
         assert_eq!(
             usable_keys(r#"{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}"#),

@@ -1,10 +1,10 @@
 //! Records correctly signed calls whose access key or account is deactivated. They show that a revoked secret
 //! is still in use. The response is the same as for an unknown key, whether or not the signature is correct.
 
-use super::{Arrived, AwsApi, user_agent};
+use super::{AuthenticatedRequest, AwsApi, user_agent};
 use crate::errors::OperationError;
 use crate::http::authenticate::Authenticator;
-use crate::http::sigv4::{Claim, Scoped};
+use crate::http::sigv4::{AuthHeaders, AwsService};
 use crate::http::{request, sts};
 use crate::iam::{Form, IamOperation, sts_operation};
 use crate::service::answer::answer;
@@ -22,17 +22,21 @@ impl AwsApi {
     pub(super) async fn record_deactivated_key<B>(
         &self,
         (request_id, from, is_secure): (&str, SocketAddr, bool),
-        (authenticator, claim): (&Authenticator, &Claim),
+        (authenticator, auth): (&Authenticator, &AuthHeaders),
         parts: Parts,
         body: B,
     ) -> Option<()>
     where
         B: Body<Data = Bytes>,
     {
-        let key = authenticator.deactivated_key_of(claim)?;
-        let body = self.bodies_of_strangers.read(&parts.headers, body).await.ok()?;
+        let key = authenticator.find_deactivated_key(auth)?;
+        let body = self
+            .unauthenticated_bodies
+            .read(&parts.headers, body)
+            .await
+            .ok()?;
         let known = authenticator
-            .caller_of(parts, body.bytes.clone(), claim, key)
+            .verify_caller(parts, body.bytes.clone(), auth, key)
             .await
             .ok()?;
         // A revoked secret must not be enough to flood the trail.
@@ -40,24 +44,24 @@ impl AwsApi {
             return None;
         }
         let headers = &known.signed.parts.headers;
-        let (action, form) = match claim.service {
-            Scoped::Kms => (Action::Kms(request::operation(headers).ok()?), Form::default()),
-            Scoped::CloudTrail => {
+        let (action, form) = match auth.service {
+            AwsService::Kms => (Action::Kms(request::operation(headers).ok()?), Form::default()),
+            AwsService::CloudTrail => {
                 request::cloudtrail_operation(headers).filter(|name| *name == Action::LookupEvents.name())?;
                 (Action::LookupEvents, Form::default())
             }
-            Scoped::Iam | Scoped::Sts => {
+            AwsService::Iam | AwsService::Sts => {
                 let signed = &known.signed;
-                let asked = request::parameters(claim.service, &signed.parts, &signed.body).ok()?;
-                let action = match claim.service {
-                    Scoped::Iam => IamOperation::named(&asked.action)?.into(),
-                    _ if asked.action == sts::GET_CALLER_IDENTITY => Action::GetCallerIdentity,
-                    _ => sts_operation(&asked.action)?.into(),
+                let parsed = request::parameters(auth.service, &signed.parts, &signed.body).ok()?;
+                let action = match auth.service {
+                    AwsService::Iam => IamOperation::named(&parsed.action)?.into(),
+                    _ if parsed.action == sts::GET_CALLER_IDENTITY => Action::GetCallerIdentity,
+                    _ => sts_operation(&parsed.action)?.into(),
                 };
-                (action, Form::new(asked.parameters))
+                (action, Form::new(parsed.parameters))
             }
         };
-        let arrived = Arrived {
+        let incoming = AuthenticatedRequest {
             context: self
                 .service
                 .context(known.caller, (from, is_secure), user_agent(headers)),
@@ -69,7 +73,7 @@ impl AwsApi {
         drop(
             answer(
                 &self.service.audit,
-                Ok(arrived.call(action, None)),
+                Ok(incoming.call(action, None)),
                 Ok(form),
                 refuse,
             )

@@ -6,7 +6,7 @@ use crate::http::failed_tokens::REJECTION_DELAY;
 use crate::http::query;
 use crate::http::refusal::Refusal;
 use crate::http::request;
-use crate::http::sigv4::Scoped;
+use crate::http::sigv4::AwsService;
 use crate::iam::{Form, SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn};
 use crate::service::Call;
 use crate::service::answer::answer;
@@ -36,15 +36,15 @@ impl AwsApi {
     where
         B: Body<Data = Bytes>,
     {
-        request::refuse_other_places(parts, Scoped::Sts)?;
-        let body = self.bodies_of_strangers.read(&parts.headers, body).await?;
-        let asked = request::parameters(Scoped::Sts, parts, &body.bytes)?;
+        request::check_method_and_uri(parts, AwsService::Sts)?;
+        let body = self.unauthenticated_bodies.read(&parts.headers, body).await?;
+        let parsed = request::parameters(AwsService::Sts, parts, &body.bytes)?;
         // Release the body's memory quota before any wait for a provider.
         drop(body);
-        if asked.action != WITH_WEB_IDENTITY.0 {
+        if parsed.action != WITH_WEB_IDENTITY.0 {
             return Err(Refusal::Unsigned);
         }
-        let form = Form::new(asked.parameters);
+        let form = Form::new(parsed.parameters);
         check_sts_parameters(WITH_WEB_IDENTITY.0, &form)?;
         let role = role_arn(&form)?.to_owned();
         let account = account_of(&role)?;
@@ -57,7 +57,7 @@ impl AwsApi {
             let identity = self
                 .service
                 .web_identities
-                .prove(token, account, &role, deadline)
+                .verify_token(token, account, &role, deadline)
                 .await?;
             let caller = Caller::WebIdentity(Arc::new(identity));
             let request = SessionRequest::new(WITH_WEB_IDENTITY.0, form, &caller);
@@ -71,11 +71,11 @@ impl AwsApi {
             };
             answer(&self.service.audit, Ok(call), Ok(request), begin).await
         };
-        let begun = assume.await;
-        if begun.is_err() && !self.failed_tokens.allows_another(from.ip(), Instant::now()) {
+        let session = assume.await;
+        if session.is_err() && !self.failed_tokens.allows_another(from.ip(), Instant::now()) {
             tokio::time::sleep(REJECTION_DELAY).await;
         }
-        let xml = query::answer(Scoped::Sts, &asked.action, &begun?, request_id);
+        let xml = query::response(AwsService::Sts, &parsed.action, &session?, request_id);
         Ok(Bytes::from_owner(Zeroizing::new(xml.into_bytes())))
     }
 }

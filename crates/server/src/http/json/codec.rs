@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Absent members that a message names; the number says how many there are.
-const ABSENT_SHOWN_MAX: usize = 10;
+const ABSENT_REPORTED_MAX: usize = 10;
 
 /// Times that a member may have: the years 1 to 9999, as `google.protobuf.Timestamp` has them.
 const SECONDS_MIN: f64 = -62_135_596_800.0;
@@ -27,24 +27,24 @@ pub(super) const NOT_IN_THE_MODEL: &str = "-";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WrongType(pub(super) String);
 
-fn wrong_type<T>(found: &Json<'_>, wanted: &str) -> Result<T, WrongType> {
+fn wrong_type<T>(found: &Json<'_>, expected: &str) -> Result<T, WrongType> {
     Err(WrongType(match found {
         Json::List(_) => "Start of list found where not expected".to_owned(),
         Json::Object(_) => "Start of structure or map found where not expected.".to_owned(),
-        scalar => format!("{} can not be converted to {wanted}", scalar.kind()),
+        scalar => format!("{} can not be converted to {expected}", scalar.kind()),
     }))
 }
 
 /// A request that is being read.
 #[derive(Default)]
-pub(crate) struct Reading {
+pub(crate) struct Reader {
     /// Where the reader is, as validation messages spell it: `tags.1.member.tagKey`.
     path: String,
     absent: usize,
-    shown: Vec<String>,
+    messages: Vec<String>,
 }
 
-impl Reading {
+impl Reader {
     /// Reads one member out of an object's.
     pub(super) fn member<M: Member>(
         &mut self,
@@ -59,7 +59,7 @@ impl Reading {
         let here = self.path.len();
         self.step_into(name);
         if value.is_none() && (required || M::REQUIRED) {
-            self.note_absent();
+            self.record_absent();
         }
         let member = M::read(value, self);
         self.path.truncate(here);
@@ -84,10 +84,10 @@ impl Reading {
         self.path.push_str(characters.as_str());
     }
 
-    fn note_absent(&mut self) {
+    fn record_absent(&mut self) {
         self.absent += 1;
-        if self.shown.len() < ABSENT_SHOWN_MAX {
-            self.shown.push(format!(
+        if self.messages.len() < ABSENT_REPORTED_MAX {
+            self.messages.push(format!(
                 "Value null at '{}' failed to satisfy constraint: Member must not be null",
                 self.path
             ));
@@ -101,19 +101,19 @@ impl Reading {
             format!(
                 "{} validation error{plural} detected: {}",
                 self.absent,
-                self.shown.join("; ")
+                self.messages.join("; ")
             )
         })
     }
 }
 
 /// The members of an object that is being written.
-pub(crate) struct Writing<'o> {
+pub(crate) struct ObjectWriter<'o> {
     out: &'o mut Vec<u8>,
     first: bool,
 }
 
-impl<'o> Writing<'o> {
+impl<'o> ObjectWriter<'o> {
     pub(super) fn begin(out: &'o mut Vec<u8>) -> Self {
         out.push(b'{');
         Self { out, first: true }
@@ -143,10 +143,10 @@ pub(crate) trait Shape: Message + Sized {
     const MEMBERS: &'static [(&'static str, &'static str)];
 
     /// Takes the members that it knows.
-    fn read_members(given: Members<'_>, reading: &mut Reading) -> Result<Self, WrongType>;
+    fn read_members(given: Members<'_>, reader: &mut Reader) -> Result<Self, WrongType>;
 
     /// Writes those that are present.
-    fn write_members(&self, writing: &mut Writing<'_>);
+    fn write_members(&self, writer: &mut ObjectWriter<'_>);
 }
 
 /// A member of a shape, which may be absent.
@@ -154,7 +154,7 @@ pub(crate) trait Member: Sized {
     /// Whether a request without it breaks the service model, whatever the shape.
     const REQUIRED: bool = false;
 
-    fn read(value: Option<Json<'_>>, reading: &mut Reading) -> Result<Self, WrongType>;
+    fn read(value: Option<Json<'_>>, reader: &mut Reader) -> Result<Self, WrongType>;
 
     fn is_present(&self) -> bool;
 
@@ -164,14 +164,14 @@ pub(crate) trait Member: Sized {
 
 /// A value on its own.
 pub(crate) trait Value: Sized {
-    fn from_json(value: Json<'_>, reading: &mut Reading) -> Result<Self, WrongType>;
+    fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType>;
 
     fn to_json(&self, out: &mut Vec<u8>);
 }
 
 impl<V: Value> Member for Option<V> {
-    fn read(value: Option<Json<'_>>, reading: &mut Reading) -> Result<Self, WrongType> {
-        value.map(|value| V::from_json(value, reading)).transpose()
+    fn read(value: Option<Json<'_>>, reader: &mut Reader) -> Result<Self, WrongType> {
+        value.map(|value| V::from_json(value, reader)).transpose()
     }
 
     fn is_present(&self) -> bool {
@@ -191,8 +191,8 @@ macro_rules! always_meaningful {
         $(impl Member for $type {
             const REQUIRED: bool = true;
 
-            fn read(value: Option<Json<'_>>, reading: &mut Reading) -> Result<Self, WrongType> {
-                value.map_or_else(|| Ok(Self::default()), |value| Self::from_json(value, reading))
+            fn read(value: Option<Json<'_>>, reader: &mut Reader) -> Result<Self, WrongType> {
+                value.map_or_else(|| Ok(Self::default()), |value| Self::from_json(value, reader))
             }
 
             fn is_present(&self) -> bool {
@@ -212,8 +212,8 @@ always_meaningful!(String, Vec<u8>, bool, i32);
 macro_rules! absent_when_empty {
     ($(<$parameter:ident> $type:ty),+) => {
         $(impl<$parameter: Value> Member for $type {
-            fn read(value: Option<Json<'_>>, reading: &mut Reading) -> Result<Self, WrongType> {
-                value.map_or_else(|| Ok(Self::new()), |value| Self::from_json(value, reading))
+            fn read(value: Option<Json<'_>>, reader: &mut Reader) -> Result<Self, WrongType> {
+                value.map_or_else(|| Ok(Self::new()), |value| Self::from_json(value, reader))
             }
 
             fn is_present(&self) -> bool {
@@ -230,7 +230,7 @@ macro_rules! absent_when_empty {
 absent_when_empty!(<V> Vec<V>, <V> BTreeMap<String, V>);
 
 impl Value for String {
-    fn from_json(value: Json<'_>, _: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, _: &mut Reader) -> Result<Self, WrongType> {
         match value {
             Json::Text(text) => Ok(text.into_owned()),
             other => wrong_type(&other, "a String"),
@@ -243,7 +243,7 @@ impl Value for String {
 }
 
 impl Value for Vec<u8> {
-    fn from_json(value: Json<'_>, _: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, _: &mut Reader) -> Result<Self, WrongType> {
         match value {
             Json::Text(text) => STANDARD
                 .decode(text.as_bytes())
@@ -264,7 +264,7 @@ impl Value for Vec<u8> {
 }
 
 impl Value for bool {
-    fn from_json(value: Json<'_>, _: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, _: &mut Reader) -> Result<Self, WrongType> {
         match value {
             Json::Bool(value) => Ok(value),
             other => wrong_type(&other, "a Boolean"),
@@ -277,7 +277,7 @@ impl Value for bool {
 }
 
 impl Value for i32 {
-    fn from_json(value: Json<'_>, _: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, _: &mut Reader) -> Result<Self, WrongType> {
         match value {
             Json::Integer(number) => Self::try_from(number)
                 .map_err(|_| WrongType("NUMBER_VALUE can not be converted to an Integer".to_owned())),
@@ -292,7 +292,7 @@ impl Value for i32 {
 
 impl Value for Timestamp {
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)]
-    fn from_json(value: Json<'_>, _: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, _: &mut Reader) -> Result<Self, WrongType> {
         let seconds = match value {
             Json::Integer(seconds) => seconds as f64,
             Json::Float(seconds) => seconds,
@@ -323,12 +323,12 @@ impl Value for Timestamp {
 }
 
 impl<V: Value> Value for Vec<V> {
-    fn from_json(value: Json<'_>, reading: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
         match value {
             Json::List(elements) => elements
                 .into_iter()
                 .enumerate()
-                .map(|(position, element)| reading.element(position, element))
+                .map(|(position, element)| reader.element(position, element))
                 .collect(),
             other => wrong_type(&other, "a List"),
         }
@@ -347,11 +347,11 @@ impl<V: Value> Value for Vec<V> {
 }
 
 impl<V: Value> Value for BTreeMap<String, V> {
-    fn from_json(value: Json<'_>, reading: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
         match value {
             Json::Object(entries) => entries
                 .into_iter()
-                .map(|(name, value)| Ok((Cow::into_owned(name), V::from_json(value, reading)?)))
+                .map(|(name, value)| Ok((Cow::into_owned(name), V::from_json(value, reader)?)))
                 .collect(),
             other => wrong_type(&other, "a Map"),
         }
@@ -372,17 +372,17 @@ impl<V: Value> Value for BTreeMap<String, V> {
 }
 
 impl<S: Shape> Value for S {
-    fn from_json(value: Json<'_>, reading: &mut Reading) -> Result<Self, WrongType> {
+    fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
         match value {
-            Json::Object(members) => S::read_members(members, reading),
+            Json::Object(members) => S::read_members(members, reader),
             other => wrong_type(&other, "a Structure"),
         }
     }
 
     fn to_json(&self, out: &mut Vec<u8>) {
-        let mut writing = Writing::begin(out);
-        self.write_members(&mut writing);
-        writing.end();
+        let mut writer = ObjectWriter::begin(out);
+        self.write_members(&mut writer);
+        writer.end();
     }
 }
 

@@ -1,6 +1,6 @@
 //! The shapes of the service model that this API has: which field of a message is which member, as proto/ declares it.
 
-use super::codec::{Reading, Shape, Writing, WrongType};
+use super::codec::{ObjectWriter, Reader, Shape, WrongType};
 use super::value::Members;
 use kms_proto::kms::v1;
 
@@ -20,16 +20,16 @@ macro_rules! shapes {
             const MEMBERS: &'static [(&'static str, &'static str)] = &[$((stringify!($field), $name)),*];
 
             #[allow(unused_mut, unused_variables, reason = "some shapes have no members")]
-            fn read_members(mut given: Members<'_>, reading: &mut Reading) -> Result<Self, WrongType> {
+            fn read_members(mut given: Members<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
                 Ok(Self {
-                    $($field: reading.member(&mut given, $name, shown_always!($($always)?))?,)*
+                    $($field: reader.member(&mut given, $name, shown_always!($($always)?))?,)*
                 })
             }
 
             #[allow(unused_variables, reason = "some shapes have no members")]
-            fn write_members(&self, writing: &mut Writing<'_>) {
+            fn write_members(&self, writer: &mut ObjectWriter<'_>) {
                 let Self { $($field),* } = self;
-                $(writing.member($name, $field, shown_always!($($always)?));)*
+                $(writer.member($name, $field, shown_always!($($always)?));)*
             }
         })+
 

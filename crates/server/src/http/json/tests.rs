@@ -32,7 +32,7 @@ fn pascal_case(field: &str) -> String {
 }
 
 #[test]
-fn every_field_of_every_message_is_a_member_under_the_service_models_name() {
+fn every_field_has_its_name_from_the_service_model() {
     let expected: BTreeMap<String, Vec<(String, String)>> = messages()
         .iter()
         .map(|message| {
@@ -115,7 +115,7 @@ fn unknown_members_are_ignored_and_null_is_absent() {
 }
 
 #[test]
-fn an_absent_required_member_is_a_validation_error_at_its_path() {
+fn missing_required_member_is_reported_with_its_path() {
     assert_eq!(
         refusal::<v1::DescribeKeyRequest>("{}"),
         ReadError::Validation(
@@ -153,7 +153,7 @@ fn many_absent_members_do_not_make_a_long_message() {
 }
 
 #[test]
-fn another_type_is_a_serialization_error_that_shows_nothing_of_the_value() {
+fn wrong_type_is_rejected_without_echoing_the_value() {
     for (body, text) in [
         (r#"{"KeyId":1}"#, "NUMBER_VALUE can not be converted to a String"),
         (r#"{"KeyId":true}"#, "TRUE_VALUE can not be converted to a String"),
@@ -219,7 +219,7 @@ fn another_type_is_a_serialization_error_that_shows_nothing_of_the_value() {
 }
 
 #[test]
-fn a_body_that_is_no_json_object_is_a_serialization_error_without_its_text() {
+fn invalid_json_is_rejected_without_echoing_the_body() {
     let not_json = serialization("The request body is not valid JSON.");
     for body in [
         "",
@@ -254,7 +254,7 @@ fn a_body_that_is_no_json_object_is_a_serialization_error_without_its_text() {
 }
 
 #[test]
-fn a_member_twice_is_refused_wherever_it_is() {
+fn duplicate_members_are_rejected_at_any_depth() {
     let twice = serialization("The request body has a duplicate member.");
     for body in [
         r#"{"KeyId":"a","KeyId":"a"}"#,
@@ -267,7 +267,7 @@ fn a_member_twice_is_refused_wherever_it_is() {
 }
 
 #[test]
-fn nesting_is_bounded_also_in_what_is_ignored() {
+fn nesting_is_limited_in_ignored_members_too() {
     let nested = |levels: usize| {
         format!(
             r#"{{"KeyId":"k","Unknown":{}{}}}"#,
@@ -286,7 +286,7 @@ fn nesting_is_bounded_also_in_what_is_ignored() {
 }
 
 #[test]
-fn times_are_seconds_since_1970_read_and_written_to_the_millisecond() {
+fn timestamps_are_epoch_seconds_with_milliseconds() {
     let read_time = |text: &str| {
         let body = format!(r#"{{"KeyId":"k","ImportToken":"","EncryptedKeyMaterial":"","ValidTo":{text}}}"#);
         read::<v1::ImportKeyMaterialRequest>(body.as_bytes()).map(|request| request.valid_to.unwrap())
@@ -322,7 +322,7 @@ fn times_are_seconds_since_1970_read_and_written_to_the_millisecond() {
 }
 
 #[test]
-fn an_answer_leaves_absent_members_out_and_shows_what_is_always_meaningful() {
+fn response_omits_absent_members_but_not_default_values() {
     let answer = v1::DescribeKeyResponse {
         key_metadata: Some(v1::KeyMetadata {
             aws_account_id: "111122223333".to_owned(),
@@ -341,7 +341,7 @@ fn an_answer_leaves_absent_members_out_and_shows_what_is_always_meaningful() {
 }
 
 #[test]
-fn lists_of_a_page_are_shown_even_when_they_are_empty() {
+fn empty_lists_of_a_page_are_written() {
     let text = |written: Zeroizing<Vec<u8>>| String::from_utf8(written.to_vec()).unwrap();
     assert_eq!(
         text(write(&v1::ListKeysResponse::default())),
@@ -362,7 +362,7 @@ fn lists_of_a_page_are_shown_even_when_they_are_empty() {
 }
 
 #[test]
-fn text_and_blobs_are_written_so_that_any_reader_gets_them_back() {
+fn strings_and_blobs_round_trip_through_a_json_parser() {
     for bytes in [&b""[..], b"a", b"ab", b"abc", &[0, 255, 62, 63]] {
         let answer = v1::GenerateRandomResponse {
             plaintext: bytes.to_vec(),
@@ -382,8 +382,8 @@ fn text_and_blobs_are_written_so_that_any_reader_gets_them_back() {
     };
     let json: serde_json::Value = serde_json::from_slice(&write(&answer)).unwrap();
     assert_eq!(json["NextMarker"], odd);
-    let told: serde_json::Value = serde_json::from_slice(&error("ValidationException", Some(odd))).unwrap();
-    assert_eq!(told["message"], odd);
+    let parsed: serde_json::Value = serde_json::from_slice(&error("ValidationException", Some(odd))).unwrap();
+    assert_eq!(parsed["message"], odd);
     assert_eq!(
         error("InvalidCiphertextException", None),
         b"{\"__type\":\"InvalidCiphertextException\"}"
@@ -396,7 +396,7 @@ fn a_shape_without_members_has_an_empty_body() {
 }
 
 #[test]
-fn an_answer_with_a_plaintext_is_written_without_growing() {
+fn response_with_plaintext_fits_the_reserved_capacity() {
     let long = |bytes| "x".repeat(bytes);
     for bytes in [0, 1, 32, 1_024, 4_096] {
         let data_key = v1::GenerateDataKeyResponse {
@@ -406,7 +406,7 @@ fn an_answer_with_a_plaintext_is_written_without_growing() {
             key_material_id: long(64),
             ..Default::default()
         };
-        assert!(write(&data_key).len() <= usual_bytes(&data_key), "{bytes}");
+        assert!(write(&data_key).len() <= capacity_for(&data_key), "{bytes}");
         let pair = v1::GenerateDataKeyPairResponse {
             private_key_plaintext: vec![0x5a; bytes],
             private_key_ciphertext_blob: vec![0xa5; bytes],
@@ -416,11 +416,11 @@ fn an_answer_with_a_plaintext_is_written_without_growing() {
             ciphertext_for_recipient: Some(vec![0; bytes]),
             key_material_id: long(64),
         };
-        assert!(write(&pair).len() <= usual_bytes(&pair), "{bytes}");
+        assert!(write(&pair).len() <= capacity_for(&pair), "{bytes}");
         let opened = v1::DecryptResponse {
             plaintext: vec![0x5a; bytes],
             ..Default::default()
         };
-        assert!(write(&opened).len() <= usual_bytes(&opened), "{bytes}");
+        assert!(write(&opened).len() <= capacity_for(&opened), "{bytes}");
     }
 }

@@ -49,7 +49,7 @@ pub(crate) struct Malformed(pub(crate) &'static str);
 pub(crate) fn parse(body: &[u8]) -> Result<Members<'_>, Malformed> {
     let problem = Cell::new("The request body is not valid JSON.");
     let mut input = serde_json::Deserializer::from_slice(body);
-    let within = Within {
+    let within = DepthLimited {
         levels: DEPTH_MAX,
         problem: &problem,
     };
@@ -66,12 +66,12 @@ pub(crate) fn parse(body: &[u8]) -> Result<Members<'_>, Malformed> {
 
 /// Reads one value that may have so many levels below it.
 #[derive(Clone, Copy)]
-struct Within<'p> {
+struct DepthLimited<'p> {
     levels: u32,
     problem: &'p Cell<&'static str>,
 }
 
-impl Within<'_> {
+impl DepthLimited<'_> {
     fn one_level_down<E: Error>(self) -> Result<Self, E> {
         match self.levels.checked_sub(1) {
             Some(levels) => Ok(Self { levels, ..self }),
@@ -85,7 +85,7 @@ impl Within<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Within<'_> {
+impl<'de> DeserializeSeed<'de> for DepthLimited<'_> {
     type Value = Json<'de>;
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Json<'de>, D::Error> {
@@ -93,7 +93,7 @@ impl<'de> DeserializeSeed<'de> for Within<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Within<'_> {
+impl<'de> Visitor<'de> for DepthLimited<'_> {
     type Value = Json<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

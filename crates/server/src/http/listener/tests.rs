@@ -1,6 +1,6 @@
 //! What a connection may do, and for how long.
 
-use super::super::connection::Answer;
+use super::super::connection::HandledRequest;
 use super::*;
 use crate::config::Mode;
 use crate::testing::{Authority, listener_files};
@@ -26,16 +26,16 @@ struct Echo {
     may_answer: Option<Arc<Notify>>,
 }
 
-impl Answers for Echo {
-    async fn answer(&self, request: Request<Incoming>, _: SocketAddr) -> Answer {
+impl RequestHandler for Echo {
+    async fn handle(&self, request: Request<Incoming>, _: SocketAddr) -> HandledRequest {
         let body = request.into_body().collect().await.unwrap().to_bytes();
         self.arrived.notify_one();
         if let Some(may_answer) = &self.may_answer {
             may_answer.notified().await;
         }
-        Answer {
+        HandledRequest {
             response: Response::new(Full::new(body)),
-            to_known: true,
+            is_authenticated: true,
         }
     }
 }
@@ -75,7 +75,7 @@ fn quick() -> Limits {
 }
 
 /// Reads until the answer is whole; its text.
-async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> String {
+async fn read_response(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let mut read = Vec::new();
     while !read.ends_with(b"\r\n\r\nhi") {
         let mut chunk = [0; 1_024];
@@ -93,15 +93,15 @@ async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> String {
 
 async fn post(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     stream.write_all(POST).await.unwrap();
-    let text = answer(stream).await;
+    let text = read_response(stream).await;
     assert!(text.starts_with("HTTP/1.1 200 OK\r\n"), "{text}");
 }
 
 /// Whether the other side ends the connection soon, whatever it says before.
 async fn is_ended(stream: &mut (impl AsyncRead + Unpin)) -> bool {
-    let mut said = Vec::new();
+    let mut received = Vec::new();
     // A reset is an end, too.
-    timeout(SOON, stream.read_to_end(&mut said)).await.is_ok()
+    timeout(SOON, stream.read_to_end(&mut received)).await.is_ok()
 }
 
 #[tokio::test]
@@ -126,7 +126,7 @@ async fn http_1_and_2_are_served_at_one_address() {
 }
 
 #[tokio::test]
-async fn whoever_sends_no_whole_headers_in_time_is_cut_off() {
+async fn connection_is_closed_when_headers_arrive_too_slowly() {
     let serving = serve(&quick(), None, None).await;
     for begun in [
         &b""[..],
@@ -141,7 +141,7 @@ async fn whoever_sends_no_whole_headers_in_time_is_cut_off() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_silent_after_an_answer_is_ended() {
+async fn idle_connection_is_closed_after_a_response() {
     let serving = serve(&quick(), None, None).await;
     let mut stream = TcpStream::connect(serving.address).await.unwrap();
     post(&mut stream).await;
@@ -158,23 +158,26 @@ async fn headers_beyond_the_limit_are_refused() {
     );
     // The other side may end it before all is written.
     let _ = stream.write_all(head.as_bytes()).await;
-    let mut said = Vec::new();
-    let _ = timeout(SOON, stream.read_to_end(&mut said)).await.unwrap();
-    let said = String::from_utf8_lossy(&said);
-    assert!(said.is_empty() || said.starts_with("HTTP/1.1 431"), "{said}");
+    let mut received = Vec::new();
+    let _ = timeout(SOON, stream.read_to_end(&mut received)).await.unwrap();
+    let received = String::from_utf8_lossy(&received);
+    assert!(
+        received.is_empty() || received.starts_with("HTTP/1.1 431"),
+        "{received}"
+    );
     let mut other = TcpStream::connect(serving.address).await.unwrap();
     post(&mut other).await;
 }
 
 #[tokio::test]
-async fn newcomers_beyond_the_limit_make_the_oldest_go_and_not_those_who_are_known() {
+async fn connection_limit_evicts_only_unauthenticated_clients() {
     let limits = Limits {
         connections_max: 8,
         ..Limits::default()
     };
     let serving = serve(&limits, None, None).await;
-    let mut known = TcpStream::connect(serving.address).await.unwrap();
-    post(&mut known).await;
+    let mut authenticated = TcpStream::connect(serving.address).await.unwrap();
+    post(&mut authenticated).await;
     // As many as there are places for newcomers.
     let mut oldest = TcpStream::connect(serving.address).await.unwrap();
     let mut old = TcpStream::connect(serving.address).await.unwrap();
@@ -182,13 +185,13 @@ async fn newcomers_beyond_the_limit_make_the_oldest_go_and_not_those_who_are_kno
     assert!(is_ended(&mut oldest).await);
     let mut last = TcpStream::connect(serving.address).await.unwrap();
     assert!(is_ended(&mut old).await);
-    for served in [&mut newest, &mut last, &mut known] {
+    for served in [&mut newest, &mut last, &mut authenticated] {
         post(served).await;
     }
 }
 
 #[tokio::test]
-async fn a_request_under_way_is_answered_although_the_listener_stops() {
+async fn request_in_flight_completes_during_shutdown() {
     let may_answer = Arc::new(Notify::new());
     let serving = serve(&Limits::default(), None, Some(Arc::clone(&may_answer))).await;
     let mut busy = TcpStream::connect(serving.address).await.unwrap();
@@ -197,27 +200,27 @@ async fn a_request_under_way_is_answered_although_the_listener_stops() {
     timeout(SOON, serving.arrived.notified()).await.unwrap();
     serving.stop.cancel();
     may_answer.notify_one();
-    answer(&mut busy).await;
+    read_response(&mut busy).await;
     timeout(SOON, serving.ended).await.unwrap().unwrap();
     assert!(TcpStream::connect(serving.address).await.is_err());
 }
 
 #[tokio::test]
-async fn a_silent_connection_is_told_of_the_end_by_one_more_answer_when_the_listener_stops() {
+async fn idle_connection_gets_connection_close_during_shutdown() {
     let serving = serve(&Limits::default(), None, None).await;
     let mut silent = TcpStream::connect(serving.address).await.unwrap();
     post(&mut silent).await;
     serving.stop.cancel();
     while TcpStream::connect(serving.address).await.is_ok() {}
     silent.write_all(POST).await.unwrap();
-    let text = answer(&mut silent).await;
+    let text = read_response(&mut silent).await;
     assert!(text.contains("connection: close\r\n"), "{text}");
     assert!(is_ended(&mut silent).await);
     timeout(SOON, serving.ended).await.unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn over_tls_no_certificate_is_asked_of_a_client_and_plain_bytes_are_refused() {
+async fn tls_needs_no_client_certificate_and_rejects_plain_http() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let issued = authority.issue("localhost", &[]);
@@ -251,7 +254,11 @@ async fn over_tls_no_certificate_is_asked_of_a_client_and_plain_bytes_are_refuse
     }
     let mut plain = TcpStream::connect(serving.address).await.unwrap();
     plain.write_all(POST).await.unwrap();
-    let mut said = Vec::new();
-    let _ = timeout(SOON, plain.read_to_end(&mut said)).await.unwrap();
-    assert!(!said.starts_with(b"HTTP"), "{}", String::from_utf8_lossy(&said));
+    let mut received = Vec::new();
+    let _ = timeout(SOON, plain.read_to_end(&mut received)).await.unwrap();
+    assert!(
+        !received.starts_with(b"HTTP"),
+        "{}",
+        String::from_utf8_lossy(&received)
+    );
 }

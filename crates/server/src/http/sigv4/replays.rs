@@ -8,7 +8,7 @@
 //! and sent to another within five minutes is found only by its request id, which not every SDK signs. After a restart
 //! nothing is remembered.
 
-use super::claim::{Claim, SKEW_MAX_MS};
+use super::auth_headers::{AuthHeaders, SKEW_MAX_MS};
 use crate::http::refusal::Refusal;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use sha2::{Digest, Sha256};
@@ -27,37 +27,37 @@ const ENTRIES_MAX: usize = 500_000;
 const SWEEP_EVERY_MS: u64 = 1_000;
 
 /// A half of a SHA-256 hash: of a signature or of a request id. Nobody gains by finding two of their own that are alike.
-type Short = [u8; 16];
+type ShortHash = [u8; 16];
 
 /// What is remembered of one node's calls.
-pub(crate) struct Replays {
+pub(crate) struct ReplayGuard {
     memory: Mutex<Memory>,
     entries_max: usize,
 }
 
 #[derive(Default)]
 struct Memory {
-    accounts: BTreeMap<AccountId, OfAccount>,
+    accounts: BTreeMap<AccountId, AccountSignatures>,
     entries: usize,
     swept: Timestamp,
 }
 
 #[derive(Default)]
-struct OfAccount {
+struct AccountSignatures {
     /// By date and signature: when it came first, and with which request id.
-    seen: BTreeMap<(u64, Short), (Timestamp, Option<Short>)>,
+    seen: BTreeMap<(u64, ShortHash), (Timestamp, Option<ShortHash>)>,
     /// Signatures up to this date may have been forgotten before they expired.
     forgotten_to_ms: Option<u64>,
 }
 
-impl Default for Replays {
+impl Default for ReplayGuard {
     fn default() -> Self {
-        Self::with_room_for(ENTRIES_MAX)
+        Self::with_capacity(ENTRIES_MAX)
     }
 }
 
-impl Replays {
-    fn with_room_for(entries_max: usize) -> Self {
+impl ReplayGuard {
+    fn with_capacity(entries_max: usize) -> Self {
         Self {
             memory: Mutex::default(),
             entries_max,
@@ -70,7 +70,7 @@ impl Replays {
     /// When the signature was that of another call.
     pub(crate) fn admit(
         &self,
-        claim: &Claim,
+        auth: &AuthHeaders,
         account: AccountId,
         request_id: Option<&str>,
         now: Timestamp,
@@ -81,7 +81,7 @@ impl Replays {
             .accounts
             .entry(account)
             .or_default()
-            .admit(claim, request_id, now)?;
+            .admit(auth, request_id, now)?;
         if is_new {
             memory.entries += 1;
             memory.keep_within(self.entries_max);
@@ -118,17 +118,22 @@ impl Memory {
     }
 }
 
-impl OfAccount {
+impl AccountSignatures {
     /// Whether the signature is one that was not seen before.
-    fn admit(&mut self, claim: &Claim, request_id: Option<&str>, now: Timestamp) -> Result<bool, Refusal> {
-        let signed_at_ms = claim.signed_at_ms();
-        let entry = (signed_at_ms, short(&claim.signature));
+    fn admit(
+        &mut self,
+        auth: &AuthHeaders,
+        request_id: Option<&str>,
+        now: Timestamp,
+    ) -> Result<bool, Refusal> {
+        let signed_at_ms = auth.signed_at_ms();
+        let entry = (signed_at_ms, short(&auth.signature));
         let request_id = request_id.map(short);
         match self.seen.get(&entry) {
             Some((_, first)) if first.is_some() && *first == request_id => Ok(false),
             Some((arrived, _)) if now.0 <= arrived.0.saturating_add(SAME_CALL_MS_MAX) => Ok(false),
-            Some(_) => Err(refused("The signature was used before by another request.")),
-            None if self.forgotten_to_ms.is_some_and(|to| signed_at_ms <= to) => Err(refused(
+            Some(_) => Err(mismatch("The signature was used before by another request.")),
+            None if self.forgotten_to_ms.is_some_and(|to| signed_at_ms <= to) => Err(mismatch(
                 "Signature expired: too many changes have been signed since then.",
             )),
             None => {
@@ -161,11 +166,11 @@ fn is_expired(signed_at_ms: u64, now: Timestamp) -> bool {
     signed_at_ms.saturating_add(SKEW_MAX_MS) < now.0
 }
 
-fn refused(text: &str) -> Refusal {
+fn mismatch(text: &str) -> Refusal {
     Refusal::Mismatch(text.to_owned())
 }
 
-fn short(text: &str) -> Short {
+fn short(text: &str) -> ShortHash {
     let hash: [u8; 32] = Sha256::digest(text).into();
     let (half, _) = hash.split_at(16);
     half.try_into().unwrap_or_default()
@@ -174,16 +179,16 @@ fn short(text: &str) -> Short {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::sigv4::Scoped;
+    use crate::http::sigv4::AwsService;
     use chrono::DateTime;
 
     const NOON: u64 = 1_700_000_000_000;
 
-    fn signed(at_ms: u64, signature: &str) -> Claim {
-        Claim {
+    fn signed(at_ms: u64, signature: &str) -> AuthHeaders {
+        AuthHeaders {
             session_token: None,
             access_key: "AKIAAAAAAAAAAAAAAAAA".parse().unwrap(),
-            service: Scoped::Kms,
+            service: AwsService::Kms,
             signed_at: DateTime::from_timestamp_millis(at_ms.cast_signed()).unwrap(),
             signed_headers: "host;x-amz-date;x-amz-target".to_owned(),
             signature: signature.to_owned(),
@@ -193,17 +198,17 @@ mod tests {
     const OWN: &str = "111122223333";
     const OTHER: &str = "444455556666";
 
-    fn admits_of(replays: &Replays, account: &str, claim: &Claim, now_ms: u64) -> bool {
+    fn admits_of(replays: &ReplayGuard, account: &str, auth: &AuthHeaders, now_ms: u64) -> bool {
         let account = account.parse().unwrap();
-        replays.admit(claim, account, None, Timestamp(now_ms)).is_ok()
+        replays.admit(auth, account, None, Timestamp(now_ms)).is_ok()
     }
 
-    fn admits(replays: &Replays, claim: &Claim, id: Option<&str>, now_ms: u64) -> bool {
+    fn admits(replays: &ReplayGuard, auth: &AuthHeaders, id: Option<&str>, now_ms: u64) -> bool {
         let account = OWN.parse().unwrap();
-        replays.admit(claim, account, id, Timestamp(now_ms)).is_ok()
+        replays.admit(auth, account, id, Timestamp(now_ms)).is_ok()
     }
 
-    fn entries(replays: &Replays) -> usize {
+    fn entries(replays: &ReplayGuard) -> usize {
         let memory = replays.memory.lock().unwrap();
         let counted = memory.accounts.values().map(|account| account.seen.len()).sum();
         assert_eq!(memory.entries, counted);
@@ -211,32 +216,32 @@ mod tests {
     }
 
     #[test]
-    fn the_same_signature_with_the_same_request_id_is_a_retry_as_long_as_it_is_valid() {
-        let (replays, claim) = (Replays::default(), signed(NOON, "a"));
+    fn same_signature_and_request_id_is_accepted_as_a_retry() {
+        let (replays, auth) = (ReplayGuard::default(), signed(NOON, "a"));
         for later in [0, 1_000, 2_001, SKEW_MAX_MS] {
-            assert!(admits(&replays, &claim, Some("id"), NOON + later), "{later}");
+            assert!(admits(&replays, &auth, Some("id"), NOON + later), "{later}");
         }
     }
 
     #[test]
-    fn another_request_id_or_none_is_another_call_and_may_come_for_two_seconds_only() {
+    fn signature_reuse_by_another_call_is_rejected_after_two_seconds() {
         for (first, second) in [
             (Some("id"), Some("other")),
             (Some("id"), None),
             (None, Some("id")),
             (None, None),
         ] {
-            let (replays, claim) = (Replays::default(), signed(NOON, "a"));
-            assert!(admits(&replays, &claim, first, NOON));
-            assert!(admits(&replays, &claim, second, NOON + SAME_CALL_MS_MAX));
-            assert!(!admits(&replays, &claim, second, NOON + SAME_CALL_MS_MAX + 1));
-            assert!(!admits(&replays, &claim, second, NOON + SKEW_MAX_MS));
+            let (replays, auth) = (ReplayGuard::default(), signed(NOON, "a"));
+            assert!(admits(&replays, &auth, first, NOON));
+            assert!(admits(&replays, &auth, second, NOON + SAME_CALL_MS_MAX));
+            assert!(!admits(&replays, &auth, second, NOON + SAME_CALL_MS_MAX + 1));
+            assert!(!admits(&replays, &auth, second, NOON + SKEW_MAX_MS));
         }
     }
 
     #[test]
-    fn a_client_whose_clock_is_late_may_make_the_same_call_again_at_once() {
-        let (replays, late) = (Replays::default(), signed(NOON - 60_000, "a"));
+    fn client_with_a_slow_clock_can_repeat_a_call_immediately() {
+        let (replays, late) = (ReplayGuard::default(), signed(NOON - 60_000, "a"));
         assert!(admits(&replays, &late, Some("first"), NOON));
         assert!(admits(&replays, &late, Some("second"), NOON + SAME_CALL_MS_MAX));
         assert!(!admits(
@@ -248,21 +253,21 @@ mod tests {
     }
 
     #[test]
-    fn a_date_ahead_of_the_clock_gives_a_signature_no_second_use_after_its_time() {
-        let (replays, claim) = (Replays::default(), signed(NOON + SKEW_MAX_MS, "a"));
-        assert!(admits(&replays, &claim, None, NOON));
+    fn future_dated_signature_cannot_be_replayed() {
+        let (replays, auth) = (ReplayGuard::default(), signed(NOON + SKEW_MAX_MS, "a"));
+        assert!(admits(&replays, &auth, None, NOON));
         assert!(!admits(
             &replays,
-            &claim,
+            &auth,
             None,
             NOON + SKEW_MAX_MS + SAME_CALL_MS_MAX + 1
         ));
-        assert!(!admits(&replays, &claim, None, NOON + 2 * SKEW_MAX_MS));
+        assert!(!admits(&replays, &auth, None, NOON + 2 * SKEW_MAX_MS));
     }
 
     #[test]
-    fn what_has_expired_is_forgotten() {
-        let replays = Replays::default();
+    fn expired_signatures_are_removed() {
+        let replays = ReplayGuard::default();
         assert!(admits(&replays, &signed(NOON, "a"), None, NOON));
         let later = NOON + SKEW_MAX_MS + 1;
         assert!(admits(&replays, &signed(later, "b"), None, later));
@@ -270,8 +275,8 @@ mod tests {
     }
 
     #[test]
-    fn when_memory_is_full_the_oldest_is_forgotten_and_nothing_as_old_is_accepted_any_more() {
-        let replays = Replays::with_room_for(2);
+    fn eviction_rejects_signatures_as_old_as_the_evicted_one() {
+        let replays = ReplayGuard::with_capacity(2);
         for (at, name) in [(1_000, "a"), (2_000, "b"), (3_000, "c")] {
             assert!(admits(&replays, &signed(NOON + at, name), None, NOON + 5_000));
         }
@@ -289,8 +294,8 @@ mod tests {
     }
 
     #[test]
-    fn an_account_that_fills_the_memory_pays_for_it_alone() {
-        let replays = Replays::with_room_for(3);
+    fn eviction_affects_only_the_account_with_most_entries() {
+        let replays = ReplayGuard::with_capacity(3);
         assert!(admits_of(&replays, OTHER, &signed(NOON, "theirs"), NOON));
         let ahead = NOON + SKEW_MAX_MS;
         for name in ["a", "b", "c", "d"] {
@@ -309,8 +314,8 @@ mod tests {
     }
 
     #[test]
-    fn an_account_that_is_silent_takes_no_memory() {
-        let replays = Replays::with_room_for(1);
+    fn inactive_account_uses_no_memory() {
+        let replays = ReplayGuard::with_capacity(1);
         for (account, name) in [(OWN, "a"), (OWN, "b"), (OTHER, "c")] {
             assert!(admits_of(
                 &replays,

@@ -9,7 +9,7 @@ mod signatures;
 use super::verify::{Expected, verify_as};
 use super::*;
 use crate::errors::OperationError;
-use crate::http::api::claim_of;
+use crate::http::api::parse_request_head;
 use crate::http::refusal::Refusal;
 use crate::http::request::protocol;
 use aws_lc_rs::hmac;
@@ -37,8 +37,8 @@ fn access_key() -> AccessKeyId {
     ACCESS_KEY.parse().unwrap()
 }
 
-fn derived_for(revision: u64, date: NaiveDate, service: Scoped) -> DerivedFor {
-    DerivedFor {
+fn key_scope(revision: u64, date: NaiveDate, service: AwsService) -> KeyScope {
+    KeyScope {
         access_key: access_key(),
         revision,
         date,
@@ -46,7 +46,7 @@ fn derived_for(revision: u64, date: NaiveDate, service: Scoped) -> DerivedFor {
     }
 }
 
-fn opened() -> Result<SecretBytes, OperationError> {
+fn test_secret() -> Result<SecretBytes, OperationError> {
     Ok(SecretBytes::copy_of(SECRET.as_bytes()))
 }
 
@@ -162,14 +162,14 @@ impl Signing {
         )
     }
 
-    fn sign(&self) -> Arrived {
+    fn sign(&self) -> ReceivedRequest {
         let mut request = Request::builder().method(self.method).uri(self.uri);
         for (name, value) in &self.headers {
             request = request.header(*name, value);
         }
         request = request.header("authorization", self.authorization());
         let (parts, ()) = request.body(()).unwrap().into_parts();
-        Arrived {
+        ReceivedRequest {
             parts,
             body: Bytes::from_static(self.body.as_bytes()),
         }
@@ -177,12 +177,12 @@ impl Signing {
 }
 
 /// A request as it arrives.
-struct Arrived {
+struct ReceivedRequest {
     parts: Parts,
     body: Bytes,
 }
 
-impl Arrived {
+impl ReceivedRequest {
     fn set(&mut self, name: &'static str, value: &str) {
         self.parts.headers.insert(
             HeaderName::from_static(name),
@@ -203,13 +203,13 @@ impl Arrived {
 
     async fn verified_at(mut self, now: Timestamp) -> Result<(), Refusal> {
         let protocol = protocol(&self.parts.headers, self.parts.uri.query());
-        let claim = claim_of(&mut self.parts, protocol, &region(), now)?;
-        if claim.access_key != access_key() {
+        let auth = parse_request_head(&mut self.parts, protocol, &region(), now)?;
+        if auth.access_key != access_key() {
             return Err(Refusal::UnknownClient);
         }
-        let wanted = derived_for(1, claim.signed_at.date_naive(), claim.service);
-        let key = SigningKeys::new(region()).get_or_derive(wanted, opened)?;
-        verify(self.parts, self.body, &claim, &region(), key, now)
+        let scope = key_scope(1, auth.signed_at.date_naive(), auth.service);
+        let key = SigningKeys::new(region()).get_or_derive(scope, test_secret)?;
+        verify(self.parts, self.body, &auth, &region(), key, now)
             .await
             .map(|_| ())
     }
@@ -220,12 +220,12 @@ impl Arrived {
 }
 
 /// What the refusal is, in short, with its text.
-fn told(result: Result<(), Refusal>) -> String {
+fn summary(result: Result<(), Refusal>) -> String {
     match result {
         Ok(()) => "accepted".to_owned(),
         Err(refusal) => {
-            let told = refusal.in_json();
-            format!("{}: {}", told.code, told.message.unwrap_or_default())
+            let error = refusal.in_json();
+            format!("{}: {}", error.code, error.message.unwrap_or_default())
         }
     }
 }

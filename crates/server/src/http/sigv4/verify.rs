@@ -1,7 +1,7 @@
 //! Whether the signature is that of this request under this key.
 
-use super::claim::{Claim, at_ms};
-use super::{Scoped, usual};
+use super::auth_headers::{AuthHeaders, at_ms};
+use super::{AwsService, fast_path};
 use crate::errors::OperationError;
 use crate::http::refusal::Refusal;
 use bytes::Bytes;
@@ -38,22 +38,22 @@ pub(crate) struct Signed {
     pub(crate) body: Bytes,
 }
 
-/// Verifies the signature that `claim` was read from, in constant time.
+/// Verifies the signature that `parse_auth_headers` was read from, in constant time.
 ///
 /// # Errors
 /// When it does not hold, does not cover what it must, or the body's declared hash is another.
 pub(crate) async fn verify(
     parts: Parts,
     body: Bytes,
-    claim: &Claim,
+    auth: &AuthHeaders,
     region: &RegionName,
     key: KSigningKey,
     now: Timestamp,
 ) -> Result<Signed, Refusal> {
-    let body_sha256 = usual::sha256_hex(&body);
-    refuse_another_payload(&parts.headers, &body_sha256)?;
-    let expected = Expected::of(claim.service, region, now);
-    if usual::is_right(&parts, &body_sha256, claim, &expected, &key) {
+    let body_sha256 = fast_path::sha256_hex(&body);
+    check_payload_hash(&parts.headers, &body_sha256)?;
+    let expected = Expected::of(auth.service, region, now);
+    if fast_path::signature_matches(&parts, &body_sha256, auth, &expected, &key) {
         return Ok(Signed { parts, body });
     }
     verify_as(parts, body, &expected, key).await
@@ -69,13 +69,13 @@ pub(super) struct Expected<'a> {
 
 impl<'a> Expected<'a> {
     /// Of a request to one of this region's services.
-    pub(super) fn of(service: Scoped, region: &'a RegionName, now: Timestamp) -> Self {
+    pub(super) fn of(service: AwsService, region: &'a RegionName, now: Timestamp) -> Self {
         Self {
             region: region.as_str(),
             service: service.as_str(),
             required: match service {
-                Scoped::Kms | Scoped::CloudTrail => &SIGNED_FOR_KMS,
-                Scoped::Sts | Scoped::Iam => &SIGNED_FOR_QUERY,
+                AwsService::Kms | AwsService::CloudTrail => &SIGNED_FOR_KMS,
+                AwsService::Sts | AwsService::Iam => &SIGNED_FOR_QUERY,
             },
             now,
         }
@@ -141,7 +141,7 @@ fn refusal(error: &BoxError) -> Refusal {
 
 /// The hash of a body that a caller declares is the hash of this body. `UNSIGNED-PAYLOAD` and the streaming forms are S3's:
 /// here they would leave the parameters of the call unsigned.
-fn refuse_another_payload(headers: &HeaderMap, body_sha256: &str) -> Result<(), Refusal> {
+fn check_payload_hash(headers: &HeaderMap, body_sha256: &str) -> Result<(), Refusal> {
     match headers.get(CONTENT_SHA256) {
         None => Ok(()),
         Some(declared) if declared.as_bytes() == body_sha256.as_bytes() => Ok(()),

@@ -37,7 +37,7 @@ async fn verifies(signed: &str, required: &VecSignedHeaderRequirements) -> Resul
 }
 
 #[tokio::test]
-async fn every_signed_request_that_aws_published_verifies_and_no_altered_one_does() {
+async fn aws_test_vectors_verify_only_when_unaltered() {
     let vectors: Vec<(&str, &str)> = VECTORS
         .split("=== ")
         .skip(1)

@@ -3,25 +3,27 @@
 use super::*;
 
 /// Whether a request is recognized without the library, and whether the library takes it.
-async fn both_judge(signing: &Signing, alter: fn(&mut Arrived)) -> (bool, bool) {
+async fn verify_both_ways(signing: &Signing, alter: fn(&mut ReceivedRequest)) -> (bool, bool) {
     let mut request = signing.sign();
     alter(&mut request);
     let protocol = protocol(&request.parts.headers, request.parts.uri.query());
-    let Ok(claim) = claim_of(&mut request.parts, protocol, &region(), VECTORS_AT) else {
+    let Ok(auth) = parse_request_head(&mut request.parts, protocol, &region(), VECTORS_AT) else {
         return (false, false);
     };
-    let wanted = derived_for(1, claim.signed_at.date_naive(), claim.service);
-    let key = SigningKeys::new(region()).get_or_derive(wanted, opened).unwrap();
-    let body_sha256 = usual::sha256_hex(&request.body);
+    let scope = key_scope(1, auth.signed_at.date_naive(), auth.service);
+    let key = SigningKeys::new(region())
+        .get_or_derive(scope, test_secret)
+        .unwrap();
+    let body_sha256 = fast_path::sha256_hex(&request.body);
     let region = region();
-    let expected = Expected::of(claim.service, &region, VECTORS_AT);
-    let usual = usual::is_right(&request.parts, &body_sha256, &claim, &expected, &key);
+    let expected = Expected::of(auth.service, &region, VECTORS_AT);
+    let usual = fast_path::signature_matches(&request.parts, &body_sha256, &auth, &expected, &key);
     let library = verify_as(request.parts, request.body, &expected, key).await;
     (usual, library.is_ok())
 }
 
 #[tokio::test]
-async fn what_is_recognized_without_the_library_is_what_it_would_take() {
+async fn fast_path_accepts_only_what_the_library_accepts() {
     let with_header = |name, value: &str| {
         describe_key().with(|s| {
             s.set(name, value);
@@ -38,7 +40,7 @@ async fn what_is_recognized_without_the_library_is_what_it_would_take() {
     ];
     for signing in &usual {
         assert_eq!(
-            both_judge(signing, |_| {}).await,
+            verify_both_ways(signing, |_| {}).await,
             (true, true),
             "{:?}",
             signing.signed
@@ -56,7 +58,7 @@ async fn what_is_recognized_without_the_library_is_what_it_would_take() {
         describe_key().with(|s| s.signed.clear()),
         get_caller_identity().with(|s| s.signed.retain(|name| *name != "content-type")),
     ];
-    let alterations: [fn(&mut Arrived); 8] = [
+    let alterations: [fn(&mut ReceivedRequest); 8] = [
         |_| {},
         |r| r.body = Bytes::from_static(b"{}"),
         |r| r.set("x-amz-target", "TrentService.ScheduleKeyDeletion"),
@@ -68,7 +70,7 @@ async fn what_is_recognized_without_the_library_is_what_it_would_take() {
     ];
     for signing in usual.iter().chain(&unusual) {
         for (number, alter) in alterations.iter().enumerate() {
-            let (usual, library) = both_judge(signing, *alter).await;
+            let (usual, library) = verify_both_ways(signing, *alter).await;
             assert!(!usual || library, "alteration {number} of {:?}", signing.signed);
         }
     }

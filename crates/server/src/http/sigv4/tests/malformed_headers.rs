@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_malformed_authorization_is_incomplete_and_says_where() {
+async fn malformed_authorization_header_is_rejected_with_the_cause() {
     let right = describe_key().authorization();
     let parameters = right.strip_prefix("AWS4-HMAC-SHA256 ").unwrap();
     let cut = |name: &str| {
@@ -59,7 +59,7 @@ async fn a_malformed_authorization_is_incomplete_and_says_where() {
         let mut request = describe_key().sign();
         request.set("authorization", &authorization);
         assert_eq!(
-            told(request.verified().await),
+            summary(request.verified().await),
             format!("IncompleteSignatureException: {text}"),
             "{authorization}"
         );
@@ -67,14 +67,14 @@ async fn a_malformed_authorization_is_incomplete_and_says_where() {
     let mut request = describe_key().sign();
     request.set("authorization", &right.replace("aws4_request", "aws5_request"));
     assert_eq!(
-        told(request.verified().await),
+        summary(request.verified().await),
         "InvalidSignatureException: Credential should be scoped with a valid terminator: 'aws4_request', not \
          'aws5_request'."
     );
 }
 
 #[tokio::test]
-async fn a_date_of_another_form_is_incomplete_and_never_read_in_part() {
+async fn date_in_any_other_format_is_rejected() {
     for date in [
         "",
         "now",
@@ -96,7 +96,7 @@ async fn a_date_of_another_form_is_incomplete_and_never_read_in_part() {
         let mut request = describe_key().sign();
         request.set("x-amz-date", date);
         assert!(
-            told(request.verified().await)
+            summary(request.verified().await)
                 .starts_with("IncompleteSignatureException: Date must be in ISO-8601"),
             "{date}"
         );
@@ -104,7 +104,7 @@ async fn a_date_of_another_form_is_incomplete_and_never_read_in_part() {
     let mut fallback = describe_key().sign();
     fallback.parts.headers.remove("x-amz-date");
     fallback.set("date", "20150830T123600Z");
-    assert!(told(fallback.verified().await).starts_with("IncompleteSignatureException"));
+    assert!(summary(fallback.verified().await).starts_with("IncompleteSignatureException"));
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn a_presigned_request_is_refused() {
          aws4_request&X-Amz-Date=20150830T123600Z&X-Amz-Expires=60&X-Amz-SignedHeaders=host&X-Amz-Signature=00",
     );
     assert_eq!(
-        told(request.verified().await),
+        summary(request.verified().await),
         "IncompleteSignatureException: A signature in the query is not accepted; sign the headers."
     );
 }

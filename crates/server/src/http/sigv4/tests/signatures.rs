@@ -3,9 +3,9 @@
 use super::*;
 
 #[tokio::test]
-async fn what_an_sdk_signs_is_accepted_in_both_protocols() {
-    assert_eq!(told(describe_key().sign().verified().await), "accepted");
-    assert_eq!(told(get_caller_identity().sign().verified().await), "accepted");
+async fn sdk_signatures_are_accepted_in_both_protocols() {
+    assert_eq!(summary(describe_key().sign().verified().await), "accepted");
+    assert_eq!(summary(get_caller_identity().sign().verified().await), "accepted");
     // As the JavaScript SDK signs: every header, the body's hash among them.
     let mut all = describe_key();
     all.set("x-amz-content-sha256", &hex(&Sha256::digest(KMS_BODY)));
@@ -19,25 +19,25 @@ async fn what_an_sdk_signs_is_accepted_in_both_protocols() {
         "x-amz-date",
         "x-amz-target",
     ];
-    assert_eq!(told(all.sign().verified().await), "accepted");
+    assert_eq!(summary(all.sign().verified().await), "accepted");
 }
 
 #[tokio::test]
-async fn over_http_2_the_authority_is_what_was_signed_as_host() {
+async fn http_2_authority_is_verified_as_the_host() {
     let mut http2 = describe_key().sign();
     http2.parts.headers.remove("host");
     http2.parts.uri = Uri::from_static("https://127.0.0.1:7106/");
-    assert_eq!(told(http2.verified().await), "accepted");
+    assert_eq!(summary(http2.verified().await), "accepted");
     let mut elsewhere = describe_key().sign();
     elsewhere.parts.headers.remove("host");
     elsewhere.parts.uri = Uri::from_static("https://127.0.0.1:7206/");
-    assert_eq!(told(elsewhere.verified().await), MISMATCH);
+    assert_eq!(summary(elsewhere.verified().await), MISMATCH);
 }
 
-type Alteration = (&'static str, fn(&mut Arrived), &'static str);
+type Alteration = (&'static str, fn(&mut ReceivedRequest), &'static str);
 
 #[tokio::test]
-async fn a_request_altered_after_it_was_signed_is_refused_by_what_is_wrong_with_it() {
+async fn request_altered_after_signing_is_rejected_with_the_cause() {
     let alterations: [Alteration; 19] = [
         (
             "method",
@@ -123,12 +123,12 @@ async fn a_request_altered_after_it_was_signed_is_refused_by_what_is_wrong_with_
     for (part, alter, expected) in alterations {
         let mut request = describe_key().sign();
         alter(&mut request);
-        assert_eq!(told(request.verified().await), expected, "{part}");
+        assert_eq!(summary(request.verified().await), expected, "{part}");
     }
 }
 
 #[tokio::test]
-async fn a_request_signed_for_another_place_time_or_key_is_refused() {
+async fn signature_with_wrong_scope_or_key_is_rejected() {
     let cases: [(&str, Signing, &str); 8] = [
         (
             "another region",
@@ -182,12 +182,12 @@ async fn a_request_signed_for_another_place_time_or_key_is_refused() {
         ),
     ];
     for (part, signing, expected) in cases {
-        assert_eq!(told(signing.sign().verified().await), expected, "{part}");
+        assert_eq!(summary(signing.sign().verified().await), expected, "{part}");
     }
 }
 
 #[tokio::test]
-async fn a_signature_that_leaves_out_what_it_must_cover_is_refused_although_it_is_right() {
+async fn signature_that_omits_a_required_header_is_rejected() {
     for (left_out, signed) in [
         ("x-amz-target", vec!["content-type", "host", "x-amz-date"]),
         ("x-amz-date", vec!["content-type", "host", "x-amz-target"]),
@@ -195,7 +195,7 @@ async fn a_signature_that_leaves_out_what_it_must_cover_is_refused_although_it_i
     ] {
         let signing = describe_key().with(|s| s.signed = signed);
         assert_eq!(
-            told(signing.sign().verified().await),
+            summary(signing.sign().verified().await),
             format!(
                 "InvalidSignatureException: '{left_out}' must be a 'SignedHeader' in the AWS Authorization."
             )
@@ -203,7 +203,7 @@ async fn a_signature_that_leaves_out_what_it_must_cover_is_refused_although_it_i
     }
     let signing = describe_key().with(|s| s.signed.retain(|name| *name != "host"));
     assert_eq!(
-        told(signing.sign().verified().await),
+        summary(signing.sign().verified().await),
         "InvalidSignatureException: 'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization."
     );
 }
@@ -223,12 +223,12 @@ async fn an_unsigned_body_is_refused() {
                 "x-amz-target",
             ];
         });
-        assert_eq!(told(signing.sign().verified().await), refused);
+        assert_eq!(summary(signing.sign().verified().await), refused);
     }
 }
 
 #[tokio::test]
-async fn a_signature_is_good_for_five_minutes_either_way_by_the_nodes_clock() {
+async fn signature_is_valid_within_five_minutes_of_the_node_clock() {
     let five = 5 * MINUTE_MS;
     for (late_ms, early) in [(0, false), (five, false), (five, true)] {
         let now = if early {
@@ -237,26 +237,26 @@ async fn a_signature_is_good_for_five_minutes_either_way_by_the_nodes_clock() {
             VECTORS_AT.0 + late_ms
         };
         let verified = describe_key().sign().verified_at(Timestamp(now)).await;
-        assert_eq!(told(verified), "accepted", "{late_ms} {early}");
+        assert_eq!(summary(verified), "accepted", "{late_ms} {early}");
     }
     let after = |now| describe_key().sign().verified_at(Timestamp(now));
     assert_eq!(
-        told(after(VECTORS_AT.0 + five + 1_000).await),
+        summary(after(VECTORS_AT.0 + five + 1_000).await),
         "InvalidSignatureException: Signature expired: 20150830T123600Z is now earlier than 20150830T123601Z \
          (20150830T124101Z - 5 min.)"
     );
     assert_eq!(
-        told(after(VECTORS_AT.0 - five - 1_000).await),
+        summary(after(VECTORS_AT.0 - five - 1_000).await),
         "InvalidSignatureException: Signature not yet current: 20150830T123600Z is still later than 20150830T123559Z \
          (20150830T123059Z + 5 min.)"
     );
     for absurd in [0, u64::MAX] {
-        assert!(told(after(absurd).await).starts_with("InvalidSignatureException"));
+        assert!(summary(after(absurd).await).starts_with("InvalidSignatureException"));
     }
 }
 
 #[test]
-fn each_refusal_is_told_in_each_protocols_own_words() {
+fn signature_mismatch_has_a_code_for_each_protocol() {
     let mismatch = Refusal::Mismatch("x".to_owned());
     assert_eq!(mismatch.in_json().code, "InvalidSignatureException");
     assert_eq!(mismatch.in_xml().code, "SignatureDoesNotMatch");

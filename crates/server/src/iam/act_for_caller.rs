@@ -4,7 +4,7 @@
 use super::sessions::issue;
 use super::{Answer, Form};
 use crate::errors::OperationError;
-use crate::http::Forwarded;
+use crate::http::PresentedRequest;
 use crate::service::authorization::Asked;
 use crate::service::change::Decided;
 use crate::service::{Call, Service, sessions};
@@ -38,7 +38,7 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     form: &Form,
 ) -> Result<Answer, OperationError> {
     let request = form.required("SignedRequest")?;
-    let request = Forwarded::read(request).ok_or_else(unproven)?;
+    let request = PresentedRequest::read(request).ok_or_else(invalid_signed_request)?;
     let source_arn = form.get("SourceArn").map(str::to_owned);
     if source_arn
         .as_ref()
@@ -50,19 +50,19 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     if source_account.is_some_and(|account| account.parse::<AccountId>().is_err()) {
         return Err(KmsError::Validation("SourceAccount must have 12 digits".into()).into());
     }
-    let begin = |asked: &Asked<'_, A>| {
-        let allowed = asked.caller()?;
+    let begin = |authorizer: &Asked<'_, A>| {
+        let allowed = authorizer.caller()?;
         let state = allowed.state();
-        let name = service_named(service, &call.context.caller, state)?;
-        let is_meant = request.service == name && request.region == service.region.as_str();
+        let name = service_name_of(service, &call.context.caller, state)?;
+        let matches_request = request.service == name && request.region == service.region.as_str();
         let age_ms = i128::from(call.context.time.0) - i128::from(request.signed_at.timestamp_millis());
         let is_fresh = (-i128::from(AHEAD_MS)..i128::from(FRESH_MS)).contains(&age_ms);
-        if !is_meant || !is_fresh {
-            return Err(unproven());
+        if !matches_request || !is_fresh {
+            return Err(invalid_signed_request());
         }
-        let (caller, secret) = caller_of(service, state, &request, call.context.time)?;
+        let (caller, secret) = claimed_signer(service, state, &request, call.context.time)?;
         if !request.is_signed_with(&secret) {
-            return Err(unproven());
+            return Err(invalid_signed_request());
         }
         let until = u64::try_from(request.signed_at.timestamp_millis()).unwrap_or(0) + FRESH_MS;
         let via = Via {
@@ -83,7 +83,10 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
             caller: Caller::Session(session.clone().into()),
             ..call.context.clone()
         };
-        asked.under(&as_caller).caller().map_err(|_| unproven())?;
+        authorizer
+            .under(&as_caller)
+            .caller()
+            .map_err(|_| invalid_signed_request())?;
         let used = match request.token {
             None => IdentityId::AccessKey(request.access_key),
             Some(_) => IdentityId::IamResource(session.of),
@@ -98,20 +101,20 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     };
     let (answer, name, account) = service.look(call, begin).await?;
     if form.flag("WithKey")? {
-        make_key(service, call, &name, account).await?;
+        make_service_key(service, call, &name, account).await?;
     }
     Ok(answer)
 }
 
 /// One refusal for whatever is wrong with it.
-fn unproven() -> OperationError {
+fn invalid_signed_request() -> OperationError {
     let text = "SignedRequest must be a request that an active caller signed for this service and region \
                 within the last 15 minutes.";
     KmsError::AccessDenied(text.into()).into()
 }
 
 /// The service that the nodes' configuration says a caller is.
-fn service_named(service: &Service, caller: &Caller, state: &State) -> Result<String, OperationError> {
+fn service_name_of(service: &Service, caller: &Caller, state: &State) -> Result<String, OperationError> {
     let arn = match caller {
         Caller::Session(session) if session.via.is_none() => {
             state.iam_resource(&session.of).map(|row| row.arn())
@@ -131,31 +134,31 @@ fn service_named(service: &Service, caller: &Caller, state: &State) -> Result<St
 }
 
 /// Who is said to have signed: a session in that name, and the secret that the signature is to show.
-fn caller_of(
+fn claimed_signer(
     service: &Service,
     state: &State,
-    request: &Forwarded<'_>,
+    request: &PresentedRequest<'_>,
     now: Timestamp,
 ) -> Result<(Session, SecretBytes), OperationError> {
     let id = request.access_key;
     if let Some(token) = request.token {
-        let (session, secret) =
-            sessions::open(&service.keyring, state, (id, token), now).map_err(|_| unproven())?;
+        let (session, secret) = sessions::open(&service.keyring, state, (id, token), now)
+            .map_err(|_| invalid_signed_request())?;
         // A service does not hand on what it was lent.
         return match session.via {
             None => Ok((session, secret)),
-            Some(_) => Err(unproven()),
+            Some(_) => Err(invalid_signed_request()),
         };
     }
     let row = state
         .access_key(&id)
         .filter(|row| row.status == AccessKeyStatus::Active);
-    let row = row.ok_or_else(unproven)?;
+    let row = row.ok_or_else(invalid_signed_request)?;
     let secret = service.keyring.open_access_key_secret(state, row)?;
     let session = Session {
         id,
         principal: state.principal_of(row),
-        of: row.user.ok_or_else(unproven)?,
+        of: row.user.ok_or_else(invalid_signed_request)?,
         name: String::new(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
@@ -173,7 +176,7 @@ fn caller_of(
 }
 
 /// Makes `alias/aws/SERVICE` in an account that has none.
-pub(crate) async fn make_key<A: Copy + Into<Action>>(
+pub(crate) async fn make_service_key<A: Copy + Into<Action>>(
     service: &Service,
     call: &Call<A>,
     name: &str,
@@ -182,8 +185,9 @@ pub(crate) async fn make_key<A: Copy + Into<Action>>(
     let alias: AliasName = format!("alias/aws/{name}")
         .parse()
         .map_err(|_| KmsError::Internal("cannot build an alias from the service's name".into()))?;
-    let is_there = |asked: &Asked<'_, A>| Ok(asked.caller()?.state().alias(account, &alias).is_some());
-    if service.look(call, is_there).await? {
+    let exists =
+        |authorizer: &Asked<'_, A>| Ok(authorizer.caller()?.state().alias(account, &alias).is_some());
+    if service.look(call, exists).await? {
         return Ok(());
     }
     let spec = KeySpec::SymmetricDefault;
@@ -206,7 +210,7 @@ pub(crate) async fn make_key<A: Copy + Into<Action>>(
                 description: format!(
                     "Default key that protects what {name} stores when no other key is defined"
                 ),
-                policy: policy_of(name, service.region.as_str(), account),
+                policy: service_key_policy(name, service.region.as_str(), account),
                 tags: Default::default(),
                 multi_region: None,
                 material: Some(NewMaterial { material_id, wrapped }),
@@ -220,13 +224,13 @@ pub(crate) async fn make_key<A: Copy + Into<Action>>(
         ("Account".to_owned(), account.to_string()),
     ];
     service
-        .change_iam(call, &parameters.into(), |asked| asked.caller(), decide)
+        .change_iam(call, &parameters.into(), |authorizer| authorizer.caller(), decide)
         .await?;
     Ok(())
 }
 
 /// Everybody of the account uses the key, but only through the service; everybody may look at it, and nobody manages it.
-fn policy_of(name: &str, region: &str, account: AccountId) -> String {
+fn service_key_policy(name: &str, region: &str, account: AccountId) -> String {
     let uses = r#""kms:Encrypt","kms:Decrypt","kms:ReEncrypt*","kms:GenerateDataKey*","kms:DescribeKey""#;
     format!(
         r#"{{"Version":"2012-10-17","Id":"auto-{name}","Statement":[{{"Sid":"Allow access through {name} for all principals in the account that are authorized to use it","Effect":"Allow","Principal":{{"AWS":"*"}},"Action":[{uses}],"Resource":"*","Condition":{{"StringEquals":{{"kms:CallerAccount":"{account}","kms:ViaService":"{name}.{region}.amazonaws.com"}}}}}},{{"Sid":"Allow direct access to key metadata to the account","Effect":"Allow","Principal":{{"AWS":"arn:aws:iam::{account}:root"}},"Action":["kms:Describe*","kms:Get*","kms:List*"],"Resource":"*"}}]}}"#
@@ -235,13 +239,13 @@ fn policy_of(name: &str, region: &str, account: AccountId) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::policy_of;
+    use super::service_key_policy;
     use kms_authz::key_policy::read_policy;
     use kms_policy::Kind;
 
     #[test]
-    fn the_policy_of_a_services_key_is_one() {
-        let policy = policy_of("s3", "us-east-1", "111122223333".parse().unwrap());
+    fn service_key_policy_is_a_valid_key_policy() {
+        let policy = service_key_policy("s3", "us-east-1", "111122223333".parse().unwrap());
         assert!(read_policy(&policy, Kind::Key).is_ok(), "{policy}");
     }
 }

@@ -24,7 +24,7 @@ pub(super) async fn list_of(
         IamKind::User => iam.user_or_caller()?,
         _ => iam.target(kind)?,
     };
-    iam.look_at(target, |_, _| iam.page_in_order(member, Vec::new()))
+    iam.read_resource(target, |_, _| iam.page_in_order(member, Vec::new()))
         .await
 }
 
@@ -48,7 +48,7 @@ pub(super) async fn password_policy(iam: &Iam) -> Result<Answer, OperationError>
 /// Nobody has a password.
 pub(super) async fn login_profile(iam: &Iam) -> Result<Answer, OperationError> {
     let user = iam.user_or_caller()?;
-    iam.look_at(user, |_, _| Ok(())).await?;
+    iam.read_resource(user, |_, _| Ok(())).await?;
     let name = user.name;
     Err(KmsError::NotFound(format!("Login Profile for User {name} cannot be found.")).into())
 }

@@ -1,7 +1,7 @@
 //! What the headers claim: who signed, when, for where. Their form, number, age and scope are checked before anything is
 //! looked up or read, so that a stranger costs little.
 
-use super::Scoped;
+use super::AwsService;
 use crate::http::refusal::Refusal;
 use chrono::{DateTime, NaiveDate, Utc};
 use http::HeaderMap;
@@ -34,13 +34,13 @@ const ECHO_CHARS_MAX: usize = 64;
 
 /// A claim that is well-formed, fresh, and for this region and service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub(crate) struct AuthHeaders {
     /// The access key that is said to have signed.
     pub(crate) access_key: AccessKeyId,
     /// What tells of the session whose access key that is.
     pub(crate) session_token: Option<String>,
     /// For which service.
-    pub(crate) service: Scoped,
+    pub(crate) service: AwsService,
     /// X-Amz-Date.
     pub(crate) signed_at: DateTime<Utc>,
     /// The headers that are said to be signed: their names, with semicolons between.
@@ -49,7 +49,7 @@ pub(crate) struct Claim {
     pub(crate) signature: String,
 }
 
-impl Claim {
+impl AuthHeaders {
     /// X-Amz-Date in milliseconds; a claim's is never before 1970.
     pub(super) fn signed_at_ms(&self) -> u64 {
         u64::try_from(self.signed_at.timestamp_millis()).unwrap_or_default()
@@ -76,12 +76,12 @@ fn scope(headers: &HeaderMap) -> Option<std::str::Split<'_, char>> {
 ///
 /// # Errors
 /// What is missing, repeated, malformed, too old, too new, or for another region or service.
-pub(crate) fn claim(
+pub(crate) fn parse_auth_headers(
     headers: &HeaderMap,
-    service: Scoped,
+    service: AwsService,
     region: &RegionName,
     now: Timestamp,
-) -> Result<Claim, Refusal> {
+) -> Result<AuthHeaders, Refusal> {
     let mut authorizations = headers.get_all(AUTHORIZATION).iter();
     let authorization = match (authorizations.next(), authorizations.next()) {
         (None, _) => return Err(Refusal::Unsigned),
@@ -104,7 +104,7 @@ pub(crate) fn claim(
     let parameters = Parameters::read(authorization)?;
     let date = signed_date(headers)?;
     let signed_at = instant(date)?;
-    refuse_skew(signed_at, now)?;
+    check_clock_skew(signed_at, now)?;
     let access_key = access_key_in_scope(parameters.credential, service, region, date)?;
     let session_token = headers
         .get(SECURITY_TOKEN)
@@ -113,7 +113,7 @@ pub(crate) fn claim(
     if access_key.is_temporary() != session_token.is_some() {
         return Err(Refusal::UnknownClient);
     }
-    Ok(Claim {
+    Ok(AuthHeaders {
         access_key,
         session_token: session_token.map(str::to_owned),
         service,
@@ -230,7 +230,7 @@ fn pairs<const N: usize>(text: &str) -> Option<[u32; N]> {
     digits.then(|| pairs.map(|[tens, ones]| u32::from(tens - b'0') * 10 + u32::from(ones - b'0')))
 }
 
-fn refuse_skew(signed_at: DateTime<Utc>, now: Timestamp) -> Result<(), Refusal> {
+fn check_clock_skew(signed_at: DateTime<Utc>, now: Timestamp) -> Result<(), Refusal> {
     let now = at_ms(now.0);
     let (earliest, latest) = (
         now - chrono::Duration::milliseconds(SKEW_MAX_MS.cast_signed()),
@@ -268,7 +268,7 @@ pub(super) fn at_ms(unix_ms: u64) -> DateTime<Utc> {
 /// `AKIA.../20261127/us-east-1/kms/aws4_request`
 fn access_key_in_scope(
     credential: &str,
-    service: Scoped,
+    service: AwsService,
     region: &RegionName,
     signed_date: &str,
 ) -> Result<AccessKeyId, Refusal> {

@@ -4,8 +4,8 @@
 //! S3 (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>): the path as it was sent, and the body by the
 //! hash that the caller gives of it.
 
+use super::fast_path::{sha256_hex, signature_bytes};
 use super::query_string;
-use super::usual::{sha256_hex, signature_bytes};
 use aws_lc_rs::hmac;
 use chrono::{DateTime, NaiveDateTime, Utc};
 use kms_crypto::SecretBytes;
@@ -29,7 +29,7 @@ const AT_MOST_ONCE: [&str; 5] = [
 const HEADERS_MAX: usize = 200;
 
 /// A request's head, in parts. Whether the signature holds is not known yet.
-pub(crate) struct Forwarded<'a> {
+pub(crate) struct PresentedRequest<'a> {
     method: &'a str,
     target: &'a str,
     /// The values of each header, in the order in which they were sent.
@@ -47,7 +47,7 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) signed_at: DateTime<Utc>,
 }
 
-impl<'a> Forwarded<'a> {
+impl<'a> PresentedRequest<'a> {
     /// Reads a request's head; `None` if it is none that is signed in its headers.
     pub(crate) fn read(text: &'a str) -> Option<Self> {
         let mut lines = text.lines();
@@ -157,14 +157,14 @@ mod tests {
         SignedHeaders=host;range;x-amz-content-sha256;x-amz-date,\
         Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41\n\n";
 
-    fn holds(text: &str) -> bool {
+    fn verifies(text: &str) -> bool {
         let secret = SecretBytes::copy_of(b"wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY");
-        Forwarded::read(text).is_some_and(|shown| shown.is_signed_with(&secret))
+        PresentedRequest::read(text).is_some_and(|shown| shown.is_signed_with(&secret))
     }
 
     #[test]
-    fn the_documented_example_holds_and_any_other_request_does_not() {
-        assert!(holds(EXAMPLE));
+    fn documented_s3_example_verifies_only_when_unaltered() {
+        assert!(verifies(EXAMPLE));
         for (what, other) in [
             ("GET", "PUT"),
             ("/test.txt", "/other.txt"),
@@ -178,17 +178,17 @@ mod tests {
             ("f0e8", "f0e9"),
             ("AKIAIOSFODNN7EXAMPLE", "x"),
         ] {
-            assert!(!holds(&EXAMPLE.replace(what, other)), "{what} -> {other}");
+            assert!(!verifies(&EXAMPLE.replace(what, other)), "{what} -> {other}");
         }
         let repeated = EXAMPLE.replace("Range:", "host: evil\nRange:");
-        assert!(!holds(&repeated));
+        assert!(!verifies(&repeated));
         for hostile in [
             "",
             "GET",
             "GET /\n:",
             "GET /\nauthorization: AWS4-HMAC-SHA256 Credential=////",
         ] {
-            assert!(Forwarded::read(hostile).is_none(), "{hostile}");
+            assert!(PresentedRequest::read(hostile).is_none(), "{hostile}");
         }
     }
 }

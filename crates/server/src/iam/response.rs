@@ -122,7 +122,7 @@ mod tests {
     use kms_domain::vocabulary::Timestamp;
 
     #[test]
-    fn answers_have_a_form_in_json() {
+    fn responses_convert_to_json() {
         let answer = Answer::one(
             "User",
             Answer::one("UserName", "a").with("CreateDate", Timestamp(1_000)),

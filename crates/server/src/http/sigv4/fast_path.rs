@@ -2,7 +2,7 @@
 //! counts here: whatever this does not vouch for is the library's to judge, which finds the words for a refusal, too.
 
 use super::verify::Expected;
-use super::{Claim, query_string};
+use super::{AuthHeaders, query_string};
 use aws_lc_rs::hmac;
 use http::HeaderMap;
 use http::request::Parts;
@@ -13,15 +13,15 @@ use std::fmt::Write;
 const CANONICAL_BYTES_USUAL: usize = 1 << 10;
 
 /// Whether the claim's signature is that of this request. `body_sha256` is its body's hash as lower-case hex.
-pub(super) fn is_right(
+pub(super) fn signature_matches(
     parts: &Parts,
     body_sha256: &str,
-    claim: &Claim,
+    auth: &AuthHeaders,
     expected: &Expected<'_>,
     key: &KSigningKey,
 ) -> bool {
     let signed = || {
-        let canonical = canonical(parts, body_sha256, claim, expected)?;
+        let canonical = canonical(parts, body_sha256, auth, expected)?;
         let date = parts.headers.get("x-amz-date")?.to_str().ok()?;
         let to_sign = format!(
             "AWS4-HMAC-SHA256\n{date}\n{}/{}/{}/aws4_request\n{}",
@@ -30,7 +30,7 @@ pub(super) fn is_right(
             expected.service,
             sha256_hex(canonical.as_bytes())
         );
-        Some((to_sign, signature_bytes(&claim.signature)?))
+        Some((to_sign, signature_bytes(&auth.signature)?))
     };
     signed().is_some_and(|(to_sign, signature)| {
         let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_ref());
@@ -39,8 +39,13 @@ pub(super) fn is_right(
 }
 
 /// The canonical request, if nothing in it needs to be brought into canonical form and all is signed that must be.
-fn canonical(parts: &Parts, body_sha256: &str, claim: &Claim, expected: &Expected<'_>) -> Option<String> {
-    let names: Vec<&str> = claim.signed_headers.split(';').collect();
+fn canonical(
+    parts: &Parts,
+    body_sha256: &str,
+    auth: &AuthHeaders,
+    expected: &Expected<'_>,
+) -> Option<String> {
+    let names: Vec<&str> = auth.signed_headers.split(';').collect();
     let in_order = names.is_sorted_by(|before, name| before < name);
     if parts.uri.path() != "/" || !in_order || !covers(&names, expected.required, &parts.headers) {
         return None;
@@ -57,7 +62,7 @@ fn canonical(parts: &Parts, body_sha256: &str, claim: &Claim, expected: &Expecte
         }
         writeln!(canonical, "{name}:{value}").ok()?;
     }
-    write!(canonical, "\n{}\n{body_sha256}", claim.signed_headers).ok()?;
+    write!(canonical, "\n{}\n{body_sha256}", auth.signed_headers).ok()?;
     Some(canonical)
 }
 

@@ -2,10 +2,10 @@
 //! replica key at the replica's endpoint. What shows no plaintext is handed on, once and never further; the region that it is
 //! signed for verifies it again and answers.
 
-use super::api::{AwsApi, HandedOn};
+use super::api::{AwsApi, ForwardedOrigin};
 use super::authenticate::Authenticator;
 use super::refusal::Refusal;
-use super::sigv4::{Scoped, Signed, scope_region};
+use super::sigv4::{AwsService, Signed, scope_region};
 use super::{kms, request};
 use crate::errors::OperationError;
 use crate::service::call::REQUEST_ID_HEADER;
@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
 /// Requests that wait for one other region at a time.
-const UNDER_WAY_MAX: usize = 16;
+const IN_FLIGHT_MAX: usize = 16;
 
 /// What a client hears of another region's headers.
 const HEADERS_PASSED: [&str; 2] = ["content-type", "x-amzn-requestid"];
@@ -32,14 +32,14 @@ const HEADERS_PASSED: [&str; 2] = ["content-type", "x-amzn-requestid"];
 pub(crate) struct OtherRegions {
     replication: kms_replication::Handle,
     /// At most as many as are paired.
-    regions: Mutex<BTreeMap<RegionName, Arc<OtherRegion>>>,
+    regions: Mutex<BTreeMap<RegionName, Arc<PeerRegion>>>,
 }
 
 /// A paired region.
-pub(super) struct OtherRegion {
+pub(super) struct PeerRegion {
     /// Verifies signatures that are meant for it.
     pub(super) authenticator: Authenticator,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 impl OtherRegions {
@@ -51,33 +51,33 @@ impl OtherRegions {
     }
 
     /// The paired region other than this one that a request's signature names.
-    pub(super) fn named_by(
+    pub(super) fn peer_in_scope(
         &self,
         own: &Authenticator,
         headers: &HeaderMap,
-        protocol: Scoped,
-    ) -> Option<Arc<OtherRegion>> {
+        protocol: AwsService,
+    ) -> Option<Arc<PeerRegion>> {
         // Most requests are for this region: they cost no more than a comparison.
         let region = scope_region(headers).filter(|region| *region != own.region().as_str())?;
-        let region: RegionName = region.parse().ok().filter(|_| protocol == Scoped::Kms)?;
+        let region: RegionName = region.parse().ok().filter(|_| protocol == AwsService::Kms)?;
         if !own.is_paired_with(&region) {
             return None;
         }
         let mut known = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|region, _| own.is_paired_with(region));
-        let made = known.entry(region.clone()).or_insert_with(|| {
-            Arc::new(OtherRegion {
-                authenticator: own.of_region(region),
-                places: Semaphore::new(UNDER_WAY_MAX),
+        let peer = known.entry(region.clone()).or_insert_with(|| {
+            Arc::new(PeerRegion {
+                authenticator: own.for_region(region),
+                permits: Semaphore::new(IN_FLIGHT_MAX),
             })
         });
-        Some(Arc::clone(made))
+        Some(Arc::clone(peer))
     }
 
     /// The other region's answer to a request whose signature holds.
-    pub(super) async fn answer(
+    pub(super) async fn forward(
         &self,
-        to: &OtherRegion,
+        to: &PeerRegion,
         signed: &Signed,
         (from, is_secure): (SocketAddr, bool),
     ) -> Result<Response<Full<Bytes>>, Refusal> {
@@ -89,7 +89,7 @@ impl OtherRegions {
                  region's own endpoint."
             )));
         }
-        let _place = to.places.try_acquire().map_err(|_| {
+        let _permit = to.permits.try_acquire().map_err(|_| {
             OperationError::Throttled(format!("too many requests are waiting for {region}; try again"))
         })?;
         let headers = signed.parts.headers.iter().map(|(name, value)| HttpHeader {
@@ -105,17 +105,17 @@ impl OtherRegions {
         };
         // With its request id a change happens once, however often it is sent.
         let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !kms::is_change(operation);
-        let answered = self.replication.hand_on(region, request, repeatable).await;
-        let answered = answered.map_err(|error| {
+        let reply = self.replication.hand_on(region, request, repeatable).await;
+        let reply = reply.map_err(|error| {
             OperationError::Timeout(format!(
                 "the request is signed for {region}, which did not respond: {error}"
             ))
         })?;
-        let mut response = Response::new(Full::new(Bytes::from(answered.body)));
-        let status = u16::try_from(answered.status).ok();
+        let mut response = Response::new(Full::new(Bytes::from(reply.body)));
+        let status = u16::try_from(reply.status).ok();
         let status = status.and_then(|status| StatusCode::from_u16(status).ok());
         *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let mut headers = answered.headers;
+        let mut headers = reply.headers;
         headers.retain(|header| HEADERS_PASSED.contains(&header.name.as_str()));
         *response.headers_mut() = header_map(headers);
         Ok(response)
@@ -140,9 +140,9 @@ fn header_map(headers: Vec<HttpHeader>) -> HeaderMap {
 }
 
 impl AnswerHandedOn for AwsApi {
-    fn answer(&self, handed_on: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>> {
+    fn answer(&self, forwarded: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>> {
         Box::pin(async move {
-            let headers = header_map(handed_on.headers);
+            let headers = header_map(forwarded.headers);
             // The region that hands it on has refused this before; this one does not rely on it.
             if request::operation(&headers).is_ok_and(stays_in_its_region) {
                 return HandOnResponse {
@@ -150,17 +150,17 @@ impl AnswerHandedOn for AwsApi {
                     ..Default::default()
                 };
             }
-            let mut request = Request::new(Full::new(Bytes::from(handed_on.body)));
+            let mut request = Request::new(Full::new(Bytes::from(forwarded.body)));
             *request.method_mut() = http::Method::POST;
             *request.headers_mut() = headers;
-            let source = handed_on.source.parse();
+            let source = forwarded.source.parse();
             let source = source.unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)));
             let (parts, body) = self
                 .respond(
                     request,
                     source,
-                    Some(HandedOn {
-                        is_secure: handed_on.secure,
+                    Some(ForwardedOrigin {
+                        is_secure: forwarded.secure,
                     }),
                 )
                 .await
