@@ -6,20 +6,20 @@ mod accounts;
 mod audit_trail;
 mod blocks;
 mod bootstrap;
+mod bulk_change;
 mod council;
 mod create_backup;
 mod describe_replication;
 mod fold;
 mod identities;
+mod key_overrides;
 mod link_key;
 mod list_wrapping_keys;
-mod many_keys;
 mod membership;
 mod operating;
-mod overruling;
+mod raft_errors;
 mod raise_feature_level;
 pub(crate) mod recovery;
-mod refusal;
 mod region_identity;
 mod region_pairs;
 mod region_status;
@@ -49,13 +49,13 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 /// Longest wait for what moves data: a learner that catches up, a snapshot.
-const TRANSFER_PATIENCE: Duration = Duration::from_secs(120);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Longest call: the longest wait in it, and time to say that it was in vain.
 const CALL_DURATION_MAX: Duration = Duration::from_secs(130);
 
 /// Asked for every few seconds, and not worth a line in the log each time.
-const ASKED_ALL_THE_TIME: &str = "RegionStatus";
+const UNLOGGED_CALL: &str = "RegionStatus";
 
 /// The parts of the node that operator calls use.
 pub(crate) struct AdminParts {
@@ -96,7 +96,7 @@ impl AdminService {
         &self,
         name: &'static str,
         request: Request<Q>,
-        carry_out: impl FnOnce(Operating, Q) -> F,
+        handler: impl FnOnce(Operating, Q) -> F,
     ) -> Result<Response<R>, Status>
     where
         Q: Tell + Sync,
@@ -110,19 +110,19 @@ impl AdminService {
         };
         let call = self.call(name, &operator, &request);
         let parts = Arc::clone(&self.parts);
-        let answered = answer(
+        let result = answer(
             &self.parts.audit,
             call,
             Ok(request.into_inner()),
-            async |call, request| carry_out(Operating::begin(parts, call)?, request).await,
+            async |call, request| handler(Operating::begin(parts, call)?, request).await,
         );
-        let (answered, operator) = (answered.await, operator.identity.name);
-        match &answered {
-            Ok(_) if name == ASKED_ALL_THE_TIME => {}
+        let (result, operator) = (result.await, operator.identity.name);
+        match &result {
+            Ok(_) if name == UNLOGGED_CALL => {}
             Ok(_) => tracing::info!(call = name, %operator, "operator call"),
             Err(error) => tracing::info!(call = name, %operator, %error, "operator call refused"),
         }
-        answered.map(Response::new).map_err(|error| status(&error))
+        result.map(Response::new).map_err(|error| status(&error))
     }
 
     fn call<Q>(
@@ -174,9 +174,9 @@ macro_rules! calls {
                 &self,
                 request: Request<v1::CreateBackupRequest>,
             ) -> Result<Response<Self::CreateBackupStream>, Status> {
-                let carry_out =
+                let handler =
                     async |node: Operating, request| node.create_backup(request).await.map(Untold);
-                let Untold(pieces) = self.run("CreateBackup", request, carry_out).await?.into_inner();
+                let Untold(pieces) = self.run("CreateBackup", request, handler).await?.into_inner();
                 Ok(Response::new(pieces))
             }
 
@@ -185,8 +185,8 @@ macro_rules! calls {
                     &self,
                     request: Request<v1::$request>,
                 ) -> Result<Response<v1::$response>, Status> {
-                    let carry_out = async |node: Operating, request| node.$method(request).await;
-                    self.run(stringify!($name), request, carry_out).await
+                    let handler = async |node: Operating, request| node.$method(request).await;
+                    self.run(stringify!($name), request, handler).await
                 }
             )+
         }

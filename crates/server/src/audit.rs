@@ -14,20 +14,20 @@
 mod automatic;
 mod checkpoints;
 mod copying;
+mod decisions;
 mod identity;
-mod looking_up;
+mod payload;
 mod peers;
 mod recording;
-mod restoring;
+mod restore;
+mod search;
 mod size;
-mod told;
-mod words;
 
-pub(crate) use looking_up::Position;
+pub(crate) use decisions::reasons;
+pub(crate) use payload::{Tell, Untold};
 pub(crate) use peers::TrailService;
-pub(crate) use restoring::begin_after_restore;
-pub(crate) use told::{Tell, Untold};
-pub(crate) use words::reasons;
+pub(crate) use restore::begin_after_restore;
+pub(crate) use search::Position;
 
 use crate::clock::Clock;
 use crate::config::{Config, Mode};
@@ -54,7 +54,7 @@ const SEGMENTS_MIN: u64 = 8;
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 /// What it means for the trail that the disk is full.
-const MEANING: &str = "the disk is full: the audit trail is using its reserved space, and the node will \
+const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its reserved space, and the node will \
                        refuse all requests when that runs out";
 
 /// The trail, and what its records are made of.
@@ -67,7 +67,7 @@ pub(crate) struct Audit {
     opened_ms: u64,
     /// Held while signing, so that checkpoints are written in order.
     signing: tokio::sync::Mutex<()>,
-    room: Arc<KeptRoom>,
+    reserve: Arc<KeptRoom>,
     node: Node,
     disk: Arc<DataFolder>,
     clock: Clock,
@@ -106,15 +106,15 @@ impl Audit {
     ) -> Result<Self, NodeError> {
         let folder = folder_of(config);
         let unusable = |error: &dyn std::fmt::Display| NodeError::Audit(error.to_string());
-        let made = std::fs::create_dir_all(&folder);
-        made.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
+        let created = std::fs::create_dir_all(&folder);
+        created.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
         let bytes_max = match config.audit.size_max_mib {
             Some(mib) => mib << 20,
             None => file_system_bytes(&folder) / 2,
         };
-        let kept = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
-        let room = KeptRoom::open(&folder, kept, calls(&folder), MEANING)?;
-        let room = Arc::new(room);
+        let reserve_bytes = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
+        let reserve = KeptRoom::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
+        let reserve = Arc::new(reserve);
         let archive = Archive::open(&folder);
         let archive =
             archive.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
@@ -132,8 +132,8 @@ impl Audit {
                 .map(|(sequence, digest)| (sequence, Digest(digest))),
             clock: Arc::new(move || local.now().0),
             agreed_time: Arc::new(move || Some(agreed.region()?.0)),
-            disk: Arc::new(TrailDisk(Arc::clone(&room))),
-            give_way,
+            disk: Arc::new(TrailDisk(Arc::clone(&reserve))),
+            give_way: lower_thread_priority,
             runtime: tokio::runtime::Handle::current(),
         };
         Ok(Self {
@@ -143,7 +143,7 @@ impl Audit {
             opened_ms,
             signing: tokio::sync::Mutex::default(),
             trail: Trail::open(options).map_err(|error| unusable(&error))?,
-            room,
+            reserve,
             node,
             disk,
             clock,
@@ -165,13 +165,13 @@ impl Audit {
 
     /// How its disk stands.
     pub(crate) fn space(&self) -> DiskSpace {
-        self.room.space()
+        self.reserve.space()
     }
 
     /// Limits parameters or a response to `bytes_max`, or to less while the disk is full.
     fn shortened(&self, json: Option<&RawValue>, bytes_max: usize) -> Option<Box<RawValue>> {
         let json = json?;
-        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.room.is_short() {
+        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.is_short() {
             true => size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full"),
             false => size::shorten(json, bytes_max, "too large"),
         }
@@ -203,7 +203,7 @@ fn file_system_bytes(folder: &Path) -> u64 {
 }
 
 /// On Linux nice(2) concerns the calling thread alone.
-fn give_way() {
+fn lower_thread_priority() {
     if let Err(error) = rustix::process::nice(15) {
         tracing::debug!(%error, "cannot lower the priority of audit trail maintenance");
     }

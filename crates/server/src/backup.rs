@@ -2,12 +2,12 @@
 //! anew from one, or from what is left of it. What the file consists of is `kms-backup`'s.
 
 mod contents;
-mod folder;
-mod making;
-mod restoring;
-mod surviving;
+mod create;
+mod restore;
+mod schedule;
+mod survivor;
 
 pub use contents::{Contents, ContentsError, read};
-pub(crate) use folder::keep_for_ever;
-pub(crate) use making::BackupCreator;
-pub use restoring::{Restored, Source, restore};
+pub(crate) use create::BackupCreator;
+pub use restore::{Restored, Source, restore};
+pub(crate) use schedule::run_schedule;

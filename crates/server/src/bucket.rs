@@ -5,7 +5,7 @@ use tokio::time::Instant;
 /// What is left to somebody.
 #[derive(Debug)]
 pub(crate) struct Bucket {
-    left: f64,
+    tokens: f64,
     since: Instant,
 }
 
@@ -19,7 +19,7 @@ pub(crate) struct Rate {
 impl Bucket {
     pub(crate) fn full(rate: Rate, now: Instant) -> Self {
         Self {
-            left: rate.burst,
+            tokens: rate.burst,
             since: now,
         }
     }
@@ -27,11 +27,11 @@ impl Bucket {
     /// Takes one out; `false` if there is none.
     pub(crate) fn take(&mut self, rate: Rate, now: Instant) -> bool {
         let regained = now.saturating_duration_since(self.since).as_secs_f64() * rate.per_second;
-        self.left = (self.left + regained).min(rate.burst);
+        self.tokens = (self.tokens + regained).min(rate.burst);
         self.since = now;
-        let is_enough = self.left >= 1.0;
+        let is_enough = self.tokens >= 1.0;
         if is_enough {
-            self.left -= 1.0;
+            self.tokens -= 1.0;
         }
         is_enough
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 pub const CLOCK_OFFSET_MS_MAX: u64 = 1_000;
 
 /// How long the region's time goes on by this node's monotonic clock alone, which may drift: then it counts as unknown.
-const KNOWN_FOR: Duration = Duration::from_secs(3_600);
+const ANCHOR_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// What the region's time was, and when.
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +76,7 @@ impl Clock {
     }
 
     /// Takes over what the region's time was at `at`.
-    pub(crate) fn learn(&self, region: Timestamp, at: Instant) {
+    pub(crate) fn set_region_time(&self, region: Timestamp, at: Instant) {
         *self.anchor.write().unwrap_or_else(PoisonError::into_inner) = Some(Anchor { region, at });
     }
 
@@ -85,7 +85,7 @@ impl Clock {
         let anchor = (*self.anchor.read().unwrap_or_else(PoisonError::into_inner))?;
         let since = anchor.at.elapsed();
         let since_ms = u64::try_from(since.as_millis()).ok()?;
-        (since < KNOWN_FOR).then(|| Timestamp(anchor.region.0.saturating_add(since_ms)))
+        (since < ANCHOR_LIFETIME).then(|| Timestamp(anchor.region.0.saturating_add(since_ms)))
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
 
     /// The workspace's tests may be built with all features; what must hold is that the feature decides.
     #[test]
-    fn the_clock_can_be_moved_only_in_builds_with_the_faults_feature() {
+    fn clock_offset_applies_only_with_the_faults_feature() {
         let folder = tempfile::tempdir().unwrap();
         let year_ms: u64 = 365 * 86_400_000;
         std::fs::write(folder.path().join("fault-clock-offset-ms"), year_ms.to_string()).unwrap();
@@ -140,19 +140,19 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_off_gives_way_to_the_regions_and_one_that_is_right_does_not() {
+    fn skewed_clock_uses_region_time_until_the_anchor_expires() {
         const HOUR_MS: u64 = 3_600_000;
         let clock = Clock::default();
         assert_eq!(clock.offset_ms(), None);
         let own = clock.own();
-        clock.learn(Timestamp(own.0 - HOUR_MS), Instant::now());
+        clock.set_region_time(Timestamp(own.0 - HOUR_MS), Instant::now());
         assert!(own.since_ms(clock.now()) > HOUR_MS - 60_000);
         assert!(clock.offset_ms().unwrap() >= i64::try_from(HOUR_MS).unwrap());
-        clock.learn(Timestamp(own.0 + HOUR_MS), Instant::now());
+        clock.set_region_time(Timestamp(own.0 + HOUR_MS), Instant::now());
         assert!(clock.now().since_ms(own) >= HOUR_MS);
         assert!(clock.offset_ms().unwrap() < 0);
-        let long_ago = Instant::now().checked_sub(KNOWN_FOR).unwrap();
-        clock.learn(Timestamp(own.0 + HOUR_MS), long_ago);
+        let long_ago = Instant::now().checked_sub(ANCHOR_LIFETIME).unwrap();
+        clock.set_region_time(Timestamp(own.0 + HOUR_MS), long_ago);
         assert_eq!(clock.offset_ms(), None);
         assert!(clock.now().since_ms(own) < 60_000);
     }

@@ -13,7 +13,7 @@ pub(crate) use effects::apply_effects;
 
 use crate::clock::Clock;
 use crate::keyring::Keyring;
-use feature_level::Raising;
+use feature_level::LevelRaiser;
 use kms_domain::{Command, Guard, Proposal};
 use kms_raft::{Node, ProposeError};
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 /// How often the leader looks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest wait for one of the leader's own commands.
-const PROPOSE_PATIENCE: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The running duties.
 pub(crate) struct Duties {
@@ -51,24 +51,24 @@ impl Leader {
     /// Starts the duties. They do nothing while this node is not the leader.
     pub(crate) fn start(self) -> Duties {
         let stop = CancellationToken::new();
-        tokio::spawn(stop.clone().run_until_cancelled_owned(look_for_ever(self)));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(run_duties(self)));
         Duties { stop }
     }
 }
 
-async fn look_for_ever(leader: Leader) {
-    let mut tick = interval(LOOK_INTERVAL);
+async fn run_duties(leader: Leader) {
+    let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut raising = Raising::default();
+    let mut level_raiser = LevelRaiser::default();
     loop {
         tick.tick().await;
         if !leader.raft.is_leader() || leader.raft.view().state.region().is_none() {
             continue;
         }
-        pulse::propose_if_wanted(&leader).await;
+        pulse::propose_if_needed(&leader).await;
         rotation::rotate_due(&leader).await;
         renewal::renew_hpke_key(&leader).await;
-        raising.raise_if_wanted(&leader).await;
+        level_raiser.raise_if_ready(&leader).await;
     }
 }
 
@@ -82,7 +82,7 @@ async fn propose(leader: &Leader, guard: Guard, command: Command) {
         guard,
         command,
     };
-    let deadline = Instant::now() + PROPOSE_PATIENCE;
+    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
     match leader.raft.propose_as_leader(&proposal, deadline).await {
         Ok(applied) => {
             if let Err(refusal) = applied.reply {

@@ -23,7 +23,7 @@ pub struct LoggingError(String);
 
 /// The Raft core tells of every internal step at `info`, and of each failed call several times at `warn`, where `kms-raft`
 /// names the member and the reason; unless it is asked for by name, only its errors are shown.
-fn with_quiet_core(filter: &str) -> String {
+fn with_quiet_openraft(filter: &str) -> String {
     match filter.contains("openraft") {
         true => filter.to_owned(),
         false => format!("{filter},openraft=error"),
@@ -35,7 +35,8 @@ fn with_quiet_core(filter: &str) -> String {
 /// # Errors
 /// When the filter is malformed, logging has begun already, or no thread can be started.
 pub fn start(log: &Log) -> Result<(), LoggingError> {
-    let filter = EnvFilter::try_new(with_quiet_core(&log.filter)).map_err(|e| LoggingError(e.to_string()))?;
+    let filter =
+        EnvFilter::try_new(with_quiet_openraft(&log.filter)).map_err(|e| LoggingError(e.to_string()))?;
     let events = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| &LINES);
@@ -49,8 +50,8 @@ pub fn start(log: &Log) -> Result<(), LoggingError> {
     };
     started.map_err(|e| LoggingError(e.to_string()))?;
     panic::set_hook(Box::new(log_panic));
-    spawn("log", || LINES.write_for_ever(io::stdout()))?;
-    spawn("log-repetitions", move || folded.tell_for_ever())
+    spawn("log", || LINES.run_writer(io::stdout()))?;
+    spawn("log-repetitions", move || folded.run_reporter())
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), LoggingError> {

@@ -59,13 +59,13 @@ fn lock() -> nix::Result<()> {
     setrlimit(Resource::RLIMIT_MEMLOCK, limit, limit_max)?;
     match unlimited {
         Ok(()) => Ok(()),
-        Err(_) if suffices(limit, sysinfo()?.ram_total()) => mlockall(all),
+        Err(_) if is_limit_sufficient(limit, sysinfo()?.ram_total()) => mlockall(all),
         Err(_) => Err(Errno::ENOMEM),
     }
 }
 
 /// Whether a node may use all of the machine's memory before it reaches a limit.
-const fn suffices(limit_bytes: u64, machine_bytes: u64) -> bool {
+const fn is_limit_sufficient(limit_bytes: u64, machine_bytes: u64) -> bool {
     limit_bytes >= machine_bytes.saturating_add(RESERVED_BYTES_MAX)
 }
 
@@ -74,11 +74,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_that_a_busy_node_would_reach_does_not_suffice() {
+    fn memlock_limit_must_cover_ram_and_reserved_space() {
         let machine = 16 << 30;
-        assert!(!suffices(8 << 20, machine));
-        assert!(!suffices(machine, machine));
-        assert!(suffices(machine + RESERVED_BYTES_MAX, machine));
-        assert!(suffices(nix::libc::RLIM_INFINITY, machine));
+        assert!(!is_limit_sufficient(8 << 20, machine));
+        assert!(!is_limit_sufficient(machine, machine));
+        assert!(is_limit_sufficient(machine + RESERVED_BYTES_MAX, machine));
+        assert!(is_limit_sufficient(nix::libc::RLIM_INFINITY, machine));
     }
 }

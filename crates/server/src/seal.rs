@@ -149,14 +149,15 @@ fn write_new(path: &Path, mode: Mode, sealed: &SecretBytes) -> io::Result<()> {
     let temporary = path.with_extension(format!("new-{}", std::process::id()));
     // Left by a process that died here, if any.
     drop(std::fs::remove_file(&temporary));
-    let written = write_whole(&temporary, mode, sealed).and_then(|()| std::fs::hard_link(&temporary, path));
+    let written =
+        write_and_sync(&temporary, mode, sealed).and_then(|()| std::fs::hard_link(&temporary, path));
     let removed = std::fs::remove_file(&temporary);
     written?;
     removed?;
     File::open(folder)?.sync_all()
 }
 
-fn write_whole(path: &Path, mode: Mode, sealed: &SecretBytes) -> io::Result<()> {
+fn write_and_sync(path: &Path, mode: Mode, sealed: &SecretBytes) -> io::Result<()> {
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_key_file_is_private_and_gives_the_same_root_key_back() {
+    fn root_key_file_is_private_and_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         for mode in ["development", "production"] {
             let folder = folder.path().join(mode);
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_key_is_never_overwritten_and_never_made_beside_data() {
+    fn init_refuses_an_existing_root_key_or_data() {
         let folder = tempfile::tempdir().unwrap();
         let config = config(folder.path(), "development");
         init(&config).unwrap();

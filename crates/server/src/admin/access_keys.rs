@@ -1,6 +1,6 @@
 //! CreateAccessKey, ListAccessKeys, SetAccessKeyStatus, DeleteAccessKey.
 
-use super::identities::{Page, access_key, parsed, shown_access_key};
+use super::identities::{Page, access_key, describe_access_key, parse_field};
 use super::operating::Operating;
 use crate::errors::OperationError;
 use crate::service::change::Decided;
@@ -18,13 +18,13 @@ impl Operating {
         &self,
         request: v1::CreateAccessKeyRequest,
     ) -> Result<v1::CreateAccessKeyResponse, OperationError> {
-        let principal: Principal = parsed("principal", &request.principal)?;
-        let making = NewAccessKey::new(&self.keyring);
+        let principal: Principal = parse_field("principal", &request.principal)?;
+        let new_key = NewAccessKey::new(&self.keyring);
         let decide = |allowed: &Authorized| {
-            let secret = making.secret_for(&self.keyring, allowed.state(), principal.account())?;
+            let secret = new_key.secret_for(&self.keyring, allowed.state(), principal.account())?;
             let wrapping_key = secret.wrapping_key;
             let command = CreateAccessKey {
-                id: making.id,
+                id: new_key.id,
                 principal: principal.clone(),
                 secret,
                 user: None,
@@ -33,10 +33,10 @@ impl Operating {
             Ok(decided.wrapped_under(wrapping_key))
         };
         let changed = self.change(&request, decide).await?;
-        let id = making.id;
-        let secret = making.shown_once(&changed.reply)?;
+        let id = new_key.id;
+        let secret = new_key.shown_once(&changed.reply)?;
         Ok(v1::CreateAccessKeyResponse {
-            access_key: Some(shown_access_key(changed.state(), id)?),
+            access_key: Some(describe_access_key(changed.state(), id)?),
             secret_access_key: secret,
         })
     }
@@ -49,7 +49,7 @@ impl Operating {
         request: v1::ListAccessKeysRequest,
     ) -> Result<v1::ListAccessKeysResponse, OperationError> {
         let account = request.account_id.as_deref();
-        let account: Option<AccountId> = account.map(|text| parsed("account_id", text)).transpose()?;
+        let account: Option<AccountId> = account.map(|text| parse_field("account_id", text)).transpose()?;
         let view = self.view().await?;
         let state = &view.state;
         let rows = state
@@ -74,7 +74,7 @@ impl Operating {
         &self,
         request: v1::SetAccessKeyStatusRequest,
     ) -> Result<v1::SetAccessKeyStatusResponse, OperationError> {
-        let id = parsed("access_key_id", &request.access_key_id)?;
+        let id = parse_field("access_key_id", &request.access_key_id)?;
         let enabled = request.enabled;
         let command = Command::SetAccessKeyStatus(SetAccessKeyStatus { id, enabled });
         let access_key = self.changed_access_key(&request, id, command).await?;
@@ -88,7 +88,7 @@ impl Operating {
         &self,
         request: v1::DeleteAccessKeyRequest,
     ) -> Result<v1::DeleteAccessKeyResponse, OperationError> {
-        let id = parsed("access_key_id", &request.access_key_id)?;
+        let id = parse_field("access_key_id", &request.access_key_id)?;
         let command = Command::DeleteAccessKey(id);
         let access_key = self.changed_access_key(&request, id, command).await?;
         Ok(v1::DeleteAccessKeyResponse {
@@ -103,6 +103,6 @@ impl Operating {
         id: AccessKeyId,
         command: Command,
     ) -> Result<v1::AccessKey, OperationError> {
-        shown_access_key(self.command(parameters, command).await?.state(), id)
+        describe_access_key(self.command(parameters, command).await?.state(), id)
     }
 }

@@ -1,6 +1,6 @@
 //! CreateAccount, ListAccounts, SetAccountStatus, DeleteAccount.
 
-use super::identities::{Page, account, parsed, shown_account};
+use super::identities::{Page, account, describe_account, parse_field};
 use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::Command;
@@ -15,7 +15,7 @@ impl Operating {
         &self,
         request: v1::CreateAccountRequest,
     ) -> Result<v1::CreateAccountResponse, OperationError> {
-        let id = parsed("account_id", &request.account_id)?;
+        let id = parse_field("account_id", &request.account_id)?;
         let name = request.name.clone();
         let command = Command::CreateAccount(CreateAccount { id, name });
         let account = self.changed_account(&request, id, command).await?;
@@ -50,7 +50,7 @@ impl Operating {
         &self,
         request: v1::SetAccountStatusRequest,
     ) -> Result<v1::SetAccountStatusResponse, OperationError> {
-        let id = parsed("account_id", &request.account_id)?;
+        let id = parse_field("account_id", &request.account_id)?;
         let enabled = request.enabled;
         let command = Command::SetAccountStatus(SetAccountStatus { id, enabled });
         let account = self.changed_account(&request, id, command).await?;
@@ -64,7 +64,7 @@ impl Operating {
         &self,
         request: v1::DeleteAccountRequest,
     ) -> Result<v1::DeleteAccountResponse, OperationError> {
-        let id = parsed("account_id", &request.account_id)?;
+        let id = parse_field("account_id", &request.account_id)?;
         let command = Command::DeleteAccount(id);
         let account = self.changed_account(&request, id, command).await?;
         Ok(v1::DeleteAccountResponse {
@@ -79,6 +79,6 @@ impl Operating {
         id: AccountId,
         command: Command,
     ) -> Result<v1::Account, OperationError> {
-        shown_account(self.command(parameters, command).await?.state(), id)
+        describe_account(self.command(parameters, command).await?.state(), id)
     }
 }

@@ -12,7 +12,7 @@ use kms_proto::admin::v1;
 use std::time::Duration;
 
 /// How long a response waits for peer regions to update their copy. The change is in force before that.
-const COPY_PATIENCE: Duration = Duration::from_secs(2);
+const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Operating {
     /// Blocks somebody in this region.
@@ -30,7 +30,7 @@ impl Operating {
         let (operator, since) = (self.operator(), self.clock.now());
         let decide = |allowed: &Authorized| {
             let block = Block {
-                of: named(allowed.state(), &request.who)?,
+                of: resolve_identity(allowed.state(), &request.who)?,
                 reason: reason.to_owned(),
                 operator: operator.to_owned(),
                 since,
@@ -44,7 +44,7 @@ impl Operating {
             reason,
             "blocked an identity in this region"
         );
-        let missing = self.replication.copy_blocks_to_peers(COPY_PATIENCE).await;
+        let missing = self.replication.copy_blocks_to_peers(COPY_TIMEOUT).await;
         Ok(v1::BlockIdentityResponse {
             peers_without_copy: missing.iter().map(ToString::to_string).collect(),
         })
@@ -56,7 +56,7 @@ impl Operating {
         request: v1::UnblockIdentityRequest,
     ) -> Result<v1::UnblockIdentityResponse, OperationError> {
         let decide = |allowed: &Authorized| {
-            let of = named(allowed.state(), &request.who)?;
+            let of = resolve_identity(allowed.state(), &request.who)?;
             Ok(Decided::new(allowed, Command::UnblockIdentity(of)))
         };
         self.change(&request, decide).await?;
@@ -65,7 +65,7 @@ impl Operating {
             who = request.who,
             "unblocked an identity in this region"
         );
-        self.replication.copy_blocks_to_peers(COPY_PATIENCE).await;
+        self.replication.copy_blocks_to_peers(COPY_TIMEOUT).await;
         Ok(v1::UnblockIdentityResponse {})
     }
 
@@ -76,7 +76,7 @@ impl Operating {
     ) -> Result<v1::ListBlocksResponse, OperationError> {
         let view = self.view().await?;
         let blocks = view.state.blocks().map(|block| v1::Block {
-            who: shown(&view.state, block.of),
+            who: display_name(&view.state, block.of),
             reason: block.reason.clone(),
             operator: block.operator.clone(),
             since: Some(time(block.since)),
@@ -88,7 +88,7 @@ impl Operating {
 }
 
 /// Whom an operator names: an account's id, an access key's, or the ARN or unique id of a user or role.
-fn named(state: &State, who: &str) -> Result<IdentityId, OperationError> {
+fn resolve_identity(state: &State, who: &str) -> Result<IdentityId, OperationError> {
     let user_or_role = || {
         principal_named(state, who)
             .map(|row| row.id)
@@ -109,7 +109,7 @@ fn named(state: &State, who: &str) -> Result<IdentityId, OperationError> {
     })
 }
 
-fn shown(state: &State, of: IdentityId) -> String {
+fn display_name(state: &State, of: IdentityId) -> String {
     match of {
         IdentityId::Account(id) => id.to_string(),
         IdentityId::AccessKey(id) => id.to_string(),

@@ -1,6 +1,6 @@
 //! Bootstrap: makes a region out of nodes that belong to none.
 
-use super::TRANSFER_PATIENCE;
+use super::TRANSFER_TIMEOUT;
 use super::membership::new_node;
 use super::operating::Operating;
 use crate::errors::OperationError;
@@ -45,7 +45,7 @@ impl Operating {
             guard: Guard::default(),
             command: Command::Bootstrap(first),
         };
-        let deadline = Instant::now() + TRANSFER_PATIENCE;
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
         self.raft.bootstrap(&members, &proposal, deadline).await?.reply?;
         Ok(v1::BootstrapResponse {
             cluster: self.config.cluster.clone(),

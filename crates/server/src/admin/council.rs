@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::fold::time;
 use super::operating::Operating;
-use super::recovery::break_glass::Glass;
+use super::recovery::break_glass::BreakGlass;
 use crate::errors::OperationError;
 use kms_domain::council::{CouncilMember, Motion, ended};
 use kms_domain::feature_level::COUNCIL_LEVEL;
@@ -15,7 +15,7 @@ use kms_replication::CouncilError;
 use tokio::time::Instant;
 
 /// Longest wait for the votes of other regions.
-pub(super) const VOTES_PATIENCE: Duration = Duration::from_secs(15);
+pub(super) const VOTING_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Operating {
     /// Forms the council.
@@ -31,7 +31,7 @@ impl Operating {
             let members = members.collect::<Result<Vec<_>, _>>()?;
             match state.council() {
                 [] => Ok(Some(members)),
-                formed if same(formed, &members) => Ok(None),
+                formed if same_members(formed, &members) => Ok(None),
                 formed => refuse(format!(
                     "the council already exists, with members {}: use `kmsctl council admit` or \
                      `kmsctl council dismiss` to change them",
@@ -52,7 +52,7 @@ impl Operating {
         let region = region_name(&request.region)?;
         self.decide(&request.reason, |state| {
             let admitted = member(state, &region)?;
-            let mut members = of_this_region(state)?.to_vec();
+            let mut members = current_members(state)?.to_vec();
             if members.contains(&admitted) {
                 return Ok(None);
             }
@@ -83,35 +83,39 @@ impl Operating {
         self.check_leaves_no_orphans(&region).await?;
         let view = self.view().await?;
         let subject = format!("dismiss-{region}");
-        let glass = self.glass(&view.state, &subject, request.break_glass.as_deref());
-        let glass = glass.map_err(no_resolution)?;
-        if let Glass::Approval(approval) = glass {
+        let glass = self.evaluate_break_glass(&view.state, &subject, request.break_glass.as_deref());
+        let glass = glass.map_err(council_error)?;
+        if let BreakGlass::Approval(approval) = glass {
             return Ok(v1::DismissFromCouncilResponse {
                 council: None,
                 approval: Some(approval),
             });
         }
-        let goes =
-            |member: &&CouncilMember| view.state.is_away(&member.region) && self.answers(&member.region);
-        let living = of_this_region(&view.state)
-            .map_err(no_resolution)?
+        let is_dismissed =
+            |member: &&CouncilMember| view.state.is_away(&member.region) && self.is_reachable(&member.region);
+        let reachable = current_members(&view.state)
+            .map_err(council_error)?
             .iter()
-            .find(goes);
-        if let (Some(living), Glass::Broken(_)) = (living, &glass) {
-            let living = &living.region;
-            return Err(no_resolution(CouncilError::Refused(format!(
-                "{living} would also be dismissed, but it is reachable: resolve the split brain first \
+            .find(is_dismissed);
+        if let (Some(reachable), BreakGlass::Approved(_)) = (reachable, &glass) {
+            let reachable = &reachable.region;
+            return Err(council_error(CouncilError::Refused(format!(
+                "{reachable} would also be dismissed, but it is reachable: resolve the split brain first \
                  (`kmsctl disaster settle`)"
             ))));
         }
         self.decide_by(&request.reason, &glass, |state| {
-            let members = of_this_region(state)?;
+            let members = current_members(state)?;
             // Without a majority all that are lost go at once: none of them could vote for the next.
-            let goes = |member: &CouncilMember| {
-                let is_lost = matches!(glass, Glass::Broken(_)) && state.is_away(&member.region);
+            let is_dismissed = |member: &CouncilMember| {
+                let is_lost = matches!(glass, BreakGlass::Approved(_)) && state.is_away(&member.region);
                 member.region == region || is_lost
             };
-            let left: Vec<CouncilMember> = members.iter().filter(|member| !goes(member)).cloned().collect();
+            let left: Vec<CouncilMember> = members
+                .iter()
+                .filter(|member| !is_dismissed(member))
+                .cloned()
+                .collect();
             if left.is_empty() {
                 return refuse(format!("cannot dismiss {region}: it is the last member"));
             }
@@ -140,17 +144,17 @@ impl Operating {
         reason: &str,
         members: impl Fn(&State) -> Result<Option<Vec<CouncilMember>>, CouncilError>,
     ) -> Result<(), OperationError> {
-        self.decide_by(reason, &Glass::Whole, members).await
+        self.decide_by(reason, &BreakGlass::NotRequested, members).await
     }
 
     /// The same, or two operators decide it.
     async fn decide_by(
         &self,
         reason: &str,
-        glass: &Glass,
+        glass: &BreakGlass,
         members: impl Fn(&State) -> Result<Option<Vec<CouncilMember>>, CouncilError>,
     ) -> Result<(), OperationError> {
-        let wish = |state: &State| {
+        let build_motion = |state: &State| {
             let level = state.region().map_or(0, |region| region.feature_level);
             if level < COUNCIL_LEVEL {
                 return refuse(format!(
@@ -175,8 +179,10 @@ impl Operating {
                 })
             }))
         };
-        let decided = self.replication.resolve(wish, Instant::now() + VOTES_PATIENCE);
-        decided.await.map_err(no_resolution)?;
+        let decided = self
+            .replication
+            .resolve(build_motion, Instant::now() + VOTING_TIMEOUT);
+        decided.await.map_err(council_error)?;
         self.replication.spread_newest_resolution().await;
         Ok(())
     }
@@ -188,7 +194,10 @@ impl Operating {
         let next = state.newest_resolution().map_or(0, |newest| newest.number) + 1;
         let voted = state.ballot(next).and_then(|ballot| ballot.voted.as_ref());
         let mut council = v1::Council {
-            members: members.iter().map(|member| self.shown(state, member)).collect(),
+            members: members
+                .iter()
+                .map(|member| self.describe_member(state, member))
+                .collect(),
             votes_needed: u32::try_from(members.len() / 2 + 1).unwrap_or(u32::MAX),
             unfinished: voted.map(|voted| {
                 let motion = &voted.motion;
@@ -214,13 +223,13 @@ impl Operating {
         Ok(council)
     }
 
-    fn shown(&self, state: &State, member: &CouncilMember) -> v1::CouncilMember {
+    fn describe_member(&self, state: &State, member: &CouncilMember) -> v1::CouncilMember {
         let own = state.region().is_some_and(|region| region.name == member.region);
         let greeting = self.replication.greeting(&member.region);
-        let present = self::member(state, &member.region).ok();
-        let problem = match present {
+        let current = self::member(state, &member.region).ok();
+        let problem = match current {
             None => Some("it is not paired with this region".to_owned()),
-            Some(present) if present != *member => Some(
+            Some(current) if current != *member => Some(
                 "it has a new incarnation: if it was restored, run `kmsctl disaster readmit`; if it is \
                  empty, dismiss it and admit it again"
                     .to_owned(),
@@ -238,7 +247,7 @@ impl Operating {
     }
 }
 
-pub(super) fn no_resolution(error: CouncilError) -> OperationError {
+pub(super) fn council_error(error: CouncilError) -> OperationError {
     match error {
         CouncilError::Refused(text) => KmsError::Validation(text).into(),
         CouncilError::TooFewVotes(text) => KmsError::IdentityConflict(text).into(),
@@ -283,7 +292,7 @@ pub(super) fn member(state: &State, region: &RegionName) -> Result<CouncilMember
 }
 
 /// The council, if this region is a member.
-pub(super) fn of_this_region(state: &State) -> Result<&[CouncilMember], CouncilError> {
+pub(super) fn current_members(state: &State) -> Result<&[CouncilMember], CouncilError> {
     match state.council() {
         [] => refuse(
             "there is no council yet: run `kmsctl council form` while all regions are reachable".into(),
@@ -295,7 +304,7 @@ pub(super) fn of_this_region(state: &State) -> Result<&[CouncilMember], CouncilE
     }
 }
 
-fn same(formed: &[CouncilMember], wanted: &[CouncilMember]) -> bool {
+fn same_members(formed: &[CouncilMember], wanted: &[CouncilMember]) -> bool {
     formed.len() == wanted.len() && wanted.iter().all(|member| formed.contains(member))
 }
 

@@ -1,6 +1,6 @@
 //! CreateBackup: the pieces of one file, as fast as the operator takes them.
 
-use super::operating::{Operating, QUORUM_PATIENCE};
+use super::operating::{Operating, QUORUM_TIMEOUT};
 use crate::backup::BackupCreator;
 use crate::errors::OperationError;
 use futures_util::{Stream, stream};
@@ -16,7 +16,7 @@ impl Operating {
     /// Begins a backup of all that has been acknowledged.
     pub(super) async fn create_backup(&self, _: v1::CreateBackupRequest) -> Result<Pieces, OperationError> {
         let creator = BackupCreator::new(&self.raft, &self.keyring, &self.clock);
-        let pieces = creator.begin(Instant::now() + QUORUM_PATIENCE).await?;
+        let pieces = creator.begin(Instant::now() + QUORUM_TIMEOUT).await?;
         Ok(Box::pin(stream::unfold(pieces, |mut pieces| async move {
             let piece = pieces.recv().await?;
             let piece = piece

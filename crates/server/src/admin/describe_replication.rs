@@ -147,17 +147,17 @@ fn peer_key(
 fn with_failure(
     replication: &Handle,
     name: &KeyName,
-    mut shown: v1::PeerKeyReplication,
+    mut description: v1::PeerKeyReplication,
 ) -> v1::PeerKeyReplication {
-    if shown.last_failure.is_none()
-        && shown.dirty_since.is_some()
-        && let Ok(region) = shown.region.parse()
+    if description.last_failure.is_none()
+        && description.dirty_since.is_some()
+        && let Ok(region) = description.region.parse()
         && let Some(failure) = replication.key_failure(&region, name)
     {
-        shown.last_failure = Some(failure.reason);
-        shown.last_failure_at = Some(time(failure.at));
+        description.last_failure = Some(failure.reason);
+        description.last_failure_at = Some(time(failure.at));
     }
-    shown
+    description
 }
 
 /// Where the key is on its way to the peer.

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_survives_protobuf_to_the_millisecond() {
+    fn timestamp_round_trips_to_the_millisecond() {
         for ms in [0, 1, 999, 1_000, 1_700_000_000_123] {
             assert_eq!(timestamp(&time(Timestamp(ms))), Timestamp(ms));
         }

@@ -13,24 +13,27 @@ const PAGE_DEFAULT: i32 = 100;
 const PAGE_MAX: i32 = 1_000;
 
 /// Parses a member of a request.
-pub(super) fn parsed<T: FromStr<Err = Malformed>>(member: &str, text: &str) -> Result<T, OperationError> {
+pub(super) fn parse_field<T: FromStr<Err = Malformed>>(
+    member: &str,
+    text: &str,
+) -> Result<T, OperationError> {
     text.parse()
         .map_err(|malformed| KmsError::Validation(format!("{member}: {malformed}")).into())
 }
 
 /// An account as it is shown, from a state that holds it.
-pub(super) fn shown_account(state: &State, id: AccountId) -> Result<v1::Account, OperationError> {
-    let id_shown = IdentityId::Account(id);
-    let row = state.account(id).ok_or(KmsError::IdentityNotFound(id_shown))?;
+pub(super) fn describe_account(state: &State, id: AccountId) -> Result<v1::Account, OperationError> {
+    let identity = IdentityId::Account(id);
+    let row = state.account(id).ok_or(KmsError::IdentityNotFound(identity))?;
     Ok(account(state, row))
 }
 
 /// An access key as it is shown, from a state that holds it.
-pub(super) fn shown_access_key(state: &State, id: AccessKeyId) -> Result<v1::AccessKey, OperationError> {
-    let id_shown = IdentityId::AccessKey(id);
+pub(super) fn describe_access_key(state: &State, id: AccessKeyId) -> Result<v1::AccessKey, OperationError> {
+    let identity = IdentityId::AccessKey(id);
     let row = state
         .access_key(&id)
-        .ok_or(KmsError::IdentityNotFound(id_shown))?;
+        .ok_or(KmsError::IdentityNotFound(identity))?;
     Ok(access_key(state, row))
 }
 
@@ -139,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_follow_one_another_without_gap_or_repetition() {
+    fn pages_have_no_gaps_or_duplicates() {
         let mut seen = Vec::new();
         let mut marker: Option<String> = None;
         loop {
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_out_of_bounds_and_a_foreign_marker_are_refused() {
+    fn invalid_limit_and_foreign_marker_are_rejected() {
         for limit in [0, -1, 1_001] {
             assert!(page(Some(limit), None).is_err(), "{limit}");
         }

@@ -1,6 +1,6 @@
 //! Linking this region's copy of a multi-Region key, and ending that.
 
-use super::identities::parsed;
+use super::identities::parse_field;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use crate::service::change::Decided;
@@ -16,7 +16,7 @@ impl Operating {
         &self,
         request: v1::LinkKeyRequest,
     ) -> Result<v1::LinkKeyResponse, OperationError> {
-        let key: KeyName = parsed("key", &request.key)?;
+        let key: KeyName = parse_field("key", &request.key)?;
         let links = !request.unlink;
         let decide =
             |allowed: &Authorized| Ok(Decided::new(allowed, Command::LinkKey(LinkKey { key, links })));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::fold::members;
-use super::operating::{Operating, QUORUM_PATIENCE};
+use super::operating::{Operating, QUORUM_TIMEOUT};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_proto::admin::v1;
@@ -11,7 +11,7 @@ use kms_raft::{MembershipError, NewNode, Node, NodeId, StoreId};
 use tokio::time::Instant;
 
 /// Longest wait for a change of the members. Shorter than kmsctl waits, so that an operator hears how far a new node is.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(50);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
 
 impl Operating {
     /// Adds a node and returns when it is a voter that has applied the change which made it one.
@@ -19,8 +19,8 @@ impl Operating {
         &self,
         request: v1::AddNodeRequest,
     ) -> Result<v1::AddNodeResponse, OperationError> {
-        let new = asked_node(request.node)?;
-        let deadline = Instant::now() + CHANGE_PATIENCE;
+        let new = required_node(request.node)?;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.raft.add_node(&new, deadline).await?;
         let members = members(&self.raft.status());
         Ok(v1::AddNodeResponse { members })
@@ -31,15 +31,15 @@ impl Operating {
         &self,
         request: v1::SetNodeAddressRequest,
     ) -> Result<v1::SetNodeAddressResponse, OperationError> {
-        let moved = asked_node(request.node)?;
-        let deadline = Instant::now() + CHANGE_PATIENCE;
+        let moved = required_node(request.node)?;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.raft.set_address(&moved, deadline).await?;
         let members = members(&self.raft.status());
         Ok(v1::SetNodeAddressResponse { members })
     }
 }
 
-fn asked_node(node: Option<v1::NodeAddress>) -> Result<NewNode, OperationError> {
+fn required_node(node: Option<v1::NodeAddress>) -> Result<NewNode, OperationError> {
     let node = node.ok_or_else(|| KmsError::Validation("node is missing".to_owned()))?;
     new_node(&node)
 }
@@ -59,7 +59,7 @@ impl Operating {
         &self,
         request: v1::RemoveNodeRequest,
     ) -> Result<v1::RemoveNodeResponse, OperationError> {
-        let deadline = Instant::now() + CHANGE_PATIENCE;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.raft.remove_node(request.node_id, deadline).await?;
         let members = members(&self.raft.status());
         Ok(v1::RemoveNodeResponse { members })
@@ -72,9 +72,9 @@ impl Operating {
     ) -> Result<v1::TransferLeaderResponse, OperationError> {
         let target = match request.target_node_id {
             Some(target) => target,
-            None => furthest(&self.raft)?,
+            None => most_up_to_date_voter(&self.raft)?,
         };
-        let deadline = Instant::now() + QUORUM_PATIENCE;
+        let deadline = Instant::now() + QUORUM_TIMEOUT;
         self.raft.transfer_leader(target, deadline).await?;
         let term = self.raft.status().term;
         Ok(v1::TransferLeaderResponse {
@@ -85,7 +85,7 @@ impl Operating {
 }
 
 /// The other voter that holds most of the log among those that answer.
-fn furthest(raft: &Node) -> Result<NodeId, OperationError> {
+fn most_up_to_date_voter(raft: &Node) -> Result<NodeId, OperationError> {
     let status = raft.status();
     if !raft.is_leader() {
         return Err(MembershipError::NotLeader {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Longest wait for what needs a quorum.
-pub(super) const QUORUM_PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A call of the operators' API, by its name.
 #[derive(Debug, Clone, Copy)]
@@ -52,7 +52,7 @@ impl Operating {
 
     /// A linearizable view of the region.
     pub(super) async fn view(&self) -> Result<Arc<View>, OperationError> {
-        Ok(self.raft.read(Instant::now() + QUORUM_PATIENCE).await?)
+        Ok(self.raft.read(Instant::now() + QUORUM_TIMEOUT).await?)
     }
 
     /// Proposes what `decide` makes of the state, once for one request id, and again while the state changes underneath.
@@ -61,13 +61,13 @@ impl Operating {
         parameters: &impl Message,
         decide: impl Fn(&Authorized) -> Result<Decided, OperationError>,
     ) -> Result<Changed<Authorized>, OperationError> {
-        let wanted = Wanted {
+        let change = Wanted {
             call: &*self.call,
             request: request_key(&self.call, parameters),
-            deadline: Instant::now() + QUORUM_PATIENCE,
+            deadline: Instant::now() + QUORUM_TIMEOUT,
             now: &|| self.clock.now(),
         };
-        carry_out(&self.raft, &wanted, |asked| asked.region(), decide).await
+        carry_out(&self.raft, &change, |authorizer| authorizer.region(), decide).await
     }
 
     /// One of many steps of a call, which is never the repetition of another, and may be taken again.
@@ -75,13 +75,13 @@ impl Operating {
         &self,
         decide: impl Fn(&Authorized) -> Result<Decided, OperationError>,
     ) -> Result<Changed<Authorized>, OperationError> {
-        let wanted = Wanted {
+        let change = Wanted {
             call: &*self.call,
             request: unique_request_key(&self.call, &()),
-            deadline: Instant::now() + QUORUM_PATIENCE,
+            deadline: Instant::now() + QUORUM_TIMEOUT,
             now: &|| self.clock.now(),
         };
-        carry_out(&self.raft, &wanted, |asked| asked.region(), decide).await
+        carry_out(&self.raft, &change, |authorizer| authorizer.region(), decide).await
     }
 
     /// [`Operating::change`] by a command that rests on nothing in the state.

@@ -16,7 +16,7 @@ impl Operating {
     ) -> Result<v1::RaiseFeatureLevelResponse, OperationError> {
         let members = self.raft.feature_levels().await;
         let members = members.map_err(KmsError::Validation)?;
-        let level = known_by_all(&members, request.feature_level).map_err(KmsError::Validation)?;
+        let level = common_level(&members, request.feature_level).map_err(KmsError::Validation)?;
         let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
         self.command(&request, command).await?;
         let view = self.view().await?;
@@ -27,15 +27,15 @@ impl Operating {
 }
 
 /// The wanted level, or else the newest that every member knows.
-fn known_by_all(members: &BTreeMap<NodeId, MemberLevel>, wanted: Option<u32>) -> Result<u32, String> {
+fn common_level(members: &BTreeMap<NodeId, MemberLevel>, requested: Option<u32>) -> Result<u32, String> {
     let oldest = members.iter().min_by_key(|(_, member)| member.feature_level);
     let (node_id, oldest) = oldest.ok_or("the region has not been bootstrapped")?;
-    match wanted {
-        Some(wanted) if wanted > oldest.feature_level => Err(format!(
-            "node {node_id} supports feature level {} but not {wanted}: upgrade every node first",
+    match requested {
+        Some(requested) if requested > oldest.feature_level => Err(format!(
+            "node {node_id} supports feature level {} but not {requested}: upgrade every node first",
             oldest.feature_level
         )),
-        _ => Ok(wanted.unwrap_or(oldest.feature_level)),
+        _ => Ok(requested.unwrap_or(oldest.feature_level)),
     }
 }
 
@@ -44,19 +44,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_member_is_left_behind() {
+    fn level_never_exceeds_what_every_member_supports() {
         let member = |feature_level| MemberLevel {
             feature_level,
             raises: false,
         };
         let members = BTreeMap::from([(1, member(3)), (2, member(2)), (3, member(4))]);
-        assert_eq!(known_by_all(&members, None), Ok(2));
-        assert_eq!(known_by_all(&members, Some(1)), Ok(1));
-        let refused = known_by_all(&members, Some(3)).unwrap_err();
+        assert_eq!(common_level(&members, None), Ok(2));
+        assert_eq!(common_level(&members, Some(1)), Ok(1));
+        let refused = common_level(&members, Some(3)).unwrap_err();
         assert!(
             refused.starts_with("node 2 supports feature level 2 but not 3"),
             "{refused}"
         );
-        assert!(known_by_all(&BTreeMap::new(), None).is_err());
+        assert!(common_level(&BTreeMap::new(), None).is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! TriggerSnapshot: on the node that is asked.
 
-use super::TRANSFER_PATIENCE;
+use super::TRANSFER_TIMEOUT;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_proto::admin::v1;
@@ -12,7 +12,7 @@ impl Operating {
         &self,
         _: v1::TriggerSnapshotRequest,
     ) -> Result<v1::TriggerSnapshotResponse, OperationError> {
-        let deadline = Instant::now() + TRANSFER_PATIENCE;
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
         self.raft.trigger_snapshot(deadline).await?;
         let status = self.raft.status();
         Ok(v1::TriggerSnapshotResponse {

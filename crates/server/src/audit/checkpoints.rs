@@ -19,7 +19,7 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 const FIRST_ATTEMPTS: usize = 20;
 
 /// What another region is told, in bytes.
-const TOLD_BYTES_MAX: usize = 8 << 10;
+const REPORT_BYTES_MAX: usize = 8 << 10;
 
 /// Trails of other regions that are remembered.
 const OTHERS_MAX: usize = 1_000;
@@ -37,16 +37,16 @@ pub(super) struct Heads {
 }
 
 impl Heads {
-    fn hear(&mut self, head: Head) {
-        let place = (head.region.clone(), head.node);
-        if self.known.contains_key(&place) || self.known.len() < OTHERS_MAX {
-            self.known.insert(place, head);
+    fn update(&mut self, head: Head) {
+        let id = (head.region.clone(), head.node);
+        if self.known.contains_key(&id) || self.known.len() < OTHERS_MAX {
+            self.known.insert(id, head);
         }
     }
 
     /// Those that have grown since they were written down.
-    fn grown(&self) -> Vec<Head> {
-        let is_new = |(place, head): &(&(String, u64), &Head)| self.written.get(*place) != Some(*head);
+    fn unrecorded(&self) -> Vec<Head> {
+        let is_new = |(id, head): &(&(String, u64), &Head)| self.written.get(*id) != Some(*head);
         self.known
             .iter()
             .filter(is_new)
@@ -57,7 +57,7 @@ impl Heads {
 
 impl Audit {
     /// Signs the trail until the node ends.
-    pub(crate) async fn sign_for_ever(self: Arc<Self>) {
+    pub(crate) async fn sign_periodically(self: Arc<Self>) {
         for _ in 0..FIRST_ATTEMPTS {
             self.sign().await;
             if self.heads().own.is_some() {
@@ -69,7 +69,7 @@ impl Audit {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            self.ask_others().await;
+            self.refresh_member_heads().await;
             self.expire_copies().await;
             self.sign().await;
         }
@@ -92,7 +92,7 @@ impl Audit {
         let (sequence, digest) = (own.sequence, own.digest);
         let (is_new, seen) = {
             let heads = self.heads();
-            (heads.own.as_ref() != Some(&own), heads.grown())
+            (heads.own.as_ref() != Some(&own), heads.unrecorded())
         };
         if !is_new && seen.is_empty() {
             return;
@@ -154,11 +154,11 @@ impl Audit {
     }
 
     /// Asks the region's other nodes how far theirs are.
-    async fn ask_others(&self) {
+    async fn refresh_member_heads(&self) {
         for (node, head) in self.heads_of_others().await {
             let head = serde_json::from_str(&head).ok();
             if let Some(head) = head.filter(|head: &Head| (&head.region, head.node) == (&self.region, node)) {
-                self.heads().hear(head);
+                self.heads().update(head);
             }
         }
     }
@@ -168,10 +168,10 @@ impl Witness for Audit {
     fn told(&self) -> Vec<u8> {
         let heads = self.heads();
         let others = heads.known.values().filter(|head| head.region == self.region);
-        let mut told: Vec<&Head> = heads.own.iter().chain(others).collect();
+        let mut report: Vec<&Head> = heads.own.iter().chain(others).collect();
         loop {
-            let bytes = serde_json::to_vec(&told).unwrap_or_default();
-            if bytes.len() <= TOLD_BYTES_MAX || told.pop().is_none() {
+            let bytes = serde_json::to_vec(&report).unwrap_or_default();
+            if bytes.len() <= REPORT_BYTES_MAX || report.pop().is_none() {
                 return bytes;
             }
         }
@@ -182,7 +182,7 @@ impl Witness for Audit {
         let mut known = self.heads();
         for head in heads {
             if head.region == region.as_str() {
-                known.hear(head);
+                known.update(head);
             }
         }
     }

@@ -16,13 +16,13 @@ use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How long a request waits for a copy to make progress.
-const POLL_PATIENCE: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a complete copy waits for the node's removal, after which it fetches the last lines.
-const REMOVAL_PATIENCE: Duration = Duration::from_secs(120);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long a removed node gets to record the calls that were under way.
-const LAST_CALLS_PATIENCE: Duration = Duration::from_millis(500);
+const LAST_CALLS_DELAY: Duration = Duration::from_millis(500);
 
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -72,7 +72,7 @@ pub(super) async fn copy_here(audit: &Arc<Audit>, node: u64) -> CopyAuditTrailRe
             },
         }
     };
-    drop(timeout(POLL_PATIENCE, progress.wait_for(|now| *now != Progress::Copying)).await);
+    drop(timeout(POLL_TIMEOUT, progress.wait_for(|now| *now != Progress::Copying)).await);
     let mut response = CopyAuditTrailResponse::default();
     match progress.borrow().clone() {
         Progress::Copying => {}
@@ -111,7 +111,7 @@ async fn follow_until_removed(
     let catch_up = || audit.catch_up_all(client, node, &trails);
     catch_up().await?;
     progress.send_replace(Progress::AwaitingRemoval);
-    let deadline = Instant::now() + REMOVAL_PATIENCE;
+    let deadline = Instant::now() + REMOVAL_TIMEOUT;
     while audit.is_member(node) {
         if Instant::now() >= deadline {
             // The next attempt continues the copy.
@@ -123,7 +123,7 @@ async fn follow_until_removed(
     // First without a pause, because an operator may stop the node at any moment now.
     let mut last_lines = catch_up().await;
     if last_lines.is_ok() {
-        sleep(LAST_CALLS_PATIENCE).await;
+        sleep(LAST_CALLS_DELAY).await;
         last_lines = catch_up().await;
     }
     for trail in &trails {
@@ -220,7 +220,7 @@ impl Audit {
     /// Stops a copy before it fills the disk, which usually holds the Raft log too. Lines are stored twice
     /// while they are compressed.
     fn check_free_space(&self, bytes: u64) -> Result<(), Progress> {
-        let space = self.room.space();
+        let space = self.reserve.space();
         let needed = 2 * bytes + space.kept_aside_bytes_max;
         match space.free_bytes {
             Some(free) if free < needed => Err(Progress::Unwritable(format!(

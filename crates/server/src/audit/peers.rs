@@ -18,13 +18,13 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 /// How long a node may take to look into its trail. Callers are told within 5 s.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Lines that are read at once, in bytes.
 const READ_BYTES: usize = 1 << 20;
 
 /// The longest answer: as many lines as are asked for, of which few are long.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 pub(super) type Client = TrailInternalClient<Channel>;
 
@@ -58,19 +58,20 @@ impl Audit {
                 .any(|member| member.node_id == *node && member.address == *address)
         });
         let client = |(node, address): (u64, &String)| {
-            let place = (node, address.clone());
-            if let Some(channel) = channels.get(&place) {
+            let key = (node, address.clone());
+            if let Some(channel) = channels.get(&key) {
                 return Ok(channel.clone());
             }
             let channel = self.peers.dialler.channel_to(node, address)?;
-            channels.insert(place, channel.clone());
+            channels.insert(key, channel.clone());
             Ok(channel)
         };
         let mut client = client;
         let others = others.into_iter().map(|member| {
             let channel = client((member.node_id, &member.address));
-            let client = channel
-                .map(|channel| TrailInternalClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX));
+            let client = channel.map(|channel| {
+                TrailInternalClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+            });
             (member.node_id, client)
         });
         others.collect()
@@ -78,11 +79,12 @@ impl Audit {
 
     /// How far the others' trails are signed; nothing of those that do not answer.
     pub(super) async fn heads_of_others(&self) -> Vec<(u64, String)> {
-        let asking = self.others().into_iter().map(|(node, client)| async move {
-            let answer = in_time(client, async |mut client| client.head(pb::HeadRequest {}).await).await;
-            Some((node, answer.ok()?.head))
+        let queries = self.others().into_iter().map(|(node, client)| async move {
+            let response =
+                with_timeout(client, async |mut client| client.head(pb::HeadRequest {}).await).await;
+            Some((node, response.ok()?.head))
         });
-        join_all(asking).await.into_iter().flatten().collect()
+        join_all(queries).await.into_iter().flatten().collect()
     }
 
     pub(super) fn client_of(&self, node: u64) -> Result<Client, String> {
@@ -95,20 +97,20 @@ impl Audit {
         &self,
         requests: Vec<(u64, pb::SearchRequest)>,
     ) -> Vec<Result<pb::SearchResponse, String>> {
-        let asking = requests.into_iter().map(|(node, asked)| async move {
+        let queries = requests.into_iter().map(|(node, request)| async move {
             match node == self.node.node_id() {
                 true => {
-                    tokio::task::block_in_place(|| self.search(&asked)).map_err(|error| error.to_string())
+                    tokio::task::block_in_place(|| self.search(&request)).map_err(|error| error.to_string())
                 }
                 false => {
-                    in_time(self.client_of(node), async |mut client| {
-                        client.search(asked).await
+                    with_timeout(self.client_of(node), async |mut client| {
+                        client.search(request).await
                     })
                     .await
                 }
             }
         });
-        join_all(asking).await
+        join_all(queries).await
     }
 
     /// Lines of a node's trail as they are, or of another trail that the node keeps.
@@ -148,21 +150,24 @@ impl Audit {
             true => Some(&self.trail),
             false => self.trail.changes().filter(|_| id == changes_of(node)),
         };
-        let mut answer = ReadAuditTrailResponse {
+        let mut response = ReadAuditTrailResponse {
             lines: Vec::new(),
             next: from,
             last: own.map_or_else(|| self.archive.last(id), |own| own.last()),
             other_trails,
         };
-        while answer.lines.len() < READ_BYTES {
-            let read = own.map_or_else(|| self.archive.read(id, answer.next), |own| own.read(answer.next));
+        while response.lines.len() < READ_BYTES {
+            let read = own.map_or_else(
+                || self.archive.read(id, response.next),
+                |own| own.read(response.next),
+            );
             let Some((lines, next)) = read? else {
                 break;
             };
-            answer.lines.extend(lines);
-            answer.next = next;
+            response.lines.extend(lines);
+            response.next = next;
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -171,7 +176,7 @@ pub(super) async fn read_from(
     trail: Option<u64>,
     from: u64,
 ) -> Result<ReadAuditTrailResponse, String> {
-    in_time(client, async |mut client| {
+    with_timeout(client, async |mut client| {
         client.read(pb::ReadRequest { from, trail }).await
     })
     .await
@@ -191,19 +196,19 @@ impl Audit {
             return Ok(copy_here(self, node).await);
         }
         let client = self.client_of(holder);
-        in_time(client, async |mut client| {
+        with_timeout(client, async |mut client| {
             client.start_copy(pb::StartCopyRequest { node }).await
         })
         .await
     }
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     client: Result<Client, String>,
-    ask: impl AsyncFnOnce(Client) -> Result<Response<T>, Status>,
+    send: impl AsyncFnOnce(Client) -> Result<Response<T>, Status>,
 ) -> Result<T, String> {
-    match tokio::time::timeout(PATIENCE, ask(client?)).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
+    match tokio::time::timeout(REQUEST_TIMEOUT, send(client?)).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(status.message().to_owned()),
         Err(_) => Err("it did not respond in time".to_owned()),
     }

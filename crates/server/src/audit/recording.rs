@@ -1,9 +1,9 @@
 //! One call on its way into the trail: its intent before a change is made, and its outcome before the caller hears of it.
 
 use super::identity::identity_of;
+use super::payload::{Tell, with_defaults};
 use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
-use super::told::{Tell, with_defaults};
-use super::{Audit, words};
+use super::{Audit, decisions};
 use crate::errors::OperationError;
 use crate::service::call::{Call, RequestId};
 use crate::{admin, http, iam};
@@ -36,7 +36,7 @@ pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     /// The key that the alias in a change's parameters pointed to before the change.
     aliased: Option<KeyName>,
     /// Whether it is a change that has an intent and no outcome yet.
-    is_under_way: bool,
+    awaits_outcome: bool,
 }
 
 impl Audit {
@@ -59,9 +59,9 @@ impl Audit {
             call,
             action,
             event_id: event_id(call.context.time.0),
-            parameters: request.and_then(|request| with_defaults(action.name(), request.tell())),
+            parameters: request.and_then(|request| with_defaults(action.name(), request.audit_json())),
             aliased: None,
-            is_under_way: false,
+            awaits_outcome: false,
         };
         if is_change(action) {
             let view = self.node.view();
@@ -72,9 +72,9 @@ impl Audit {
             };
             let entry = Entry::new(&event, Record::Intent(recording.event_id.clone()));
             // Before it is waited for: a caller who leaves meanwhile does not take the intent back.
-            recording.is_under_way = true;
+            recording.awaits_outcome = true;
             if let Err(error) = self.trail.write(entry).await {
-                recording.is_under_way = false;
+                recording.awaits_outcome = false;
                 return Err(OperationError::Unavailable(error.to_string()));
             }
         }
@@ -88,8 +88,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         mut self,
         outcome: Result<&dyn Tell, &OperationError>,
     ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
-        let is_change = std::mem::take(&mut self.is_under_way);
-        let is_made = is_change && outcome.is_ok();
+        let is_change = std::mem::take(&mut self.awaits_outcome);
+        let has_changed = is_change && outcome.is_ok();
         let entry = {
             let error = outcome
                 .err()
@@ -99,8 +99,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             let response = outcome
                 .ok()
                 .filter(|_| shows_response)
-                .and_then(|answer| answer.tell());
-            if is_made {
+                .and_then(|answer| answer.audit_json());
+            if has_changed {
                 self.add_changed_keys(&mut event, response.as_deref());
             }
             event.response_elements = self.audit.shortened(response.as_deref(), AUTHORIZED_BYTES_MAX);
@@ -113,7 +113,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let trail = &self.audit.trail;
         async move {
             let written = trail.write(entry).await;
-            written.map_err(|error| match (error, is_made) {
+            written.map_err(|error| match (error, has_changed) {
                 (Unwritten::Overloaded, false) => {
                     OperationError::Throttled(Unwritten::Overloaded.to_string())
                 }
@@ -162,7 +162,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let decided = call.decided();
         let reasons = decided
             .iter()
-            .flat_map(|ruling| words::reasons(&ruling.decision, &context.caller, state));
+            .flat_map(|ruling| decisions::reasons(&ruling.decision, &context.caller, state));
         let decided_by: Vec<String> = reasons.collect();
         let region = &context.region;
         let resources = decided.iter().flat_map(|ruling| &ruling.resources);
@@ -210,7 +210,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
 impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
     /// The caller has gone away, or the call has failed in a way that nobody has foreseen: the change may have been made.
     fn drop(&mut self) {
-        if self.is_under_way {
+        if self.awaits_outcome {
             let message = "The caller left before the call had an outcome.";
             let error = Some((INTERRUPTED.to_owned(), message.to_owned()));
             let event = self.event(&self.audit.node.view().state, error);

@@ -41,7 +41,7 @@ pub(super) fn shorten(json: &RawValue, bytes_max: usize, reason: &str) -> Option
 }
 
 /// Keeps members, smallest first, while they fit. Of the first object that does not fit it keeps a part.
-fn smallest(members: Map<String, Value>, mut room: usize) -> Map<String, Value> {
+fn smallest(members: Map<String, Value>, mut remaining: usize) -> Map<String, Value> {
     // With the colon and the comma.
     let name_bytes = |name: &str| Value::from(name).to_string().len() + 2;
     let sized = members
@@ -51,10 +51,12 @@ fn smallest(members: Map<String, Value>, mut room: usize) -> Map<String, Value> 
     sized.sort_by_key(|(bytes, ..)| *bytes);
     let mut kept = Map::new();
     for (bytes, name, value) in sized {
-        if bytes <= room {
-            room -= bytes;
+        if bytes <= remaining {
+            remaining -= bytes;
             kept.insert(name, value);
-        } else if let (Value::Object(inner), Some(left)) = (value, room.checked_sub(name_bytes(&name) + 2)) {
+        } else if let (Value::Object(inner), Some(left)) =
+            (value, remaining.checked_sub(name_bytes(&name) + 2))
+        {
             kept.insert(name, smallest(inner, left).into());
             break;
         }

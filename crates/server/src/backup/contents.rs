@@ -53,7 +53,7 @@ pub enum ContentsError {
     TooNew(u32),
     /// What was written makes no state.
     #[error("its contents are inconsistent: {0}")]
-    Contradicts(String),
+    Inconsistent(String),
     /// Something in it does not open.
     #[error("cannot decrypt {0}: {1}")]
     Wrapped(String, OperationError),
@@ -98,49 +98,49 @@ pub fn read(
     if head.feature_level > FEATURE_LEVEL {
         return Err(ContentsError::TooNew(head.feature_level));
     }
-    let contradicts = |what: &str| ContentsError::Contradicts(what.to_owned());
+    let inconsistent = |what: &str| ContentsError::Inconsistent(what.to_owned());
     let id: BackupId = head
         .id
         .as_slice()
         .try_into()
-        .map_err(|_| contradicts("the backup id is malformed"))?;
+        .map_err(|_| inconsistent("the backup id is malformed"))?;
     let key = BackupKey::unwrap(keyring.root(), cluster, region, id, &head.wrapped_key)
         .map_err(ContentsError::RootKey)?;
     let (mut members, mut found) = (None, Vec::new());
-    while let Some((number, sealed)) = reader.next_frame().map_err(damaged)? {
+    while let Some((number, encrypted)) = reader.next_frame().map_err(damaged)? {
         let frame = key
-            .open(number, &sealed)
-            .map_err(|_| ContentsError::Contradicts(format!("cannot decrypt frame {number}")))?;
+            .open(number, &encrypted)
+            .map_err(|_| ContentsError::Inconsistent(format!("cannot decrypt frame {number}")))?;
         if members.is_none() {
             members = Some(frame.expose().to_vec());
             continue;
         }
         for row in rows(frame.expose()) {
-            let row = row.ok_or_else(|| contradicts("a row is truncated"))?;
-            found.push(decode_row(row).map_err(|error| ContentsError::Contradicts(error.to_string()))?);
+            let row = row.ok_or_else(|| inconsistent("a row is truncated"))?;
+            found.push(decode_row(row).map_err(|error| ContentsError::Inconsistent(error.to_string()))?);
         }
     }
     let state = State::from_rows(found);
     if state_hash(&state).to_bytes() != head.state_hash[..] {
-        return Err(contradicts("the rows do not match the state hash in the header"));
+        return Err(inconsistent("the rows do not match the state hash in the header"));
     }
     // The signature is by the key that the head names: it counts if that is the region's.
     let signer = state
         .region()
         .map(|region| (region.incarnation.0.as_slice(), region.signing_public.as_slice()));
     if signer != Some((&head.incarnation, &head.signing_public)) {
-        return Err(contradicts("it is not signed by its region's key"));
+        return Err(inconsistent("it is not signed by its region's key"));
     }
-    open_all(&state, keyring)?;
+    verify_secrets(&state, keyring)?;
     Ok(Contents {
         log_index: head.log_index,
         state,
-        members: members.ok_or_else(|| contradicts("the list of the region's nodes is missing"))?,
+        members: members.ok_or_else(|| inconsistent("the list of the region's nodes is missing"))?,
     })
 }
 
 /// Opens all that is wrapped, and keeps nothing of it.
-pub(super) fn open_all(state: &State, keyring: &Keyring) -> Result<(), ContentsError> {
+pub(super) fn verify_secrets(state: &State, keyring: &Keyring) -> Result<(), ContentsError> {
     let wrapped = |what: String| move |error: OperationError| ContentsError::Wrapped(what, error);
     keyring
         .signing_key(state)

@@ -26,7 +26,7 @@ fn examples() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_example_is_a_valid_configuration_with_addresses_of_its_own() {
+fn examples_are_valid_and_use_distinct_addresses() {
     let files = examples();
     assert_eq!(files.len(), 1 + 3 + 9);
     let mut of_three_regions = std::collections::BTreeSet::new();
@@ -98,7 +98,7 @@ fn an_unknown_setting_is_refused_by_name_anywhere() {
 }
 
 #[test]
-fn a_setting_that_cannot_be_right_is_named_with_the_reason() {
+fn invalid_setting_is_named_in_the_error() {
     for (before, after, setting) in [
         ("cluster = \"local\"", "cluster = \"Local\"", "cluster"),
         ("node_id = 1", "node_id = 0", "node_id"),
@@ -186,7 +186,7 @@ fn production_may_listen_beyond_loopback_but_never_for_metrics() {
 }
 
 #[test]
-fn aws_clients_are_served_in_plain_http_beyond_loopback_only_when_told_so() {
+fn plain_http_beyond_loopback_needs_explicit_opt_in() {
     let beyond = EXAMPLE
         .replace("mode = \"development\"", "mode = \"production\"")
         .replace("listen = \"127.0.0.1:7106\"", "listen = \"0.0.0.0:7106\"");
@@ -204,7 +204,7 @@ fn aws_clients_are_served_in_plain_http_beyond_loopback_only_when_told_so() {
 }
 
 #[test]
-fn without_its_section_nobody_listens_for_aws_clients() {
+fn http_listener_is_off_without_its_section() {
     let without = EXAMPLE.replace("[http]\nlisten = \"127.0.0.1:7106\"\n", "");
     assert!(load(&without).unwrap().http.is_none());
 }

@@ -12,28 +12,26 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// When this leader last asked.
 #[derive(Default)]
-pub(super) struct Raising {
-    asked_at: Option<Instant>,
+pub(super) struct LevelRaiser {
+    queried_at: Option<Instant>,
 }
 
-impl Raising {
+impl LevelRaiser {
     /// Raises the level if every member knows a newer one than the region has, and would take it.
-    pub(super) async fn raise_if_wanted(&mut self, leader: &Leader) {
+    pub(super) async fn raise_if_ready(&mut self, leader: &Leader) {
         let view = leader.raft.view();
-        let present = view.state.region().map(|region| region.feature_level);
+        let current = view.state.region().map(|region| region.feature_level);
         // This node's own word saves the question as long as it is new here.
-        let Some(present) = present.filter(|present| *present < leader.raft.feature_level()) else {
+        let Some(current) = current.filter(|current| *current < leader.raft.feature_level()) else {
             return;
         };
-        if !leader.raft.raises_feature_level()
-            || self.asked_at.is_some_and(|asked| asked.elapsed() < INTERVAL)
-        {
+        if !leader.raft.raises_feature_level() || self.queried_at.is_some_and(|at| at.elapsed() < INTERVAL) {
             return;
         }
-        self.asked_at = Some(Instant::now());
+        self.queried_at = Some(Instant::now());
         match leader.raft.feature_levels().await {
             Ok(members) => {
-                if let Some(level) = wanted_by_all(&members, present) {
+                if let Some(level) = level_to_raise_to(&members, current) {
                     tracing::info!(
                         level,
                         "raising the region's feature level: every node has run a version that supports it"
@@ -48,10 +46,10 @@ impl Raising {
 }
 
 /// The newest level that all members know, if it is new to the region and all would take it.
-fn wanted_by_all(members: &BTreeMap<NodeId, MemberLevel>, present: u32) -> Option<u32> {
-    let known_by_all = members.values().map(|member| member.feature_level).min()?;
-    let wanted = members.values().all(|member| member.raises) && known_by_all > present;
-    wanted.then_some(known_by_all)
+fn level_to_raise_to(members: &BTreeMap<NodeId, MemberLevel>, current: u32) -> Option<u32> {
+    let common_level = members.values().map(|member| member.feature_level).min()?;
+    let wanted = members.values().all(|member| member.raises) && common_level > current;
+    wanted.then_some(common_level)
 }
 
 #[cfg(test)]
@@ -59,13 +57,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_region_takes_a_new_level_when_every_member_knows_it_and_wants_it() {
-        let members = |levels: &[(u32, bool)], present| {
+    fn level_is_raised_only_when_every_member_is_ready() {
+        let members = |levels: &[(u32, bool)], current| {
             let members = levels.iter().map(|&(feature_level, raises)| MemberLevel {
                 feature_level,
                 raises,
             });
-            wanted_by_all(&(1..).zip(members).collect(), present)
+            level_to_raise_to(&(1..).zip(members).collect(), current)
         };
         assert_eq!(members(&[(2, true), (3, true)], 1), Some(2));
         assert_eq!(members(&[(2, true), (3, true)], 2), None);

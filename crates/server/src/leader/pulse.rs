@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long the other nodes' clocks may take to answer.
-const CLOCKS_PATIENCE: Duration = Duration::from_millis(800);
+const CLOCKS_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Asks a majority for the time, and proposes a Pulse if the state has something to do at their median.
-pub(super) async fn propose_if_wanted(leader: &Leader) {
-    let readings = match leader.raft.clocks(Instant::now() + CLOCKS_PATIENCE).await {
+pub(super) async fn propose_if_needed(leader: &Leader) {
+    let readings = match leader.raft.clocks(Instant::now() + CLOCKS_TIMEOUT).await {
         Ok(readings) => readings,
         Err(error) => {
             tracing::debug!(%error, "cannot read the clocks of a majority of nodes");

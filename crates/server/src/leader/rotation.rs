@@ -8,7 +8,7 @@ use kms_domain::state::Deadline;
 use kms_domain::{Command, Guard, State};
 
 /// Keys rotated at one look; the rest wait for the next.
-const KEYS_PER_LOOK_MAX: usize = 100;
+const KEYS_PER_POLL_MAX: usize = 100;
 
 /// Rotates the keys that are due. A repeated command changes nothing, so two leaders do no harm.
 pub(super) async fn rotate_due(leader: &Leader) {
@@ -36,7 +36,7 @@ fn due(state: &State) -> Vec<KeyName> {
             | Deadline::MaterialExpiry(..)
             | Deadline::ImportParametersExpiry(..) => None,
         })
-        .take(KEYS_PER_LOOK_MAX)
+        .take(KEYS_PER_POLL_MAX)
         .collect()
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
 /// How long the end of the process waits for the last lines.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Lines {
     waiting: Mutex<Waiting>,
@@ -47,7 +47,7 @@ impl Lines {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn enter(&self, line: String) {
+    fn enqueue(&self, line: String) {
         let mut waiting = self.waiting();
         if waiting.bytes + line.len() > WAITING_BYTES_MAX {
             self.lost.fetch_add(1, Ordering::Relaxed);
@@ -61,12 +61,12 @@ impl Lines {
 
     pub(super) fn flush_all(&self) {
         let changed = &self.changed;
-        drop(changed.wait_timeout_while(self.waiting(), FLUSH_PATIENCE, |waiting| !waiting.idle));
+        drop(changed.wait_timeout_while(self.waiting(), FLUSH_TIMEOUT, |waiting| !waiting.idle));
     }
 
     /// The life of the writing thread. What it tells of a gap takes the way of all lines.
-    pub(super) fn write_for_ever(&self, mut output: impl Write) {
-        let (mut told, mut failed) = (0, false);
+    pub(super) fn run_writer(&self, mut output: impl Write) {
+        let (mut reported, mut failed) = (0, false);
         let mut waiting = self.waiting();
         loop {
             if let Some(line) = waiting.lines.pop_front() {
@@ -83,9 +83,9 @@ impl Lines {
                 continue;
             }
             let lost = self.lost();
-            if lost > told && !failed {
+            if lost > reported && !failed {
                 drop(waiting);
-                told = lost;
+                reported = lost;
                 tracing::warn!(
                     lost,
                     "log lines were dropped before this one; `lost` is the total since the process started"
@@ -106,7 +106,7 @@ impl Write for &Lines {
         // One event is one line: nobody who chooses a value in it can make up another.
         let event_text = String::from_utf8_lossy(event);
         let line = event_text.trim_end().replace('\n', "\\n").replace('\r', "\\r");
-        self.enter(format!("{}\n", kms_text::escape_for_terminal(&line)));
+        self.enqueue(format!("{}\n", kms_text::escape_for_terminal(&line)));
         Ok(event.len())
     }
 
@@ -142,7 +142,7 @@ mod tests {
     fn stalled() -> (&'static Lines, Sender<()>, Receiver<String>) {
         let ((permit, permits), (taken, written)) = (channel(), channel());
         let lines: &Lines = Box::leak(Box::new(Lines::new()));
-        thread::spawn(move || lines.write_for_ever(Reader { permits, taken }));
+        thread::spawn(move || lines.run_writer(Reader { permits, taken }));
         (lines, permit, written)
     }
 
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stalled_reader_leaves_is_bounded_and_the_rest_is_counted() {
+    fn stalled_reader_bounds_the_queue_and_counts_dropped_lines() {
         let (lines, permit, written) = stalled();
         let line = "x".repeat(9_999) + "\n";
         for _ in 0..1_000 {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_reader_all_is_lost_and_nobody_waits() {
+    fn closed_output_drops_lines_without_blocking() {
         let (lines, permit, _) = stalled();
         drop(permit);
         for _ in 0..10 {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_one_line_whatever_its_values_hold() {
+    fn event_with_newlines_is_written_as_one_line() {
         let (lines, permit, written) = stalled();
         permit.send(()).unwrap();
         log(lines, "a=1\nERROR made up\n");

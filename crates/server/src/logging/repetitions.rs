@@ -11,14 +11,14 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// How often it is looked whether there is something to tell.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What has not come again for so long has ended.
 const ENDS_AFTER: Duration = Duration::from_secs(10);
 
 /// What lasts is told again after this time, after twice as long, and so on, but at least once an hour.
-const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(60);
-const TOLD_AGAIN_AFTER_MAX: Duration = Duration::from_secs(3600);
+const REMINDER_DELAY: Duration = Duration::from_secs(60);
+const REMINDER_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// Kinds of trouble that are remembered. Beyond, each event is shown.
 const KINDS_MAX: usize = 256;
@@ -28,36 +28,36 @@ const TEXT_BYTES_MAX: usize = 500;
 
 /// A warning or an error in words.
 #[derive(Default)]
-struct Trouble {
+struct Problem {
     /// Makes it the same as an earlier one: all but its `error`, which may be another each time.
     kind: String,
     text: String,
 }
 
-impl Visit for Trouble {
+impl Visit for Problem {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        let said = match field.name() {
+        let formatted = match field.name() {
             "message" => format!("{value:?}"),
             name => format!(" {name}={value:?}"),
         };
-        self.text += &said;
+        self.text += &formatted;
         if field.name() != "error" {
-            self.kind += &said;
+            self.kind += &formatted;
         }
     }
 }
 
-struct Lasting {
+struct OngoingProblem {
     text: String,
     first: Instant,
     last: Instant,
     times: u64,
-    tell_at: Instant,
+    remind_at: Instant,
 }
 
 /// There is something to say of trouble that has come more than once.
 #[derive(Debug, PartialEq, Eq)]
-struct News {
+struct Summary {
     text: String,
     lasted: Duration,
     times: u64,
@@ -66,61 +66,61 @@ struct News {
 
 /// Trouble that has come up and not ended yet, by kind. As a layer it hides what is repeated.
 #[derive(Clone, Default)]
-pub(super) struct Repetitions(Arc<Mutex<HashMap<String, Lasting>>>);
+pub(super) struct Repetitions(Arc<Mutex<HashMap<String, OngoingProblem>>>);
 
 impl Repetitions {
     /// Whether the event itself is to be shown.
-    fn is_new(&self, mut trouble: Trouble, now: Instant) -> bool {
-        for text in [&mut trouble.kind, &mut trouble.text] {
+    fn is_new(&self, mut problem: Problem, now: Instant) -> bool {
+        for text in [&mut problem.kind, &mut problem.text] {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         }
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(lasting) = all.get_mut(&trouble.kind) {
-            lasting.text = trouble.text;
-            lasting.last = now;
-            lasting.times += 1;
+        if let Some(ongoing) = all.get_mut(&problem.kind) {
+            ongoing.text = problem.text;
+            ongoing.last = now;
+            ongoing.times += 1;
             return false;
         }
         if all.len() < KINDS_MAX {
-            let lasting = Lasting {
-                text: trouble.text,
+            let ongoing = OngoingProblem {
+                text: problem.text,
                 first: now,
                 last: now,
                 times: 1,
-                tell_at: now + TOLD_AGAIN_AFTER,
+                remind_at: now + REMINDER_DELAY,
             };
-            all.insert(trouble.kind, lasting);
+            all.insert(problem.kind, ongoing);
         }
         true
     }
 
-    fn news(&self, now: Instant) -> Vec<News> {
-        let mut news = Vec::new();
+    fn due_summaries(&self, now: Instant) -> Vec<Summary> {
+        let mut summaries = Vec::new();
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, lasting| {
-            let over = now >= lasting.last + ENDS_AFTER;
-            let lasted = lasting.last - lasting.first;
-            if lasting.times > 1 && (over || now >= lasting.tell_at) {
-                lasting.tell_at = now + lasted.min(TOLD_AGAIN_AFTER_MAX);
-                news.push(News {
-                    text: lasting.text.clone(),
+        all.retain(|_, ongoing| {
+            let over = now >= ongoing.last + ENDS_AFTER;
+            let lasted = ongoing.last - ongoing.first;
+            if ongoing.times > 1 && (over || now >= ongoing.remind_at) {
+                ongoing.remind_at = now + lasted.min(REMINDER_DELAY_MAX);
+                summaries.push(Summary {
+                    text: ongoing.text.clone(),
                     lasted,
-                    times: lasting.times,
+                    times: ongoing.times,
                     over,
                 });
             }
             !over
         });
-        news
+        summaries
     }
 
     /// The life of the thread that tells what lasts and what has ended.
-    pub(super) fn tell_for_ever(&self) {
+    pub(super) fn run_reporter(&self) {
         loop {
-            thread::sleep(LOOK_INTERVAL);
-            for news in self.news(Instant::now()) {
-                let (text, seconds, times) = (news.text, news.lasted.as_secs(), news.times);
-                match news.over {
+            thread::sleep(POLL_INTERVAL);
+            for summary in self.due_summaries(Instant::now()) {
+                let (text, seconds, times) = (summary.text, summary.lasted.as_secs(), summary.times);
+                match summary.over {
                     true => tracing::info!(seconds, times, "no longer: {text}"),
                     false => tracing::warn!(seconds, times, "still: {text}"),
                 }
@@ -136,9 +136,9 @@ impl<S: Subscriber> Layer<S> for Repetitions {
         if *metadata.level() > Level::WARN || metadata.target().starts_with("kms_server::logging") {
             return true;
         }
-        let mut trouble = Trouble::default();
-        event.record(&mut trouble);
-        self.is_new(trouble, Instant::now())
+        let mut problem = Problem::default();
+        event.record(&mut problem);
+        self.is_new(problem, Instant::now())
     }
 }
 
@@ -146,48 +146,48 @@ impl<S: Subscriber> Layer<S> for Repetitions {
 mod tests {
     use super::*;
 
-    fn silent(peer: u64, error: &str) -> Trouble {
-        Trouble {
+    fn silent(peer: u64, error: &str) -> Problem {
+        Problem {
             kind: format!("a member does not answer peer={peer}"),
             text: format!("a member does not answer peer={peer} error={error}"),
         }
     }
 
     #[test]
-    fn trouble_is_shown_once_then_told_at_growing_intervals_and_when_it_has_ended() {
+    fn repeated_problem_is_summarized_at_growing_intervals() {
         let (repetitions, begin) = (Repetitions::default(), Instant::now());
-        let (mut shown, mut told) = (0, Vec::new());
+        let (mut shown, mut reported) = (0, Vec::new());
         for second in 0..300 {
             let now = begin + Duration::from_secs(second);
             if second <= 200 {
                 shown += usize::from(repetitions.is_new(silent(3, &second.to_string()), now));
             }
-            for news in repetitions.news(now) {
-                assert_eq!(news.text, silent(3, &second.min(200).to_string()).text);
-                told.push((second, news.lasted.as_secs(), news.times, news.over));
+            for summary in repetitions.due_summaries(now) {
+                assert_eq!(summary.text, silent(3, &second.min(200).to_string()).text);
+                reported.push((second, summary.lasted.as_secs(), summary.times, summary.over));
             }
         }
         assert_eq!(shown, 1);
         assert_eq!(
-            told,
+            reported,
             [(60, 60, 61, false), (120, 120, 121, false), (210, 200, 201, true)]
         );
     }
 
     #[test]
-    fn what_comes_once_is_shown_and_nothing_more_is_said() {
+    fn single_occurrence_is_logged_without_a_summary() {
         let (repetitions, begin) = (Repetitions::default(), Instant::now());
         assert!(repetitions.is_new(silent(3, "refused"), begin));
         assert!(
             repetitions.is_new(silent(4, "refused"), begin),
-            "another member is another trouble"
+            "another member is a separate problem"
         );
-        assert_eq!(repetitions.news(begin + ENDS_AFTER), []);
+        assert_eq!(repetitions.due_summaries(begin + ENDS_AFTER), []);
         assert!(repetitions.is_new(silent(3, "refused"), begin + ENDS_AFTER));
     }
 
     #[test]
-    fn beyond_the_bound_nothing_is_remembered_and_all_is_shown() {
+    fn problems_beyond_the_limit_are_logged_but_not_tracked() {
         let (repetitions, now) = (Repetitions::default(), Instant::now());
         for peer in 0..KINDS_MAX as u64 + 10 {
             assert!(repetitions.is_new(silent(peer, "refused"), now));

@@ -10,29 +10,29 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 /// Longest wait for one batch.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest wait for one batch when the node ends; without a quorum there is nobody to tell.
-const LAST_PATIENCE: Duration = Duration::from_millis(500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Makes uses known until the node ends.
-pub(super) async fn flush_for_ever(raft: Node, clock: Clock, usage: Arc<KeyUsages>) {
+pub(super) async fn flush_periodically(raft: Node, clock: Clock, usage: Arc<KeyUsages>) {
     let mut tick = interval_at(Instant::now() + FLUSH_INTERVAL, FLUSH_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        flush(&raft, &clock, &usage, PATIENCE).await;
+        flush(&raft, &clock, &usage, PROPOSAL_TIMEOUT).await;
     }
 }
 
 /// Makes uses known before the node ends.
-pub(super) async fn flush_at_end(raft: &Node, clock: &Clock, usage: &KeyUsages) {
-    flush(raft, clock, usage, LAST_PATIENCE).await;
+pub(super) async fn flush_at_shutdown(raft: &Node, clock: &Clock, usage: &KeyUsages) {
+    flush(raft, clock, usage, SHUTDOWN_TIMEOUT).await;
 }
 
 /// Makes known what is remembered now. What could not be told is told the next time; the newest use of a key wins, so
 /// that a batch told twice does no harm.
-async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, patience: Duration) {
+async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration) {
     let mut after = None;
     loop {
         let usages = usage.batch(after.as_ref());
@@ -49,7 +49,7 @@ async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, patience: Duration
                 usages: usages.clone(),
             }),
         };
-        match raft.propose(&proposal, Instant::now() + patience).await {
+        match raft.propose(&proposal, Instant::now() + timeout).await {
             Ok(applied) if applied.reply.is_ok() => usage.told(&usages),
             Ok(refused) => {
                 tracing::warn!(refusal = ?refused.reply, "the command that records the last use of keys was rejected");

@@ -82,7 +82,7 @@ impl Listeners {
     pub(super) async fn drain_public(&mut self) {
         self.stop_public.cancel();
         for task in self.public.drain(..) {
-            ended(task).await;
+            join_listener(task).await;
         }
     }
 
@@ -90,7 +90,7 @@ impl Listeners {
     pub(super) async fn drain_internal(&mut self) {
         self.stop_internal.cancel();
         for task in self.internal.drain(..) {
-            ended(task).await;
+            join_listener(task).await;
         }
     }
 
@@ -102,7 +102,7 @@ impl Listeners {
     }
 }
 
-async fn ended(task: JoinHandle<()>) {
+async fn join_listener(task: JoinHandle<()>) {
     if let Err(error) = task.await
         && error.is_panic()
     {

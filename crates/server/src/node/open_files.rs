@@ -21,7 +21,7 @@ pub(super) fn connections_allowed(wanted: usize) -> usize {
             return wanted;
         }
     };
-    let connections = share(allowed, wanted);
+    let connections = connections_per_listener(allowed, wanted);
     if connections < wanted {
         tracing::warn!(
             wanted,
@@ -40,7 +40,7 @@ fn raise(soft: u64, to: u64, hard: u64) -> u64 {
 }
 
 /// Each listener's share of `open_files`, at least one.
-fn share(open_files: u64, wanted: usize) -> usize {
+fn connections_per_listener(open_files: u64, wanted: usize) -> usize {
     let each = open_files.saturating_sub(RESERVED) / LISTENERS;
     usize::try_from(each).unwrap_or(usize::MAX).clamp(1, wanted)
 }
@@ -50,13 +50,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_never_take_the_files_of_the_disk() {
-        assert_eq!(share(1_000_000, 10_000), 10_000);
-        assert_eq!(share(1_024, 10_000), 128);
-        assert_eq!(share(512, 10_000), 1);
-        assert_eq!(share(0, 10_000), 1);
+    fn connection_limit_leaves_descriptors_for_storage() {
+        assert_eq!(connections_per_listener(1_000_000, 10_000), 10_000);
+        assert_eq!(connections_per_listener(1_024, 10_000), 128);
+        assert_eq!(connections_per_listener(512, 10_000), 1);
+        assert_eq!(connections_per_listener(0, 10_000), 1);
         for open_files in [1_024, 4_096, 65_536] {
-            assert!(share(open_files, 10_000) as u64 * LISTENERS + RESERVED <= open_files);
+            assert!(connections_per_listener(open_files, 10_000) as u64 * LISTENERS + RESERVED <= open_files);
         }
     }
 }

@@ -14,10 +14,10 @@ use crate::audit::Audit;
 use crate::keyring::Keyring;
 
 /// How long one question for recovery may wait before it is asked again.
-const RECOVERY_PATIENCE: Duration = Duration::from_secs(10);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause between two questions.
-const RECOVERY_PAUSE: Duration = Duration::from_millis(200);
+const RECOVERY_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Whether the node serves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct Readiness {
 
 impl Default for Readiness {
     fn default() -> Self {
-        let (status, _) = watch::channel(not("the node is starting"));
+        let (status, _) = watch::channel(not_serving("the node is starting"));
         Self {
             status: Arc::new(status),
             closing: Arc::default(),
@@ -59,31 +59,31 @@ impl Readiness {
     /// Serves no more, whatever is found out later: the process ends, and its last change of leadership must not call
     /// callers back.
     pub(super) fn close(&self) {
-        let last = not("the node is shutting down");
+        let last = not_serving("the node is shutting down");
         self.closing.store(true, Ordering::SeqCst);
-        self.status.send_if_modified(|known| replace(known, last));
+        self.status.send_if_modified(|current| replace(current, last));
     }
 
     pub(super) fn set(&self, status: ReadinessStatus) {
         // Looked at under the lock of the value: what comes after the last word is dropped.
         self.status
-            .send_if_modified(|known| !self.closing.load(Ordering::SeqCst) && replace(known, status));
+            .send_if_modified(|current| !self.closing.load(Ordering::SeqCst) && replace(current, status));
     }
 }
 
-fn replace(known: &mut ReadinessStatus, status: ReadinessStatus) -> bool {
-    let changed = *known != status;
+fn replace(current: &mut ReadinessStatus, status: ReadinessStatus) -> bool {
+    let changed = *current != status;
     if changed {
         match &status {
             ReadinessStatus::Serving => tracing::info!("serving"),
             ReadinessStatus::NotServing(reason) => tracing::info!(%reason, "not serving"),
         }
-        *known = status;
+        *current = status;
     }
     changed
 }
 
-fn not(reason: &str) -> ReadinessStatus {
+fn not_serving(reason: &str) -> ReadinessStatus {
     ReadinessStatus::NotServing(reason.to_owned())
 }
 
@@ -101,24 +101,24 @@ pub(super) async fn follow(
     let mut recovered = false;
     let mut catching_up = pin!(replication.catch_up());
     let mut caught_up = false;
-    let mut proven = false;
+    let mut root_key_verified = false;
     loop {
-        let known = *leadership.borrow_and_update();
+        let current = *leadership.borrow_and_update();
         let view = Arc::clone(&views.borrow_and_update());
-        let proof = match proven {
+        let root_key_check = match root_key_verified {
             true => Ok(()),
             false => keyring.prove(&view.state).map_err(|error| error.to_string()),
         };
-        proven = proof.is_ok();
-        let hearing = Hearing {
-            leadership: known,
+        root_key_verified = root_key_check.is_ok();
+        let conditions = Conditions {
+            leadership: current,
             quorum: node.hears_quorum(),
             exclusion: node.exclusion().map(|why| why.to_string()),
             recovered,
             caught_up,
-            unrecorded: audit.problem(),
+            audit_problem: audit.problem(),
         };
-        readiness.set(judge(hearing, &view.state, proof));
+        readiness.set(evaluate(conditions, &view.state, root_key_check));
         // Once the root key has proved itself, views change nothing any more.
         let changed = tokio::select! {
             () = &mut recovering, if !recovered => {
@@ -130,7 +130,7 @@ pub(super) async fn follow(
                 Ok(())
             }
             changed = leadership.changed() => changed,
-            changed = views.changed(), if !proven && recovered => changed,
+            changed = views.changed(), if !root_key_verified && recovered => changed,
             // Silence is announced by nobody.
             () = tokio::time::sleep(node.lease()) => Ok(()),
         };
@@ -142,16 +142,16 @@ pub(super) async fn follow(
 
 async fn recover(node: &Node) {
     while node
-        .wait_for_recovery(Instant::now() + RECOVERY_PATIENCE)
+        .wait_for_recovery(Instant::now() + RECOVERY_TIMEOUT)
         .await
         .is_err()
     {
-        tokio::time::sleep(RECOVERY_PAUSE).await;
+        tokio::time::sleep(RECOVERY_RETRY_DELAY).await;
     }
 }
 
 /// What a node hears of its region.
-struct Hearing {
+struct Conditions {
     leadership: Leadership,
     /// Whether there is a quorum for it.
     quorum: bool,
@@ -162,39 +162,43 @@ struct Hearing {
     /// Whether it has finished waiting for the changes that peer regions had for it.
     caught_up: bool,
     /// Why it can put nothing on record.
-    unrecorded: Option<String>,
+    audit_problem: Option<String>,
 }
 
-/// `proof` says whether this node's root key opens the region's wrapping key, or why it does not.
-fn judge(hearing: Hearing, state: &State, proof: Result<(), String>) -> ReadinessStatus {
+/// `root_key_check` says whether this node's root key opens the region's wrapping key, or why it does not.
+fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), String>) -> ReadinessStatus {
     // What it lacks then it lacks for this reason, and nothing else helps.
-    if !hearing.quorum
-        && let Some(why) = hearing.exclusion
+    if !conditions.quorum
+        && let Some(why) = conditions.exclusion
     {
         return ReadinessStatus::NotServing(why);
     }
     if state.region().is_none() {
-        return not("the region has not been bootstrapped, or this node has not received its state yet");
+        return not_serving(
+            "the region has not been bootstrapped, or this node has not received its state yet",
+        );
     }
-    if let Err(reason) = proof {
+    if let Err(reason) = root_key_check {
         return ReadinessStatus::NotServing(format!(
             "this node's root key cannot decrypt the region's wrapping key: {reason}"
         ));
     }
-    if let Some(reason) = hearing.unrecorded {
+    if let Some(reason) = conditions.audit_problem {
         return ReadinessStatus::NotServing(reason);
     }
-    match hearing.leadership.leader {
-        None => not("no leader is known"),
-        Some(_) if hearing.quorum && hearing.recovered => match hearing.caught_up {
+    match conditions.leadership.leader {
+        None => not_serving("no leader is known"),
+        Some(_) if conditions.quorum && conditions.recovered => match conditions.caught_up {
             true => ReadinessStatus::Serving,
-            false => not("this node has just started and is waiting up to 5 s for changes from peer regions"),
+            false => not_serving(
+                "this node has just started and is waiting up to 5 s for changes from peer regions",
+            ),
         },
-        Some(_) if hearing.quorum => {
-            not("this node is still replaying the log entries committed before it started")
+        Some(_) if conditions.quorum => {
+            not_serving("this node is still replaying the log entries committed before it started")
         }
-        Some(_) if hearing.leadership.leads => {
-            not("no quorum: this node cannot reach a majority of the region's voters")
+        Some(_) if conditions.leadership.leads => {
+            not_serving("no quorum: this node cannot reach a majority of the region's voters")
         }
         Some(leader) => ReadinessStatus::NotServing(format!("no contact with the leader, node {leader}")),
     }
@@ -205,7 +209,7 @@ mod tests {
     use super::*;
     use crate::testing::founded_state;
 
-    const LED: Leadership = Leadership {
+    const FOLLOWER: Leadership = Leadership {
         term: 1,
         leader: Some(2),
         leads: false,
@@ -218,74 +222,90 @@ mod tests {
         }
     }
 
-    fn hearing(leadership: Leadership, quorum: bool) -> Hearing {
-        Hearing {
+    fn conditions(leadership: Leadership, quorum: bool) -> Conditions {
+        Conditions {
             leadership,
             quorum,
             exclusion: None,
             recovered: true,
             caught_up: true,
-            unrecorded: None,
+            audit_problem: None,
         }
     }
 
     #[test]
-    fn a_node_serves_when_it_has_a_region_its_root_key_and_a_leader() {
+    fn node_serves_with_region_root_key_and_leader() {
         assert_eq!(
-            judge(hearing(LED, true), &founded_state(), Ok(())),
+            evaluate(conditions(FOLLOWER, true), &founded_state(), Ok(())),
             ReadinessStatus::Serving
         );
     }
 
     #[test]
-    fn whatever_is_missing_is_named() {
+    fn reason_names_the_unmet_condition() {
         let founded = founded_state();
-        let no_region = judge(hearing(LED, true), &State::default(), Ok(()));
+        let no_region = evaluate(conditions(FOLLOWER, true), &State::default(), Ok(()));
         assert!(reason(no_region).contains("bootstrapped"));
-        let other_root_key = judge(hearing(LED, true), &founded, Err("it does not open".to_owned()));
+        let other_root_key = evaluate(
+            conditions(FOLLOWER, true),
+            &founded,
+            Err("it does not open".to_owned()),
+        );
         assert!(reason(other_root_key).contains("root key"));
-        let no_leader = judge(
-            hearing(Leadership { leader: None, ..LED }, true),
+        let no_leader = evaluate(
+            conditions(
+                Leadership {
+                    leader: None,
+                    ..FOLLOWER
+                },
+                true,
+            ),
             &founded,
             Ok(()),
         );
         assert!(reason(no_leader).contains("leader"));
-        let silent_leader = judge(hearing(LED, false), &founded, Ok(()));
+        let silent_leader = evaluate(conditions(FOLLOWER, false), &founded, Ok(()));
         assert!(reason(silent_leader).contains("node 2"));
-        let leads = Leadership { leads: true, ..LED };
-        let silent_followers = judge(hearing(leads, false), &founded, Ok(()));
+        let leads = Leadership {
+            leads: true,
+            ..FOLLOWER
+        };
+        let silent_followers = evaluate(conditions(leads, false), &founded, Ok(()));
         assert!(reason(silent_followers).contains("majority"));
-        let recovering = Hearing {
+        let recovering = Conditions {
             recovered: false,
-            ..hearing(LED, true)
+            ..conditions(FOLLOWER, true)
         };
-        assert!(reason(judge(recovering, &founded, Ok(()))).contains("still replaying"));
-        let unrecorded = Hearing {
-            unrecorded: Some("no space left".to_owned()),
-            ..hearing(LED, true)
+        assert!(reason(evaluate(recovering, &founded, Ok(()))).contains("still replaying"));
+        let audit_problem = Conditions {
+            audit_problem: Some("no space left".to_owned()),
+            ..conditions(FOLLOWER, true)
         };
-        assert_eq!(reason(judge(unrecorded, &founded, Ok(()))), "no space left");
+        assert_eq!(reason(evaluate(audit_problem, &founded, Ok(()))), "no space left");
     }
 
     #[test]
-    fn a_node_that_the_region_does_not_count_in_says_so_before_anything_else() {
+    fn excluded_node_reports_its_exclusion_first() {
         for state in [State::default(), founded_state()] {
-            let excluded = Hearing {
+            let excluded = Conditions {
                 exclusion: Some("it was removed".to_owned()),
-                ..hearing(LED, false)
+                ..conditions(FOLLOWER, false)
             };
-            assert_eq!(reason(judge(excluded, &state, Ok(()))), "it was removed");
+            assert_eq!(reason(evaluate(excluded, &state, Ok(()))), "it was removed");
         }
         // What one member says does not end a node that hears its leader.
-        let heard = Hearing {
+        let connected = Conditions {
             exclusion: Some("it was removed".to_owned()),
-            ..hearing(LED, true)
+            ..conditions(FOLLOWER, true)
         };
-        assert_eq!(judge(heard, &founded_state(), Ok(())), ReadinessStatus::Serving);
+        assert_eq!(
+            evaluate(connected, &founded_state(), Ok(())),
+            ReadinessStatus::Serving
+        );
     }
 
     #[test]
-    fn a_node_that_is_closing_never_serves_again() {
+    fn closing_node_never_serves_again() {
         let readiness = Readiness::default();
         readiness.set(ReadinessStatus::Serving);
         readiness.close();

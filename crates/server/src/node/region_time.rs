@@ -10,7 +10,7 @@ use tokio::time::{MissedTickBehavior, interval};
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Readings that took longer than this to gather say too little about each other.
-const GATHERED_WITHIN: Duration = Duration::from_millis(500);
+const READINGS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Compares clocks until the node ends.
 pub(super) async fn follow(raft: Node, clock: Clock) {
@@ -19,21 +19,21 @@ pub(super) async fn follow(raft: Node, clock: Clock) {
     let mut was_off = false;
     loop {
         tick.tick().await;
-        let asked_at = Instant::now();
-        let deadline = tokio::time::Instant::now() + GATHERED_WITHIN;
+        let requested_at = Instant::now();
+        let deadline = tokio::time::Instant::now() + READINGS_TIMEOUT;
         // Without a majority, or where two clocks differ, the last comparison holds on.
         let readings = raft.clocks(deadline).await.unwrap_or_default();
-        if let Some(region) = middle(&readings)
-            && asked_at.elapsed() <= GATHERED_WITHIN
+        if let Some(region) = agreed_time(&readings)
+            && requested_at.elapsed() <= READINGS_TIMEOUT
         {
-            clock.learn(region, asked_at);
+            clock.set_region_time(region, requested_at);
         }
-        was_off = tell(clock.offset_ms(), was_off);
+        was_off = log_offset_change(clock.offset_ms(), was_off);
     }
 }
 
 /// The time that the clocks agree on: the one in the middle, or none if two are there and differ.
-fn middle(readings: &[(NodeId, Timestamp)]) -> Option<Timestamp> {
+fn agreed_time(readings: &[(NodeId, Timestamp)]) -> Option<Timestamp> {
     let mut times: Vec<Timestamp> = readings.iter().map(|(_, time)| *time).collect();
     times.sort_unstable();
     let upper = *times.get(times.len() / 2)?;
@@ -42,7 +42,7 @@ fn middle(readings: &[(NodeId, Timestamp)]) -> Option<Timestamp> {
 }
 
 /// Says once that the clock is off, and once that it is right again. Gives whether it is off.
-fn tell(offset_ms: Option<i64>, was_off: bool) -> bool {
+fn log_offset_change(offset_ms: Option<i64>, was_off: bool) -> bool {
     let Some(offset_ms) = offset_ms else {
         return was_off;
     };
@@ -64,11 +64,11 @@ mod tests {
 
     fn agreed(times: &[u64]) -> Option<u64> {
         let readings: Vec<_> = (1..).zip(times.iter().map(|t| Timestamp(*t))).collect();
-        middle(&readings).map(|time| time.0)
+        agreed_time(&readings).map(|time| time.0)
     }
 
     #[test]
-    fn the_middle_clock_tells_the_time_and_two_that_differ_tell_none() {
+    fn agreed_time_is_the_median_unless_middle_clocks_differ() {
         assert_eq!(agreed(&[]), None);
         assert_eq!(agreed(&[7_000]), Some(7_000));
         assert_eq!(agreed(&[7_000, 3_607_000, 7_010]), Some(7_010));

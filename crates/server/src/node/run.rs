@@ -31,11 +31,11 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         Arc::clone(audit),
         running.readiness.clone(),
     ));
-    tokio::spawn(Arc::clone(audit).sign_for_ever());
+    tokio::spawn(Arc::clone(audit).sign_periodically());
     let certificates = running.tls.all().map(Arc::clone).collect();
     let reload_period = running.config.limits.certificate_reload();
     tokio::spawn(reload_periodically(certificates, reload_period, hangup));
-    tokio::spawn(key_usages::flush_for_ever(
+    tokio::spawn(key_usages::flush_periodically(
         raft.clone(),
         clock.clone(),
         Arc::clone(&running.usage),
@@ -49,7 +49,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     tokio::spawn(last_uses.clone().flush_periodically());
     tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
     let backups = BackupCreator::new(raft, keyring, clock);
-    tokio::spawn(backup::keep_for_ever(backups, running.config.clone()));
+    tokio::spawn(backup::run_schedule(backups, running.config.clone()));
     // This task outlives the leader's duties, because entries are applied until the node has shut down.
     tokio::spawn(leader::apply_effects(
         effects,

@@ -8,19 +8,19 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// How long the leader waits for another node to take over.
-const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Ends the node in order. Takes at most the hand-over's patience, twice the configured drain, the patience
 /// for last uses of keys, and the disk's time.
 pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_uses: &LastUseFlusher) {
     running.readiness.close();
-    hand_over(&running.raft).await;
+    transfer_leadership(&running.raft).await;
     let drain = running.config.limits.drain();
     if timeout(drain, listeners.drain_public()).await.is_err() {
         tracing::warn!("aborting the requests that did not finish within limits.drain_ms_max");
     }
     tokio::join!(
-        key_usages::flush_at_end(&running.raft, &running.clock, &running.usage),
+        key_usages::flush_at_shutdown(&running.raft, &running.clock, &running.usage),
         last_uses.flush_at_shutdown()
     );
     running.audit.sign().await;
@@ -34,14 +34,14 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_
 }
 
 /// Gives the lead to the voter that has the most of the log among those that answer, if there is one.
-async fn hand_over(node: &Node) {
+async fn transfer_leadership(node: &Node) {
     if !node.is_leader() {
         return;
     }
     let Some(successor) = node.successor() else {
         return;
     };
-    let deadline = Instant::now() + HANDOVER_PATIENCE;
+    let deadline = Instant::now() + LEADER_TRANSFER_TIMEOUT;
     match node.transfer_leader(successor, deadline).await {
         Ok(()) => tracing::info!(successor, "transferred leadership"),
         Err(error) => tracing::warn!(%error, "cannot transfer leadership before shutdown"),

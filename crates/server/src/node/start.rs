@@ -36,7 +36,7 @@ pub(super) struct StartedNode {
 /// Starts everything that does not listen. The process's memory must be protected already.
 pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
     #[cfg(feature = "faults")]
-    fill_accounts(&config.data_dir);
+    inject_key_quota(&config.data_dir);
     let tls = load_tls(&config)?;
     let issuers = Fetcher::new(config.web_identity.as_ref()).map_err(NodeError::WebIdentity)?;
     let keyring = Arc::new(Keyring::new(seal::load(&config)?)?);
@@ -73,7 +73,7 @@ pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
 
 /// A test plays a region in which accounts have no room for more keys, by a file `fault-keys-per-account` in the data folders.
 #[cfg(feature = "faults")]
-fn fill_accounts(data_dir: &Path) {
+fn inject_key_quota(data_dir: &Path) {
     let text = std::fs::read_to_string(data_dir.join("fault-keys-per-account"));
     if let Some(keys) = text.ok().and_then(|text| text.trim().parse().ok()) {
         kms_domain::planted::limit_keys_per_account(keys);
@@ -155,13 +155,13 @@ fn log_options(path: &Path) -> LogOptions {
     LogOptions {
         reserve_bytes: RESERVE_BYTES,
         disk: Arc::new(disk::NodeDisk::new(path)),
-        fatal: Arc::new(end_at_once),
+        fatal: Arc::new(abort_process),
         ..LogOptions::default()
     }
 }
 
 /// A log that could not be written must never be acknowledged, by anyone, from here on.
-fn end_at_once(error: &StorageError) {
+fn abort_process(error: &StorageError) {
     tracing::error!(%error, "the log cannot be written; aborting the process");
     crate::logging::flush();
     std::process::abort();

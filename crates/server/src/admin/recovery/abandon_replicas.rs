@@ -1,7 +1,7 @@
 //! AbandonReplicas: keys go on for good without their replicas in a region.
 
+use crate::admin::bulk_change::KeySelection;
 use crate::admin::council::region_name;
-use crate::admin::many_keys::ManyKeys;
 use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::AbandonReplicas;
@@ -23,14 +23,14 @@ impl Operating {
             return Err(KmsError::RegionNotPaired(region).into());
         }
         if !request.although_it_answers {
-            self.check_is_silent(&region)?;
+            self.check_is_unreachable(&region)?;
         }
         let has_replica = |key: &&Arc<Key>| {
             let copy = key.multi_region.as_ref().filter(|_| !key.is_replica());
             copy.is_some_and(|copy| copy.replicas.contains_key(&region))
         };
         let others = || state.keys().filter(has_replica).collect();
-        let keys = ManyKeys::of(state, request.key.as_deref(), others)?;
+        let keys = KeySelection::of(state, request.key.as_deref(), others)?;
         let check = |key: &Key| state.check_abandonment(key, &region);
         let command = |keys| {
             let region = region.clone();

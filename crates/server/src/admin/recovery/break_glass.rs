@@ -16,20 +16,20 @@ const APPROVAL: &str = "a decision without a majority";
 const APPROVAL_MS: u64 = 15 * 60 * 1_000;
 
 /// How far two operators are.
-pub(crate) enum Glass {
+pub(crate) enum BreakGlass {
     /// A majority is to decide.
-    Whole,
+    NotRequested,
     /// The first one has asked, and gets this.
     Approval(String),
     /// The second one has repeated it; the first one's name.
-    Broken(String),
+    Approved(String),
 }
 
-impl Glass {
+impl BreakGlass {
     /// The motion, in the names of both operators if there are two.
     pub(crate) fn sign(&self, motion: Motion) -> Motion {
         match self {
-            Self::Broken(first) => Motion {
+            Self::Approved(first) => Motion {
                 second_operator: Some(motion.operator),
                 operator: first.clone(),
                 ..motion
@@ -52,14 +52,14 @@ impl Glass {
 
 impl Operating {
     /// What `given` means for this subject, which names all that is decided.
-    pub(crate) fn glass(
+    pub(crate) fn evaluate_break_glass(
         &self,
         state: &State,
         subject: &str,
         given: Option<&str>,
-    ) -> Result<Glass, CouncilError> {
+    ) -> Result<BreakGlass, CouncilError> {
         let Some(given) = given else {
-            return Ok(Glass::Whole);
+            return Ok(BreakGlass::NotRequested);
         };
         let level = state.region().map_or(0, |region| region.feature_level);
         if level < GLASS_LEVEL {
@@ -77,9 +77,9 @@ impl Operating {
                 operator: self.operator().to_owned(),
                 subject,
             };
-            return Ok(Glass::Approval(approval.seal(&markers)));
+            return Ok(BreakGlass::Approval(approval.encode(&markers)));
         }
-        let approval = Approval::open(&markers, given).filter(|approval| approval.subject == subject);
+        let approval = Approval::decode(&markers, given).filter(|approval| approval.subject == subject);
         let Some(approval) = approval else {
             return refuse(
                 "the approval is for another action, or a resolution has passed since: request a new one"
@@ -93,7 +93,7 @@ impl Operating {
             ));
         }
         match self.clock.now().since_ms(approval.at) <= APPROVAL_MS {
-            true => Ok(Glass::Broken(approval.operator)),
+            true => Ok(BreakGlass::Approved(approval.operator)),
             false => refuse("the approval is older than 15 minutes: request a new one".into()),
         }
     }
@@ -108,12 +108,12 @@ struct Approval {
 }
 
 impl Approval {
-    fn seal(&self, markers: &Markers) -> String {
+    fn encode(&self, markers: &Markers) -> String {
         let text = format!("{} {} {}", self.at.0, self.subject, self.operator);
         markers.seal(APPROVAL, AccountId::FIRST, &text)
     }
 
-    fn open(markers: &Markers, text: &str) -> Option<Self> {
+    fn decode(markers: &Markers, text: &str) -> Option<Self> {
         let text = markers.open(APPROVAL, AccountId::FIRST, text).ok()?;
         let mut parts = text.splitn(3, ' ');
         Some(Self {

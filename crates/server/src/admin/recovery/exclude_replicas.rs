@@ -1,7 +1,7 @@
 //! Rotations that wait for a region which does not answer go on without it.
 
+use crate::admin::bulk_change::KeySelection;
 use crate::admin::council::region_name;
-use crate::admin::many_keys::ManyKeys;
 use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::Command;
@@ -22,7 +22,7 @@ impl Operating {
         let state = &view.state;
         let waits = |key: &&Arc<Key>| rotation_blocked_by(state, &key.name).contains(&region);
         let others = || state.keys().filter(waits).collect();
-        let keys = ManyKeys::of(state, request.key.as_deref(), others)?;
+        let keys = KeySelection::of(state, request.key.as_deref(), others)?;
         let check = |key: &Key| state.check_exclusion(key, &region);
         let command = |keys| {
             let region = region.clone();

@@ -1,7 +1,7 @@
 //! Primary roles that came here when another region was lost go back to it, by planned moves.
 
 use crate::admin::council::region_name;
-use crate::admin::identities::parsed;
+use crate::admin::identities::parse_field;
 use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use crate::service::change::Decided;
@@ -19,10 +19,10 @@ use std::time::Duration;
 const KEYS_PER_CALL: usize = 500;
 
 /// Proposals under way at a time.
-const MOVES_AT_ONCE: usize = 16;
+const CONCURRENT_MOVES_MAX: usize = 16;
 
 /// How long a call waits for the outcome of its moves.
-const MOVES_PATIENCE: Duration = Duration::from_secs(20);
+const MOVES_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Operating {
     /// Moves some keys, and reports what became of each.
@@ -32,12 +32,12 @@ impl Operating {
     ) -> Result<v1::GiveBackKeysResponse, OperationError> {
         let region = region_name(&request.region)?;
         let after = request.marker.as_deref();
-        let after: Option<KeyName> = after.map(|marker| parsed("marker", marker)).transpose()?;
+        let after: Option<KeyName> = after.map(|marker| parse_field("marker", marker)).transpose()?;
         let view = self.view().await?;
         if view.state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());
         }
-        if view.state.is_away(&region) && !self.answers(&region) {
+        if view.state.is_away(&region) && !self.is_reachable(&region) {
             let text =
                 format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
             return Err(KmsError::IdentityConflict(text).into());
@@ -58,9 +58,9 @@ impl Operating {
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
             .into_iter()
             .partition(|key| is_moving(&view.state, key, &region));
-        let moves = new.clone().into_iter().map(|key| self.give_back(key, &region));
+        let moves = new.clone().into_iter().map(|key| self.begin_move(key, &region));
         let refusals: Vec<Option<v1::KeyRefusal>> =
-            stream::iter(moves).buffered(MOVES_AT_ONCE).collect().await;
+            stream::iter(moves).buffered(CONCURRENT_MOVES_MAX).collect().await;
         let mut awaited = earlier.clone();
         for (key, refusal) in new.into_iter().zip(refusals) {
             match refusal {
@@ -72,7 +72,7 @@ impl Operating {
         for key in &awaited {
             if is_moving(&view.state, key, &region) {
                 response.unfinished += 1;
-            } else if let Some(reason) = why_it_stays(&view.state, key, &region) {
+            } else if let Some(reason) = reason_not_moved(&view.state, key, &region) {
                 response.declined += 1;
                 response.refused.push(v1::KeyRefusal {
                     key: key.to_string(),
@@ -90,12 +90,12 @@ impl Operating {
     async fn await_moves(&self, keys: &[KeyName], target: &RegionName) -> Arc<View> {
         let mut views = self.raft.watch_views();
         let finished = views.wait_for(|view| !keys.iter().any(|key| is_moving(&view.state, key, target)));
-        drop(tokio::time::timeout(MOVES_PATIENCE, finished).await);
+        drop(tokio::time::timeout(MOVES_TIMEOUT, finished).await);
         self.raft.view()
     }
 
     /// Says why not.
-    async fn give_back(&self, name: KeyName, target: &RegionName) -> Option<v1::KeyRefusal> {
+    async fn begin_move(&self, name: KeyName, target: &RegionName) -> Option<v1::KeyRefusal> {
         let begun = self.step(|allowed| {
             let state = allowed.state();
             let (key, arn) = state.existing_key(&name)?;
@@ -130,7 +130,7 @@ fn is_moving(state: &State, key: &KeyName, target: &RegionName) -> bool {
 }
 
 /// Why the primary role is still here after a move has ended; `None` if it has moved.
-fn why_it_stays(state: &State, key: &KeyName, target: &RegionName) -> Option<String> {
+fn reason_not_moved(state: &State, key: &KeyName, target: &RegionName) -> Option<String> {
     let copy = state
         .key(key)
         .filter(|key| !key.is_replica())?

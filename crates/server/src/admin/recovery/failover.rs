@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::break_glass::Glass;
+use super::break_glass::BreakGlass;
 use crate::admin::council::{
-    VOTES_PATIENCE, member, no_resolution, of_this_region, own_name, refuse, region_name,
+    VOTING_TIMEOUT, council_error, current_members, member, own_name, refuse, region_name,
 };
 use crate::admin::fold::time;
 use crate::admin::operating::Operating;
@@ -25,13 +25,13 @@ use tokio::time::Instant;
 
 /// A region that was heard less than this ago, and has not failed to answer since, answers. Nodes that do not lead ask every five
 /// seconds only.
-pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
+pub(crate) const REACHABLE_WITHIN: Duration = Duration::from_secs(15);
 
 /// Longest wait until all keys that can have a primary again. They get it later, too.
-const SUCCESSION_PATIENCE: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often it is asked for meanwhile.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Keys that are told one by one.
 const LISTED_KEYS_MAX: usize = 10_000;
@@ -48,17 +48,17 @@ impl Operating {
         let view = self.view().await?;
         let state = &view.state;
         let planned = self.plan(state, &request, &named, first.as_ref());
-        let Succession { lost, order } = planned.map_err(no_resolution)?;
+        let FailoverPlan { lost, order } = planned.map_err(council_error)?;
         let mut resolution = state.newest_resolution().map_or(0, |newest| newest.number);
-        let glass = self.glass(state, &lost_regions(&lost), request.break_glass.as_deref());
-        let glass = glass.map_err(no_resolution)?;
+        let glass = self.evaluate_break_glass(state, &lost_regions(&lost), request.break_glass.as_deref());
+        let glass = glass.map_err(council_error)?;
         if let Some(motion) = self
             .motion(state, &request, &lost, &order, resolution)
-            .map_err(no_resolution)?
+            .map_err(council_error)?
         {
             validate_motion(state, &glass.preview(motion))?;
         }
-        if let Glass::Approval(approval) = &glass
+        if let BreakGlass::Approval(approval) = &glass
             && !request.dry_run
         {
             return Ok(v1::PromoteAfterLossResponse {
@@ -67,17 +67,17 @@ impl Operating {
                 ..Default::default()
             });
         }
-        let deadline = Instant::now() + VOTES_PATIENCE;
+        let deadline = Instant::now() + VOTING_TIMEOUT;
         let outlook = self.replication.outlook(&lost, deadline).await;
-        let outlook = outlook.map_err(no_resolution)?;
+        let outlook = outlook.map_err(council_error)?;
         if let Some(silent) = outlook.silent.first() {
-            return Err(no_resolution(CouncilError::Refused(format!(
+            return Err(council_error(CouncilError::Refused(format!(
                 "{silent} is unreachable: wait for it, or declare it lost too"
             ))));
         }
         let is_done = named.iter().all(|region| state.is_away(region)) && outlook.copies.is_empty();
-        if is_done && !request.readmits && matches!(glass, Glass::Whole) {
-            return Err(no_resolution(CouncilError::Refused(format!(
+        if is_done && !request.readmits && matches!(glass, BreakGlass::NotRequested) {
+            return Err(council_error(CouncilError::Refused(format!(
                 "resolution {} already declared {} lost, and no key is waiting for a primary: nothing is \
                  left to do",
                 state.generation(),
@@ -90,31 +90,36 @@ impl Operating {
                     let motion = self.motion(state, &request, &lost, &order, resolution)?;
                     Ok(motion.map(|motion| glass.sign(motion)))
                 },
-                Instant::now() + VOTES_PATIENCE,
+                Instant::now() + VOTING_TIMEOUT,
             );
-            decided.await.map_err(no_resolution)?;
+            decided.await.map_err(council_error)?;
             self.replication.spread_newest_resolution().await;
-            resolution = self.await_succession().await?;
+            resolution = self.await_failover().await?;
         }
         let up = order.len() - lost.len();
-        Ok(told(&outlook, &order[..up], resolution, request.list_keys))
+        Ok(build_response(
+            &outlook,
+            &order[..up],
+            resolution,
+            request.list_keys,
+        ))
     }
 
-    pub(crate) fn answers(&self, region: &RegionName) -> bool {
+    pub(crate) fn is_reachable(&self, region: &RegionName) -> bool {
         let greeting = self.replication.greeting(region);
         greeting.is_some_and(|greeting| {
-            let is_heard = greeting.heard_at.is_some() && greeting.problem.is_none();
-            is_heard && greeting.silent_for < ANSWERS_WITHIN
+            let has_responded = greeting.heard_at.is_some() && greeting.problem.is_none();
+            has_responded && greeting.silent_for < REACHABLE_WITHIN
         })
     }
 
     /// Refuses what is meant for a region that is gone, if this one answers, or if this node has not greeted it in vain for long enough: one that
     /// has just started has heard nobody yet.
-    pub(crate) fn check_is_silent(&self, region: &RegionName) -> Result<(), OperationError> {
+    pub(crate) fn check_is_unreachable(&self, region: &RegionName) -> Result<(), OperationError> {
         let greeting = self.replication.greeting(region);
         let is_known = greeting
-            .is_some_and(|greeting| greeting.heard_at.is_some() || greeting.silent_for >= ANSWERS_WITHIN);
-        let text = match self.answers(region) {
+            .is_some_and(|greeting| greeting.heard_at.is_some() || greeting.silent_for >= REACHABLE_WITHIN);
+        let text = match self.is_reachable(region) {
             true => "is reachable: delete the replicas there, or pass --although-it-answers",
             false if is_known => return Ok(()),
             false => {
@@ -129,19 +134,19 @@ impl Operating {
     pub(crate) async fn check_leaves_no_orphans(&self, region: &RegionName) -> Result<(), OperationError> {
         let view = self.view().await?;
         let state = &view.state;
-        let is_settled = state.is_away(region) || self.answers(region);
+        let is_settled = state.is_away(region) || self.is_reachable(region);
         if state.is_to_take_homes(region) {
-            return Err(no_resolution(CouncilError::Refused(format!(
+            return Err(council_error(CouncilError::Refused(format!(
                 "{region} is still taking over the accounts and access keys of lost regions: try again later"
             ))));
         }
         if !state.is_member(region) || is_settled || own_name(state).is_ok_and(|own| own == region) {
             return Ok(());
         }
-        let deadline = Instant::now() + VOTES_PATIENCE;
+        let deadline = Instant::now() + VOTING_TIMEOUT;
         let lost = std::slice::from_ref(region);
         let outlook = self.replication.outlook(lost, deadline).await;
-        let outlook = outlook.map_err(no_resolution)?;
+        let outlook = outlook.map_err(council_error)?;
         let keys = outlook.copies.len();
         let is_home =
             |account: &&Arc<Account>| account.home == *region && account.status != AccountStatus::Deleted;
@@ -149,7 +154,7 @@ impl Operating {
         if keys + accounts + outlook.silent.len() == 0 {
             return Ok(());
         }
-        Err(no_resolution(CouncilError::Refused(format!(
+        Err(council_error(CouncilError::Refused(format!(
             "{region} is unreachable, and dismissing it would leave at least {} and {} without a primary \
              ({} unreachable): fail over first (`kmsctl disaster promote --lost {region}`)",
             count(keys, "key"),
@@ -165,7 +170,7 @@ impl Operating {
         request: &v1::PromoteAfterLossRequest,
         named: &BTreeSet<RegionName>,
         first: Option<&RegionName>,
-    ) -> Result<Succession, CouncilError> {
+    ) -> Result<FailoverPlan, CouncilError> {
         let level = state.region().map_or(0, |region| region.feature_level);
         if level < LOSS_LEVEL {
             return refuse(format!(
@@ -190,11 +195,11 @@ impl Operating {
         if named.is_empty() {
             return refuse("specify at least one lost region".into());
         }
-        if let Some(stranger) = named
+        if let Some(non_member) = named
             .iter()
             .find(|region| members.iter().all(|m| m.region != **region))
         {
-            return refuse(format!("{stranger} is not a member of the council"));
+            return refuse(format!("{non_member} is not a member of the council"));
         }
         if request.readmits && members == state.council() && !request.although_it_answers {
             return refuse(format!(
@@ -215,7 +220,7 @@ impl Operating {
                 "resolution {newest} has passed since the plan was shown: run the command again"
             ));
         }
-        if let Some(region) = named.iter().find(|region| self.answers(region))
+        if let Some(region) = named.iter().find(|region| self.is_reachable(region))
             && !request.although_it_answers
             && !request.readmits
         {
@@ -241,7 +246,7 @@ impl Operating {
             let others = others.filter(|region| *region != own);
             let answering = others
                 .clone()
-                .filter(|region| !lost.contains(region) && self.answers(region));
+                .filter(|region| !lost.contains(region) && self.is_reachable(region));
             // Where others have decided otherwise, only what is decided alone stands above it.
             let unsettled = self.unsettled(state);
             let is_settled = !named.iter().any(|region| unsettled.contains(&region.to_string()));
@@ -262,8 +267,8 @@ impl Operating {
             false => self.replication.feature_level(region),
         };
         let up = order.iter().filter(|region| !lost.contains(region));
-        check_heir(up.map(|region| (region, level_of(region))))?;
-        Ok(Succession {
+        check_successor(up.map(|region| (region, level_of(region))))?;
+        Ok(FailoverPlan {
             lost: lost.into_iter().cloned().collect(),
             order,
         })
@@ -312,8 +317,8 @@ impl Operating {
         let keep = region_name(&request.keep)?;
         let settled = self
             .replication
-            .give_way_to(&keep, Instant::now() + VOTES_PATIENCE);
-        settled.await.map_err(no_resolution)?;
+            .give_way_to(&keep, Instant::now() + VOTING_TIMEOUT);
+        settled.await.map_err(council_error)?;
         let view = self.view().await?;
         Ok(v1::SettleLossResponse {
             resolution: view.state.newest_resolution().map_or(0, |newest| newest.number),
@@ -321,19 +326,19 @@ impl Operating {
     }
 
     /// Waits until no copy is left that would take a primary role and has not. Answers the newest resolution.
-    pub(crate) async fn await_succession(&self) -> Result<u64, OperationError> {
-        let deadline = Instant::now() + SUCCESSION_PATIENCE;
+    pub(crate) async fn await_failover(&self) -> Result<u64, OperationError> {
+        let deadline = Instant::now() + FAILOVER_TIMEOUT;
         loop {
             let outlook = self
                 .replication
                 .outlook(&[], deadline)
                 .await
-                .map_err(no_resolution)?;
+                .map_err(council_error)?;
             let waits = outlook
                 .copies
                 .values()
                 .any(|copies| copies.values().any(|takes| *takes));
-            if waits && Instant::now() + LOOK_INTERVAL >= deadline {
+            if waits && Instant::now() + POLL_INTERVAL >= deadline {
                 return Err(OperationError::Timeout(format!(
                     "the resolution has passed, but failover has not finished for {}: `kmsctl disaster \
                      status` shows the progress and the unreachable regions",
@@ -344,7 +349,7 @@ impl Operating {
                 let view = self.view().await?;
                 return Ok(view.state.newest_resolution().map_or(0, |newest| newest.number));
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -361,12 +366,12 @@ impl Operating {
                 ..Default::default()
             });
         };
-        let deadline = Instant::now() + VOTES_PATIENCE;
+        let deadline = Instant::now() + VOTING_TIMEOUT;
         let outlook = self
             .replication
             .outlook(&[], deadline)
             .await
-            .map_err(no_resolution)?;
+            .map_err(council_error)?;
         let regions = view.state.losses().map(|loss| v1::LostRegion {
             region: loss.region.to_string(),
             resolution: loss.resolutions.last().copied().unwrap_or_default(),
@@ -388,7 +393,7 @@ impl Operating {
     fn unsettled(&self, state: &State) -> Vec<String> {
         let held = state.newest_resolution().map_or(0, |newest| newest.number);
         let disagrees = |region: &&RegionName| {
-            let told = self
+            let reported = self
                 .replication
                 .greeting(region)
                 .and_then(|greeting| greeting.answer);
@@ -396,12 +401,12 @@ impl Operating {
             let alone = state
                 .newest_loss()
                 .is_some_and(|newest| newest.motion.is_unfenced());
-            let ignores = |told: u64| {
-                alone && state.is_away(region) && told < state.generation() && self.answers(region)
+            let ignores = |reported: u64| {
+                alone && state.is_away(region) && reported < state.generation() && self.is_reachable(region)
             };
-            told.is_some_and(|told| {
-                let number = told.newest_resolution;
-                told.disagrees(state) || number > held || ignores(number)
+            reported.is_some_and(|reported| {
+                let number = reported.newest_resolution;
+                reported.disagrees(state) || number > held || ignores(number)
             })
         };
         let members = state.council().iter().map(|member| &member.region);
@@ -414,10 +419,10 @@ fn members_after(
     state: &State,
     request: &v1::PromoteAfterLossRequest,
 ) -> Result<Vec<CouncilMember>, CouncilError> {
-    let mut members = of_this_region(state)?.to_vec();
-    for place in members.iter_mut().filter(|_| request.readmits) {
-        if request.lost.iter().any(|region| *region == place.region.as_str()) {
-            *place = member(state, &place.region)?;
+    let mut members = current_members(state)?.to_vec();
+    for entry in members.iter_mut().filter(|_| request.readmits) {
+        if request.lost.iter().any(|region| *region == entry.region.as_str()) {
+            *entry = member(state, &entry.region)?;
         }
     }
     Ok(members)
@@ -429,13 +434,13 @@ fn lost_regions(lost: &[RegionName]) -> String {
 }
 
 /// Who is lost, and in which order the others take their roles.
-struct Succession {
+struct FailoverPlan {
     lost: Vec<RegionName>,
     order: Vec<RegionName>,
 }
 
 /// What becomes of the keys when these regions take their roles, in this order.
-fn told(
+fn build_response(
     outlook: &Outlook,
     order: &[RegionName],
     resolution: u64,
@@ -478,18 +483,20 @@ fn names(regions: &BTreeSet<RegionName>) -> String {
 }
 
 /// An heir that knows no users would make administrators of all whose access keys it has. `up` is in the order of succession, with feature levels.
-fn check_heir<'a>(mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>) -> Result<(), CouncilError> {
-    let Some((heir, level)) = up.next().filter(|(_, level)| *level < Some(IAM_LEVEL)) else {
+fn check_successor<'a>(
+    mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>,
+) -> Result<(), CouncilError> {
+    let Some((successor, level)) = up.next().filter(|(_, level)| *level < Some(IAM_LEVEL)) else {
         return Ok(());
     };
     match (level, up.find(|(_, level)| *level >= Some(IAM_LEVEL))) {
         (_, None) => Ok(()),
         (None, Some((newer, _))) => refuse(format!(
-            "{heir} has not responded to this node yet: try again in 10 s, declare it lost too, or pass \
+            "{successor} has not responded to this node yet: try again in 10 s, declare it lost too, or pass \
              --to {newer}"
         )),
         (Some(_), Some((newer, _))) => refuse(format!(
-            "{heir} is below feature level {IAM_LEVEL}, so it lacks the users and policies of the \
+            "{successor} is below feature level {IAM_LEVEL}, so it lacks the users and policies of the \
              accounts that it would take over: pass --to {newer}"
         )),
     }
@@ -500,7 +507,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_region_that_may_be_without_users_inherits_before_one_that_has_them() {
+    fn successor_without_iam_is_rejected_if_another_has_it() {
         let regions: [RegionName; 2] = ["eu-west-1", "us-east-1"].map(|name| name.parse().unwrap());
         let (old, new) = (Some(IAM_LEVEL - 1), Some(IAM_LEVEL));
         for (levels, inherits) in [
@@ -510,7 +517,7 @@ mod tests {
             ([None, new], false),
         ] {
             assert_eq!(
-                check_heir(regions.iter().zip(levels)).is_ok(),
+                check_successor(regions.iter().zip(levels)).is_ok(),
                 inherits,
                 "{levels:?}"
             );

@@ -1,7 +1,7 @@
 //! LiftFence: a restored region serves again.
 
-use super::break_glass::Glass;
-use crate::admin::council::no_resolution;
+use super::break_glass::BreakGlass;
+use crate::admin::council::council_error;
 use crate::admin::fold::time;
 use crate::admin::operating::Operating;
 use crate::errors::OperationError;
@@ -24,26 +24,26 @@ impl Operating {
         let view = self.view().await?;
         let state = &view.state;
         let waits_for = self.waits_for(state);
-        let mut told = told(state, waits_for.clone());
-        if !told.fenced {
-            return Ok(told);
+        let mut response = build_response(state, waits_for.clone());
+        if !response.fenced {
+            return Ok(response);
         }
         match self.approval_to_lift(state, waits_for.as_deref(), request.break_glass.as_deref()) {
             outcome if request.dry_run => {
-                told.refusal = outcome.err().map(|refusal| refusal.to_string());
-                return Ok(told);
+                response.refusal = outcome.err().map(|refusal| refusal.to_string());
+                return Ok(response);
             }
-            outcome => told.approval = outcome?,
+            outcome => response.approval = outcome?,
         }
-        if told.approval.is_some() {
-            return Ok(told);
+        if response.approval.is_some() {
+            return Ok(response);
         }
         let alone = waits_for.is_some();
         let lifted = self.step(|allowed| Ok(Decided::new(allowed, Command::LiftFence(LiftFence { alone }))));
         lifted.await?;
         Ok(v1::LiftFenceResponse {
             fenced: false,
-            ..told
+            ..response
         })
     }
 
@@ -68,9 +68,12 @@ impl Operating {
             return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
         }
         Ok(
-            match self.glass(state, "unfence", break_glass).map_err(no_resolution)? {
-                Glass::Approval(approval) => Some(approval),
-                Glass::Whole | Glass::Broken(_) => None,
+            match self
+                .evaluate_break_glass(state, "unfence", break_glass)
+                .map_err(council_error)?
+            {
+                BreakGlass::Approval(approval) => Some(approval),
+                BreakGlass::NotRequested | BreakGlass::Approved(_) => None,
             },
         )
     }
@@ -87,7 +90,7 @@ impl Operating {
     }
 }
 
-fn told(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
+fn build_response(state: &State, waits_for: Option<String>) -> v1::LiftFenceResponse {
     let region = state.region();
     let active = state
         .access_keys()

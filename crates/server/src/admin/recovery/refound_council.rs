@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::break_glass::Glass;
-use super::failover::ANSWERS_WITHIN;
-use crate::admin::council::{VOTES_PATIENCE, member, no_resolution, own_name, refuse, region_name};
+use super::break_glass::BreakGlass;
+use super::failover::REACHABLE_WITHIN;
+use crate::admin::council::{VOTING_TIMEOUT, council_error, member, own_name, refuse, region_name};
 use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::State;
@@ -16,7 +16,7 @@ use kms_replication::CouncilError;
 use tokio::time::Instant;
 
 /// Who founds the council anew.
-struct Founding {
+struct RefoundPlan {
     /// In order of name, those that were restored in their present lives.
     members: Vec<CouncilMember>,
     /// Those, in order of name.
@@ -35,55 +35,62 @@ impl Operating {
         let without: BTreeSet<RegionName> = without.collect::<Result<_, _>>()?;
         let first = request.successor.as_deref().map(region_name).transpose()?;
         let view = self.view().await?;
-        let founding = self.founding(&view.state, &without, first.as_ref());
-        let founding = founding.map_err(no_resolution)?;
-        let told = told(&view.state, &founding);
-        let names: Vec<&str> = founding.founders.iter().map(RegionName::as_str).collect();
+        let plan = self.plan_refound(&view.state, &without, first.as_ref());
+        let plan = plan.map_err(council_error)?;
+        let response = build_response(&view.state, &plan);
+        let names: Vec<&str> = plan.founders.iter().map(RegionName::as_str).collect();
         let subject = format!("refound-{}", names.join(","));
         // A dry run predicts the command of two operators, which is the only one that can succeed.
         let given = request.break_glass.as_deref().or(request.dry_run.then_some(""));
-        let glass = self.glass(&view.state, &subject, given).map_err(no_resolution)?;
-        if !matches!(glass, Glass::Whole) {
-            let motion = self.motion_to_refound(&view.state, &founding, &request.reason);
+        let glass = self
+            .evaluate_break_glass(&view.state, &subject, given)
+            .map_err(council_error)?;
+        if !matches!(glass, BreakGlass::NotRequested) {
+            let motion = self.motion_to_refound(&view.state, &plan, &request.reason);
             validate_motion(&view.state, &glass.preview(motion))?;
         }
         if request.dry_run {
-            return Ok(told);
+            return Ok(response);
         }
         let glass = match glass {
-            Glass::Approval(approval) => {
+            BreakGlass::Approval(approval) => {
                 return Ok(v1::RefoundCouncilResponse {
                     approval: Some(approval),
-                    ..told
+                    ..response
                 });
             }
-            Glass::Whole => {
+            BreakGlass::NotRequested => {
                 let text =
                     "re-forming the council needs two operators: the first one must pass --break-glass";
-                return Err(no_resolution(CouncilError::Refused(text.to_owned())));
+                return Err(council_error(CouncilError::Refused(text.to_owned())));
             }
             broken => broken,
         };
-        let wish = |state: &State| {
+        let build_motion = |state: &State| {
             // Somebody else may have done it meanwhile.
             Ok(state
                 .may_found_council()
-                .then(|| glass.sign(self.motion_to_refound(state, &founding, &request.reason))))
+                .then(|| glass.sign(self.motion_to_refound(state, &plan, &request.reason))))
         };
-        let decided = self.replication.resolve(wish, Instant::now() + VOTES_PATIENCE);
-        decided.await.map_err(no_resolution)?;
+        let decided = self
+            .replication
+            .resolve(build_motion, Instant::now() + VOTING_TIMEOUT);
+        decided.await.map_err(council_error)?;
         self.replication.spread_newest_resolution().await;
-        let resolution = self.await_succession().await?;
-        Ok(v1::RefoundCouncilResponse { resolution, ..told })
+        let resolution = self.await_failover().await?;
+        Ok(v1::RefoundCouncilResponse {
+            resolution,
+            ..response
+        })
     }
 
     /// Who would take part, unless something speaks against it.
-    fn founding(
+    fn plan_refound(
         &self,
         state: &State,
         without: &BTreeSet<RegionName>,
         first: Option<&RegionName>,
-    ) -> Result<Founding, CouncilError> {
+    ) -> Result<RefoundPlan, CouncilError> {
         let own = own_name(state)?;
         if !state.may_found_council() {
             return refuse(format!(
@@ -103,18 +110,18 @@ impl Operating {
             let paired = member(state, region);
             // One that was made anew without a backup is left out in its former life, too.
             let is_left_out = without.contains(region) && paired.as_ref().ok() != former;
-            let present = match former.filter(|_| is_left_out) {
+            let current = match former.filter(|_| is_left_out) {
                 Some(former) => former.clone(),
                 None => paired?,
             };
-            let is_restored = former != Some(&present);
+            let is_restored = former != Some(&current);
             if !is_left_out {
                 self.check_founder(region, region == own, is_restored, without)?;
             }
             if is_restored {
                 founders.push(region.clone());
             }
-            members.push(present);
+            members.push(current);
         }
         let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
         order.sort_by_key(|region| (!founders.contains(region), Some(region) != first, region.clone()));
@@ -123,7 +130,7 @@ impl Operating {
                 "{first} cannot be the successor: it was not restored, or is not a known region"
             ));
         }
-        Ok(Founding {
+        Ok(RefoundPlan {
             members,
             founders,
             order,
@@ -142,9 +149,9 @@ impl Operating {
             return Ok(());
         }
         let greeting = self.replication.greeting(region);
-        let heard =
-            greeting.filter(|greeting| greeting.heard_at.is_some() && greeting.silent_for < ANSWERS_WITHIN);
-        match (is_restored, heard) {
+        let recent =
+            greeting.filter(|greeting| greeting.heard_at.is_some() && greeting.silent_for < REACHABLE_WITHIN);
+        match (is_restored, recent) {
             (_, Some(greeting)) if greeting.problem.is_some() => refuse(greeting.problem.unwrap_or_default()),
             (true, Some(_)) => Ok(()),
             (true, None) => refuse(format!("{region} was restored but is unreachable: wait for it")),
@@ -161,30 +168,26 @@ impl Operating {
         }
     }
 
-    fn motion_to_refound(&self, state: &State, founding: &Founding, reason: &str) -> Motion {
+    fn motion_to_refound(&self, state: &State, plan: &RefoundPlan, reason: &str) -> Motion {
         Motion {
             previous: state.newest_resolution().map_or([0; 32], |newest| newest.digest),
-            members: founding.members.clone(),
+            members: plan.members.clone(),
             reason: reason.to_owned(),
             operator: self.operator().to_owned(),
             time: self.clock.now(),
-            lost: founding
-                .members
-                .iter()
-                .map(|member| member.region.clone())
-                .collect(),
-            order: founding.order.clone(),
+            lost: plan.members.iter().map(|member| member.region.clone()).collect(),
+            order: plan.order.clone(),
             consents: Vec::new(),
             second_operator: None,
-            founders: founding.founders.clone(),
+            founders: plan.founders.clone(),
         }
     }
 }
 
-fn told(state: &State, founding: &Founding) -> v1::RefoundCouncilResponse {
-    let regions = founding.order.iter().map(|region| v1::RestoredRegion {
+fn build_response(state: &State, plan: &RefoundPlan) -> v1::RefoundCouncilResponse {
+    let regions = plan.order.iter().map(|region| v1::RestoredRegion {
         region: region.to_string(),
-        restored: founding.founders.contains(region),
+        restored: plan.founders.contains(region),
     });
     v1::RefoundCouncilResponse {
         resolution: state.newest_resolution().map_or(0, |newest| newest.number),

@@ -1,7 +1,7 @@
 //! Replicas that were lost with a region are made again there, once it has been made anew.
 
+use crate::admin::bulk_change::KeySelection;
 use crate::admin::council::region_name;
-use crate::admin::many_keys::ManyKeys;
 use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::RemakeReplicas;
@@ -34,7 +34,7 @@ impl Operating {
             })
             .into());
         }
-        let keys = ManyKeys::of(state, None, || state.lost_copies_in(&region).collect())?;
+        let keys = KeySelection::of(state, None, || state.lost_copies_in(&region).collect())?;
         let check = |key: &Key| match key.policy.is_empty() || level >= Some(IAM_LEVEL) {
             true => state.check_remake(key, &region),
             false => Err(KmsError::Validation(format!(

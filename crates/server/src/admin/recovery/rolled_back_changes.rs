@@ -2,7 +2,7 @@
 
 use super::lift_fence::restored_access;
 use crate::admin::fold::time;
-use crate::admin::identities::{Page, parsed};
+use crate::admin::identities::{Page, parse_field};
 use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::SettleAside;
@@ -22,8 +22,8 @@ impl Operating {
         let state = &view.state;
         let page = Page::of(
             state.changes_aside(),
-            |aside| aside.key,
-            |aside| shown(state, &aside),
+            |changes| changes.key,
+            |changes| describe_changes(state, &changes),
             request.limit,
             request.marker.as_deref(),
         )?;
@@ -44,38 +44,40 @@ impl Operating {
         &self,
         request: v1::SettleUndoneChangesRequest,
     ) -> Result<v1::SettleUndoneChangesResponse, OperationError> {
-        let key: KeyName = parsed("key", &request.key)?;
+        let key: KeyName = parse_field("key", &request.key)?;
         let view = self.view().await?;
-        let aside = view.state.change_aside(&key);
-        let regions = aside.into_iter().flat_map(|aside| aside.replicas.into_keys());
-        let life = |region: RegionName| (region, Incarnation(self.keyring.random_bytes()));
+        let changes = view.state.change_aside(&key);
+        let regions = changes
+            .into_iter()
+            .flat_map(|changes| changes.replicas.into_keys());
+        let new_incarnation = |region: RegionName| (region, Incarnation(self.keyring.random_bytes()));
         let command = SettleAside {
             key,
             adopts: request.adopt,
-            lives: regions.map(life).collect(),
+            lives: regions.map(new_incarnation).collect(),
         };
         let changed = self.command(&request, Command::SettleAside(command)).await?;
         let left = changed.state().change_aside(&key);
         Ok(v1::SettleUndoneChangesResponse {
-            left: left.map(|aside| shown(changed.state(), &aside)),
+            left: left.map(|changes| describe_changes(changed.state(), &changes)),
         })
     }
 }
 
-fn shown(state: &State, aside: &ChangesAside) -> v1::UndoneChanges {
-    let copy = state.key(&aside.key).and_then(|key| key.multi_region.as_ref());
-    let set = aside.rotation.map(|rotation| match rotation.automatic {
+fn describe_changes(state: &State, changes: &ChangesAside) -> v1::UndoneChanges {
+    let copy = state.key(&changes.key).and_then(|key| key.multi_region.as_ref());
+    let set = changes.rotation.map(|rotation| match rotation.automatic {
         true => rotation.period_days,
         false => 0,
     });
     v1::UndoneChanges {
-        key: aside.key.to_string(),
+        key: changes.key.to_string(),
         primary_region: copy.map(|copy| copy.epoch.region.to_string()).unwrap_or_default(),
-        since: Some(time(aside.since)),
+        since: Some(time(changes.since)),
         rotation_period_days: set,
-        on_demand_rotations: aside.on_demand_rotations,
-        replica_regions: aside.replicas.keys().map(ToString::to_string).collect(),
-        moved_to: aside.moved_to.as_ref().map(ToString::to_string),
-        imported_material_id: aside.imported.map(|id| id.to_string()),
+        on_demand_rotations: changes.on_demand_rotations,
+        replica_regions: changes.replicas.keys().map(ToString::to_string).collect(),
+        moved_to: changes.moved_to.as_ref().map(ToString::to_string),
+        imported_material_id: changes.imported.map(|id| id.to_string()),
     }
 }

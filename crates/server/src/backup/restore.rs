@@ -1,7 +1,7 @@
 //! Beginning a region anew: its state is laid onto the empty disk of one node, in a new life and behind the fence.
 
 use super::contents::{Contents, ContentsError, read};
-use super::surviving::survived;
+use super::survivor::read_survivor;
 use crate::audit;
 use crate::config::Config;
 use crate::keyring::Keyring;
@@ -52,7 +52,7 @@ pub async fn restore(
     let keyring = Keyring::new(seal::load(config)?)?;
     let contents = match from {
         Source::Backup(file) => read(file, &config.cluster, &config.region, &keyring)?,
-        Source::Survivor(folder) => survived(folder, config, &keyring).await?,
+        Source::Survivor(folder) => read_survivor(folder, config, &keyring).await?,
     };
     let Contents {
         log_index,
@@ -70,10 +70,10 @@ pub async fn restore(
     let former_key = keyring.signing_key(&state);
     let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
     let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
-    let life = keyring.new_life(&state, now)?;
+    let incarnation = keyring.new_life(&state, now)?;
     let state = state
-        .in_new_life(&life)
-        .ok_or_else(|| ContentsError::Contradicts("the region was never bootstrapped".to_owned()))?;
+        .in_new_life(&incarnation)
+        .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
     let disk = open_disk_to_restore(config, &keyring).await?;
     let survivor = match from {
         Source::Survivor(folder) => Some(folder.as_path()),
@@ -90,11 +90,11 @@ pub async fn restore(
         access_warning: access_warning(&state),
     };
     let address = address.to_owned();
-    let laying = tokio::task::spawn_blocking(move || {
+    let writing = tokio::task::spawn_blocking(move || {
         lay_down(&disk, &state, log_index, &members, &address)?;
         disk.end_restore()
     });
-    laying
+    writing
         .await
         .map_err(|error| ContentsError::Refused(error.to_string()))??;
     Ok(restored)

@@ -1,6 +1,6 @@
 //! What operators do to one key over its owner's head, each time with a reason that is put on record.
 
-use super::identities::parsed;
+use super::identities::parse_field;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use crate::service::change::Decided;
@@ -25,7 +25,7 @@ impl Operating {
                 policy: String::new(),
             })
         };
-        self.overrule(&request, &request.key_arn, &request.reason, command)
+        self.override_key(&request, &request.key_arn, &request.reason, command)
             .await?;
         tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "reset a key's policy to the default");
         Ok(v1::ResetKeyPolicyResponse {})
@@ -36,20 +36,20 @@ impl Operating {
         &self,
         request: v1::ReprieveKeyRequest,
     ) -> Result<v1::ReprieveKeyResponse, OperationError> {
-        self.overrule(&request, &request.key_arn, &request.reason, Command::ReprieveKey)
+        self.override_key(&request, &request.key_arn, &request.reason, Command::ReprieveKey)
             .await?;
         tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "allowed a key's owner to cancel its deletion");
         Ok(v1::ReprieveKeyResponse {})
     }
 
-    async fn overrule(
+    async fn override_key(
         &self,
         request: &impl Message,
         key_arn: &str,
         reason: &str,
         command: impl Fn(KeyName) -> Command,
     ) -> Result<(), OperationError> {
-        let arn: KeyArn = parsed("key_arn", key_arn)?;
+        let arn: KeyArn = parse_field("key_arn", key_arn)?;
         let key = KeyName {
             account: arn.account,
             key_id: arn.key_id,

@@ -1,6 +1,6 @@
 //! Backups into a folder from time to time: the leader makes them, and removes the oldest.
 
-use super::making::{BackupCreator, Pieces};
+use super::create::{BackupCreator, Pieces};
 use crate::clock::Clock;
 use crate::config::{Backup, Config};
 use jiff::Timestamp;
@@ -13,13 +13,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 /// How often it is looked whether one is due.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The longest wait after one that failed. It doubles each time: where a full disk has room again, there is soon a backup.
-const FAILED_PAUSE_MAX: Duration = Duration::from_secs(300);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
 /// Longest wait for the state.
-const PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXTENSION: &str = ".backup";
 
@@ -28,14 +28,14 @@ const TIME: &str = "%Y%m%dT%H%M%SZ";
 
 /// The backups of one region in a folder.
 #[derive(Clone)]
-struct Kept {
+struct BackupFolder {
     folder: PathBuf,
     prefix: String,
     node_id: u64,
     create_folder: bool,
 }
 
-impl Kept {
+impl BackupFolder {
     fn new(config: &Config, backup: &Backup) -> Self {
         Self {
             folder: backup.folder.clone(),
@@ -46,7 +46,7 @@ impl Kept {
     }
 
     /// This region's backups, oldest first, each with the time in its name. One from the future is none yet: a clock was wrong.
-    fn made_until(&self, now: Timestamp) -> io::Result<Vec<(Timestamp, PathBuf)>> {
+    fn list_until(&self, now: Timestamp) -> io::Result<Vec<(Timestamp, PathBuf)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
             let path = entry?.path();
@@ -62,7 +62,7 @@ impl Kept {
 
     /// When the newest one was made.
     fn newest(&self, now: Timestamp) -> Option<Timestamp> {
-        Some(self.made_until(now).ok()?.pop()?.0)
+        Some(self.list_until(now).ok()?.pop()?.0)
     }
 
     /// Creates the folder if it is missing and that is allowed. A missing folder often means a missing mount.
@@ -99,8 +99,8 @@ impl Kept {
             return Err(error);
         }
         File::open(&self.folder)?.sync_all()?;
-        let kept = self.made_until(now)?;
-        for (_, old) in kept.iter().take(kept.len().saturating_sub(keep)) {
+        let backups = self.list_until(now)?;
+        for (_, old) in backups.iter().take(backups.len().saturating_sub(keep)) {
             fs::remove_file(old)?;
         }
         Ok(path)
@@ -130,25 +130,25 @@ fn now(clock: &Clock) -> Timestamp {
 
 /// Makes backups, and tells how old the newest is. The folder may be on a machine that never answers: that holds one thread, and the age goes on
 /// growing.
-pub(crate) async fn keep_for_ever(creator: BackupCreator, config: Config) {
+pub(crate) async fn run_schedule(creator: BackupCreator, config: Config) {
     let Some(backup) = &config.backup else {
         return;
     };
     let (found, mut newest) = watch::channel(None);
-    let tell = async {
+    let report_age = async {
         loop {
-            drop(tokio::time::timeout(LOOK_INTERVAL, newest.changed()).await);
+            drop(tokio::time::timeout(POLL_INTERVAL, newest.changed()).await);
             let age = newest
                 .borrow()
                 .map(|newest| now(&creator.clock).duration_since(newest).as_secs_f64());
             gauge!("kms_backup_age_seconds").set(age.unwrap_or(f64::INFINITY));
         }
     };
-    tokio::join!(make_when_due(&creator, &config, backup, &found), tell);
+    tokio::join!(create_when_due(&creator, &config, backup, &found), report_age);
 }
 
 /// While this node leads a region that is not fenced, makes a backup whenever the newest in its folder is older than it may be.
-async fn make_when_due(
+async fn create_when_due(
     creator: &BackupCreator,
     config: &Config,
     backup: &Backup,
@@ -156,13 +156,13 @@ async fn make_when_due(
 ) {
     let interval = Duration::from_secs(u64::from(backup.every_h) * 3_600);
     let mut pause = Duration::ZERO;
-    let mut looks = tokio::time::interval(LOOK_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = tokio::time::interval(POLL_INTERVAL);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
-        let (kept, now) = (Kept::new(config, backup), now(&creator.clock));
-        let looked_at = kept.clone();
-        let newest = tokio::task::spawn_blocking(move || looked_at.newest(now))
+        tick.tick().await;
+        let (backups, now) = (BackupFolder::new(config, backup), now(&creator.clock));
+        let listed = backups.clone();
+        let newest = tokio::task::spawn_blocking(move || listed.newest(now))
             .await
             .ok()
             .flatten();
@@ -179,10 +179,10 @@ async fn make_when_due(
         {
             continue;
         }
-        let made = match creator.begin(Instant::now() + PATIENCE).await {
+        let created = match creator.begin(Instant::now() + READ_TIMEOUT).await {
             Ok(pieces) => {
                 let keep = backup.keep;
-                let writing = tokio::task::spawn_blocking(move || kept.write(pieces, now, keep));
+                let writing = tokio::task::spawn_blocking(move || backups.write(pieces, now, keep));
                 let written = writing
                     .await
                     .map_err(io::Error::other)
@@ -191,7 +191,7 @@ async fn make_when_due(
             }
             Err(error) => Err(error.to_string()),
         };
-        match made {
+        match created {
             Ok(file) => {
                 found.send_replace(Some(now));
                 pause = Duration::ZERO;
@@ -200,7 +200,7 @@ async fn make_when_due(
             Err(error) => {
                 tracing::error!(folder = %backup.folder.display(), %error, "the scheduled backup failed");
                 tokio::time::sleep(pause).await;
-                pause = FAILED_PAUSE_MAX.min(LOOK_INTERVAL.max(pause * 2));
+                pause = RETRY_DELAY_MAX.min(POLL_INTERVAL.max(pause * 2));
             }
         }
     }
@@ -214,8 +214,8 @@ mod tests {
         format!("2026-03-{day:02}T10:00:00Z").parse().unwrap()
     }
 
-    fn kept(folder: &Path, region: &str) -> Kept {
-        Kept {
+    fn backups(folder: &Path, region: &str) -> BackupFolder {
+        BackupFolder {
             folder: folder.to_owned(),
             prefix: format!("concord-{region}-"),
             node_id: 1,
@@ -223,38 +223,38 @@ mod tests {
         }
     }
 
-    fn write(kept: &Kept, day: u8, keep: usize) -> io::Result<PathBuf> {
-        let (pieces, taken) = tokio::sync::mpsc::channel(1);
+    fn write(backups: &BackupFolder, day: u8, keep: usize) -> io::Result<PathBuf> {
+        let (pieces, receiver) = tokio::sync::mpsc::channel(1);
         pieces.try_send(Ok(vec![day])).unwrap();
         drop(pieces);
-        kept.write(taken, at(day), keep)
+        backups.write(receiver, at(day), keep)
     }
 
     #[test]
-    fn a_region_counts_and_removes_its_own_backups_only() {
+    fn region_counts_and_removes_only_its_own_backups() {
         let folder = tempfile::tempdir().unwrap();
-        let (short, long) = (kept(folder.path(), "eu"), kept(folder.path(), "eu-west"));
+        let (short, long) = (backups(folder.path(), "eu"), backups(folder.path(), "eu-west"));
         for day in 1..=3 {
             write(&long, day + 5, 2).unwrap();
             write(&short, day, 2).unwrap();
         }
         assert_eq!(short.newest(at(4)), Some(at(3)));
-        for kept in [&short, &long] {
-            assert_eq!(kept.made_until(at(20)).unwrap().len(), 2);
+        for backups in [&short, &long] {
+            assert_eq!(backups.list_until(at(20)).unwrap().len(), 2);
         }
     }
 
     #[test]
-    fn a_backup_from_the_future_is_not_the_newest_and_pushes_none_out() {
+    fn backup_dated_in_the_future_is_ignored() {
         let folder = tempfile::tempdir().unwrap();
-        let kept = kept(folder.path(), "eu");
-        let wrong = write(&kept, 25, 2).unwrap();
-        assert_eq!(kept.newest(at(3)), None);
+        let backups = backups(folder.path(), "eu");
+        let wrong = write(&backups, 25, 2).unwrap();
+        assert_eq!(backups.newest(at(3)), None);
         for day in 1..=3 {
-            write(&kept, day, 2).unwrap();
+            write(&backups, day, 2).unwrap();
         }
-        assert_eq!(kept.newest(at(3)), Some(at(3)));
-        assert_eq!(kept.made_until(at(3)).unwrap().len(), 2);
+        assert_eq!(backups.newest(at(3)), Some(at(3)));
+        assert_eq!(backups.list_until(at(3)).unwrap().len(), 2);
         assert!(wrong.exists());
     }
 }

@@ -1,6 +1,6 @@
 //! What an operator does to many keys at once: to all that allow it, in steps, with a reason for each that does not.
 
-use super::identities::parsed;
+use super::identities::parse_field;
 use super::operating::Operating;
 use crate::errors::OperationError;
 use crate::service::change::Decided;
@@ -15,12 +15,12 @@ use std::sync::Arc;
 const REFUSALS_MAX: usize = 1_000;
 
 /// The keys of a request: the one that it names, or all others that it is about.
-pub(super) struct ManyKeys<'s> {
+pub(super) struct KeySelection<'s> {
     keys: Vec<&'s Arc<Key>>,
-    is_one: bool,
+    is_single: bool,
 }
 
-impl<'s> ManyKeys<'s> {
+impl<'s> KeySelection<'s> {
     /// # Errors
     /// When it names a key that is none, or is not there.
     pub(super) fn of(
@@ -28,13 +28,13 @@ impl<'s> ManyKeys<'s> {
         named: Option<&str>,
         others: impl FnOnce() -> Vec<&'s Arc<Key>>,
     ) -> Result<Self, OperationError> {
-        let named: Option<KeyName> = named.map(|key| parsed("key", key)).transpose()?;
+        let named: Option<KeyName> = named.map(|key| parse_field("key", key)).transpose()?;
         Ok(Self {
             keys: match named {
                 Some(name) => vec![state.existing_key(&name)?.0],
                 None => others(),
             },
-            is_one: named.is_some(),
+            is_single: named.is_some(),
         })
     }
 }
@@ -44,15 +44,15 @@ impl Operating {
     /// and does not pass is an error.
     pub(super) async fn change_many<R: Display>(
         &self,
-        wanted: ManyKeys<'_>,
+        selection: KeySelection<'_>,
         check: impl Fn(&Key) -> Result<(), R>,
         command: impl Fn(Vec<KeyName>) -> Command,
     ) -> Result<(u64, Vec<v1::KeyRefusal>), OperationError> {
         let (mut passed, mut refused) = (Vec::new(), Vec::new());
-        for key in wanted.keys {
+        for key in selection.keys {
             match check(key) {
                 Ok(()) => passed.push(key.name),
-                Err(reason) if wanted.is_one => {
+                Err(reason) if selection.is_single => {
                     return Err(KmsError::Validation(format!("{}: {reason}", key.name)).into());
                 }
                 Err(reason) if refused.len() < REFUSALS_MAX => refused.push(v1::KeyRefusal {

@@ -1,6 +1,6 @@
 //! What a node's disk holds that is left of a region: all that had reached it.
 
-use super::contents::{Contents, ContentsError, open_all};
+use super::contents::{Contents, ContentsError, verify_secrets};
 use crate::config::Config;
 use crate::keyring::Keyring;
 use crate::node::open_copy_of_disk;
@@ -11,7 +11,7 @@ use std::path::Path;
 const COPY: &str = "survivor";
 
 /// Reads the data folder of any node of the region, and opens everything in it. The folder stays as it is.
-pub(super) async fn survived(
+pub(super) async fn read_survivor(
     folder: &Path,
     config: &Config,
     keyring: &Keyring,
@@ -58,7 +58,7 @@ async fn read(
     if level > FEATURE_LEVEL {
         return Err(ContentsError::TooNew(level));
     }
-    open_all(&state, keyring)?;
+    verify_secrets(&state, keyring)?;
     Ok(Contents {
         log_index,
         state,

@@ -18,9 +18,9 @@ pub(crate) struct Position {
     /// When it began, for nodes that were silent then. Of others the numbers of lines say what is written later: their clocks may have been ahead.
     until_ms: u64,
     /// Of each node the line before which it goes on.
-    given: BTreeMap<u64, u64>,
+    cursors: BTreeMap<u64, u64>,
     /// Nodes that were named as silent.
-    named: BTreeSet<u64>,
+    reported_unreachable: BTreeSet<u64>,
 }
 
 impl Position {
@@ -34,11 +34,11 @@ impl Position {
 
     /// For a marker.
     pub(crate) fn to_text(&self) -> String {
-        let given = self.given.iter().map(|(node, line)| format!(" {node}:{line}"));
-        let named = self.named.iter().map(|node| format!(" {node}!"));
+        let cursors = self.cursors.iter().map(|(node, line)| format!(" {node}:{line}"));
+        let reported_unreachable = self.reported_unreachable.iter().map(|node| format!(" {node}!"));
         std::iter::once(self.until_ms.to_string())
-            .chain(given)
-            .chain(named)
+            .chain(cursors)
+            .chain(reported_unreachable)
             .collect()
     }
 
@@ -51,10 +51,10 @@ impl Position {
         };
         for part in parts {
             match part.strip_suffix('!') {
-                Some(node) => drop(position.named.insert(node.parse().ok()?)),
+                Some(node) => drop(position.reported_unreachable.insert(node.parse().ok()?)),
                 None => {
                     let (node, line) = part.split_once(':')?;
-                    position.given.insert(node.parse().ok()?, line.parse().ok()?);
+                    position.cursors.insert(node.parse().ok()?, line.parse().ok()?);
                 }
             }
         }
@@ -146,16 +146,16 @@ impl Audit {
     pub(crate) async fn look_up(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
         let mut page = self.next_lines(filter, position, limit).await;
         for _ in 1..ROUNDS_MAX {
-            let room = limit.saturating_sub(u32::try_from(page.events.len()).unwrap_or(limit));
+            let remaining = limit.saturating_sub(u32::try_from(page.events.len()).unwrap_or(limit));
             // Each round would wait for a silent node again.
             let Some(next) = page
                 .next
                 .as_ref()
-                .filter(|next| room > 0 && next.named.is_empty())
+                .filter(|next| remaining > 0 && next.reported_unreachable.is_empty())
             else {
                 break;
             };
-            let more = self.next_lines(filter, next, room).await;
+            let more = self.next_lines(filter, next, remaining).await;
             page.events.extend(more.events);
             (page.next, page.silent) = (more.next, more.silent);
         }
@@ -165,7 +165,7 @@ impl Audit {
     /// Searches the trails of all members, and then those of former nodes that the members keep.
     async fn search_all(
         &self,
-        ask: impl Fn(Source) -> (u64, SearchRequest),
+        build_request: impl Fn(Source) -> (u64, SearchRequest),
     ) -> Vec<(Source, Result<SearchResponse, String>)> {
         let own = self.node.node_id();
         let others = self
@@ -177,7 +177,9 @@ impl Audit {
         // This node comes first: its search blocks, which must not count against the others' timeouts.
         let members = std::iter::once(own).chain(others.filter(|node| *node != own));
         let mut sources: Vec<Source> = members.map(|node| Source { node, holder: node }).collect();
-        let mut answers = self.search_on(sources.iter().copied().map(&ask).collect()).await;
+        let mut answers = self
+            .search_on(sources.iter().copied().map(&build_request).collect())
+            .await;
         let mut longest: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         for (source, answer) in sources.iter().zip(&answers) {
             for (node, last) in answer.iter().flat_map(|answer| &answer.former_nodes) {
@@ -190,23 +192,26 @@ impl Audit {
             .into_iter()
             .map(|(node, (_, holder))| Source { node, holder })
             .collect();
-        answers.extend(self.search_on(former.iter().copied().map(&ask).collect()).await);
+        answers.extend(
+            self.search_on(former.iter().copied().map(&build_request).collect())
+                .await,
+        );
         sources.extend(former);
         sources.into_iter().zip(answers).collect()
     }
 
     /// Keeps only the copy of each automatic event that comes last in the listing, which was written first.
     /// `unfinished` has the sources with more lines to come, and the line before which each continues.
-    async fn drop_repetitions(
+    async fn drop_duplicates(
         &self,
         events: &mut Vec<(u64, TrailLine)>,
         filter: &AuditFilter,
         unfinished: &[(Source, u64)],
     ) {
         let mut copies: BTreeMap<(String, String), Vec<(usize, u64)>> = BTreeMap::new();
-        for (place, (node, line)) in events.iter().enumerate() {
+        for (index, (node, line)) in events.iter().enumerate() {
             if let Some(event) = automatic(line) {
-                copies.entry(event).or_default().push((place, *node));
+                copies.entry(event).or_default().push((index, *node));
             }
         }
         let mut dropped = BTreeSet::new();
@@ -227,10 +232,10 @@ impl Audit {
             if later.iter().flatten().all(|answer| answer.lines.is_empty()) {
                 copies.pop();
             }
-            dropped.extend(copies.into_iter().map(|(place, _)| place));
+            dropped.extend(copies.into_iter().map(|(index, _)| index));
         }
-        let mut places = 0..;
-        events.retain(|_| places.next().is_some_and(|place| !dropped.contains(&place)));
+        let mut indexes = 0..;
+        events.retain(|_| indexes.next().is_some_and(|index| !dropped.contains(&index)));
     }
 
     /// Takes the next `limit` lines of a listing, and drops the repeated events among them.
@@ -239,20 +244,20 @@ impl Audit {
             .unwrap_or(u64::MAX)
             .min(position.until_ms);
         let seconds = i64::try_from(until / 1_000).unwrap_or(i64::MAX);
-        let mut until_it_began = filter.clone();
-        until_it_began.to = Some(prost_types::Timestamp {
+        let mut up_to_start = filter.clone();
+        up_to_start.to = Some(prost_types::Timestamp {
             seconds,
             nanos: i32::try_from(until % 1_000 * 1_000_000).unwrap_or(0),
         });
-        let ask = |source: Source| {
-            let before = position.given.get(&source.node).copied();
-            let filter = match position.given.is_empty() || before.is_some() {
+        let build_request = |source: Source| {
+            let before = position.cursors.get(&source.node).copied();
+            let filter = match position.cursors.is_empty() || before.is_some() {
                 true => filter.clone(),
-                false => until_it_began.clone(),
+                false => up_to_start.clone(),
             };
             source.request(filter, before.unwrap_or(u64::MAX), limit)
         };
-        let answers = self.search_all(ask).await;
+        let answers = self.search_all(build_request).await;
         let mut page = Page {
             events: Vec::new(),
             next: None,
@@ -267,12 +272,12 @@ impl Audit {
                     let behind_newest = lines
                         .first()
                         .map_or(0, |newest| newest.sequence.saturating_add(1));
-                    next.given.insert(node, behind_newest);
+                    next.cursors.insert(node, behind_newest);
                     answered.push((source, lines.len()));
                     page.events.extend(lines.into_iter().map(|line| (node, line)));
                 }
                 Err(problem) => {
-                    if next.named.insert(node) {
+                    if next.reported_unreachable.insert(node) {
                         page.silent.push((node, problem));
                     }
                 }
@@ -281,8 +286,8 @@ impl Audit {
         page.events = newest_first(page.events);
         page.events.truncate(limit as usize);
         for (node, line) in &page.events {
-            let given = next.given.entry(*node).or_insert(line.sequence);
-            *given = line.sequence.min(*given);
+            let cursor = next.cursors.entry(*node).or_insert(line.sequence);
+            *cursor = line.sequence.min(*cursor);
         }
         let unfinished = answered.into_iter().filter_map(|(source, found)| {
             let taken = page
@@ -290,26 +295,26 @@ impl Audit {
                 .iter()
                 .filter(|(node, _)| *node == source.node)
                 .count();
-            let before = *next.given.get(&source.node)?;
+            let before = *next.cursors.get(&source.node)?;
             (found >= limit as usize || found > taken).then_some((source, before))
         });
         let unfinished: Vec<(Source, u64)> = unfinished.collect();
-        self.drop_repetitions(&mut page.events, filter, &unfinished).await;
+        self.drop_duplicates(&mut page.events, filter, &unfinished).await;
         page.next = (!unfinished.is_empty()).then_some(next);
         page
     }
 
     /// Looks into this node's trail, or into its copy of a former node's. Reads files.
-    pub(super) fn search(&self, asked: &SearchRequest) -> io::Result<SearchResponse> {
-        let filter = asked.filter.clone().unwrap_or_default();
+    pub(super) fn search(&self, request: &SearchRequest) -> io::Result<SearchResponse> {
+        let filter = request.filter.clone().unwrap_or_default();
         let wanted = Wanted {
             terms: terms_of(&filter),
             from_ms: ms_of(filter.from.as_ref()).unwrap_or(0),
             to_ms: ms_of(filter.to.as_ref()).unwrap_or(u64::MAX),
-            before: asked.before,
-            limit: asked.limit as usize,
+            before: request.before,
+            limit: request.limit as usize,
         };
-        let found = match asked.former_node {
+        let found = match request.former_node {
             Some(node) => self.archive.search(node, &wanted)?,
             None => self.trail.search(&wanted)?,
         };
@@ -334,7 +339,7 @@ mod tests {
     use super::{Position, TrailLine, newest_first};
 
     #[test]
-    fn a_clock_that_went_back_lets_no_line_pass_another_of_its_node() {
+    fn merge_keeps_each_nodes_order_when_its_clock_went_back() {
         let lines = [(1, 9, 50), (1, 8, 90), (1, 7, 10), (2, 4, 70), (2, 3, 30)];
         let lines = lines.map(|(node, sequence, ms)| {
             (
@@ -354,11 +359,11 @@ mod tests {
     }
 
     #[test]
-    fn a_position_is_read_as_it_was_written() {
+    fn position_round_trips_and_rejects_malformed_text() {
         let position = Position {
             until_ms: 1_766_000_000_000,
-            given: [(1, 70), (3, 9)].into(),
-            named: [2].into(),
+            cursors: [(1, 70), (3, 9)].into(),
+            reported_unreachable: [2].into(),
         };
         let text = position.to_text();
         assert_eq!(text, "1766000000000 1:70 3:9 2!");

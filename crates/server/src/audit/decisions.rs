@@ -12,20 +12,20 @@ pub(crate) fn reasons<'a>(
 ) -> impl Iterator<Item = String> {
     use kms_policy::Reason::{Allowed, Denied};
     decision.reasons.iter().map(move |reason| {
-        let mut words = of(reason);
+        let mut text = describe(reason);
         if let Reason::Policies(Allowed(statement) | Denied(statement)) = reason
             && statement.layer == Layer::Identity
             && let Some(name) = decision.policy_name(state, caller, statement.document)
         {
-            words.extend([" (", name, ")"]);
+            text.extend([" (", name, ")"]);
         }
-        words
+        text
     })
 }
 
-fn of(reason: &Reason) -> String {
+fn describe(reason: &Reason) -> String {
     match reason {
-        Reason::Policies(reason) => of_policies(reason),
+        Reason::Policies(reason) => describe_policy_reason(reason),
         Reason::AdministersAccount => "the caller administers the account".into(),
         Reason::PolicyMissing => "refused: a policy is not here or cannot be read".into(),
         Reason::OtherAccount => "refused: the account that owns it does not let the caller in".into(),
@@ -42,12 +42,12 @@ fn of(reason: &Reason) -> String {
     }
 }
 
-fn of_policies(reason: &kms_policy::Reason) -> String {
+fn describe_policy_reason(reason: &kms_policy::Reason) -> String {
     match reason {
-        kms_policy::Reason::Allowed(statement) => format!("allowed by {}", place(statement)),
+        kms_policy::Reason::Allowed(statement) => format!("allowed by {}", describe_statement(statement)),
         kms_policy::Reason::AllowedByGrant => "allowed by a grant".into(),
         kms_policy::Reason::AllowedAsRoot => "the account itself asked".into(),
-        kms_policy::Reason::Denied(statement) => format!("refused by {}", place(statement)),
+        kms_policy::Reason::Denied(statement) => format!("refused by {}", describe_statement(statement)),
         kms_policy::Reason::NotAllowed(layer) => format!("refused: {} allows it", layer_named(*layer, "no")),
         kms_policy::Reason::TooCostly(layer) => {
             format!("refused: {} takes too many steps", layer_named(*layer, "a"))
@@ -56,7 +56,7 @@ fn of_policies(reason: &kms_policy::Reason) -> String {
 }
 
 /// Counted as people count.
-fn place(statement: &Statement) -> String {
+fn describe_statement(statement: &Statement) -> String {
     let policy = match statement.layer {
         Layer::Resource => "the resource's policy".to_owned(),
         Layer::Boundary => "the permissions boundary".to_owned(),

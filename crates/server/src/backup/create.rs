@@ -51,30 +51,30 @@ impl BackupCreator {
         let (view, members) = self.raft.state_to_back_up(deadline).await?;
         let keyring = Arc::clone(&self.keyring);
         let now = self.clock.now();
-        let (pieces, taken) = channel(PIECES_WAITING_MAX);
-        let make = move || {
+        let (pieces, receiver) = channel(PIECES_WAITING_MAX);
+        let work = move || {
             // On Linux nice(2) concerns the calling thread alone.
             if let Err(error) = rustix::process::nice(NICE) {
                 tracing::debug!(%error, "cannot lower the priority of the backup thread");
             }
-            if let Err(Stopped::Failed(error)) = make(&view, &members, &keyring, now, &pieces) {
+            if let Err(Stopped::Failed(error)) = write_backup(&view, &members, &keyring, now, &pieces) {
                 tracing::error!(%error, "cannot create a backup");
                 // Whoever waits may be gone.
                 let _ = pieces.blocking_send(Err(error.to_string()));
             }
         };
-        let started = std::thread::Builder::new().name("backup".to_owned()).spawn(make);
+        let started = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
         started.map_err(|error| {
             OperationError::Unavailable(format!("cannot start the backup thread: {error}"))
         })?;
-        Ok(taken)
+        Ok(receiver)
     }
 }
 
 /// Why there is no more of it.
 enum Stopped {
     /// Nobody takes the pieces.
-    Gone,
+    ReceiverDropped,
     Failed(OperationError),
 }
 
@@ -84,14 +84,18 @@ impl<E: Into<OperationError>> From<E> for Stopped {
     }
 }
 
-fn make(
+fn write_backup(
     view: &View,
     members: &Bytes,
     keyring: &Keyring,
     now: Timestamp,
     pieces: &Sender<Result<Vec<u8>, String>>,
 ) -> Result<(), Stopped> {
-    let give = |piece| pieces.blocking_send(Ok(piece)).map_err(|_| Stopped::Gone);
+    let send = |piece| {
+        pieces
+            .blocking_send(Ok(piece))
+            .map_err(|_| Stopped::ReceiverDropped)
+    };
     let state = &view.state;
     let region = state
         .region()
@@ -113,17 +117,17 @@ fn make(
         keys: state.key_count() as u64,
     };
     let (mut writer, piece) = Writer::begin(*key.id(), &head);
-    give(piece)?;
-    let seal = |writer: &mut Writer, rows: u64, plaintext: &[u8]| {
-        let sealed = keyring.with_rng(|rng| key.seal(writer.next_frame(), plaintext, rng))?;
-        give(writer.sealed(rows, &sealed))
+    send(piece)?;
+    let send_frame = |writer: &mut Writer, rows: u64, plaintext: &[u8]| {
+        let encrypted = keyring.with_rng(|rng| key.seal(writer.next_frame(), plaintext, rng))?;
+        send(writer.sealed(rows, &encrypted))
     };
-    seal(&mut writer, 0, members)?;
+    send_frame(&mut writer, 0, members)?;
     let (mut frame, mut rows) = (Vec::with_capacity(FRAME_BYTES), 0);
     for row in state.rows() {
         let row = encode_row(&row);
         if rows > 0 && frame.len() + row.len() > FRAME_BYTES {
-            seal(&mut writer, rows, &frame)?;
+            send_frame(&mut writer, rows, &frame)?;
             std::thread::sleep(PAUSE);
             frame.clear();
             rows = 0;
@@ -131,7 +135,7 @@ fn make(
         append_row(&mut frame, &row);
         rows += 1;
     }
-    seal(&mut writer, rows, &frame)?;
+    send_frame(&mut writer, rows, &frame)?;
     let signing = keyring.signing_key(state)?;
-    give(writer.end(|fields| signing.sign(fields))?)
+    send(writer.end(|fields| signing.sign(fields))?)
 }

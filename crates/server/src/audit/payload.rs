@@ -32,13 +32,13 @@ const NOT_TEXT: [&str; 6] = [
 /// Something that a record tells of.
 pub(crate) trait Tell {
     /// Its JSON, without secrets; nothing if nothing is left.
-    fn tell(&self) -> Option<Box<RawValue>>;
+    fn audit_json(&self) -> Option<Box<RawValue>>;
 }
 
 /// The messages of proto/ know what is secret in them.
 impl<M: Message + Serialize> Tell for M {
-    fn tell(&self) -> Option<Box<RawValue>> {
-        told(self)
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        non_empty_json(self)
     }
 }
 
@@ -46,20 +46,20 @@ impl<M: Message + Serialize> Tell for M {
 pub(crate) struct Untold<T>(pub(crate) T);
 
 impl<T> Tell for Untold<T> {
-    fn tell(&self) -> Option<Box<RawValue>> {
+    fn audit_json(&self) -> Option<Box<RawValue>> {
         None
     }
 }
 
 impl Tell for CallerIdentity {
-    fn tell(&self) -> Option<Box<RawValue>> {
+    fn audit_json(&self) -> Option<Box<RawValue>> {
         None
     }
 }
 
 impl Tell for Form {
-    fn tell(&self) -> Option<Box<RawValue>> {
-        let mut told_form = Told::Members(BTreeMap::new());
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        let mut tree = FormValue::Members(BTreeMap::new());
         for (name, value) in self.known_parameters() {
             if !SECRET.iter().any(|secret| name.starts_with(secret)) {
                 let parts: Vec<&str> = name.splitn(PARTS_MAX, '.').collect();
@@ -69,22 +69,22 @@ impl Tell for Form {
                 let typed = typed
                     .flatten()
                     .filter(|typed| typed.is_number() || typed.is_boolean());
-                told_form.put(&parts, typed.unwrap_or_else(|| value.into()));
+                tree.put(&parts, typed.unwrap_or_else(|| value.into()));
             }
         }
-        told(&told_form)
+        non_empty_json(&tree)
     }
 }
 
 impl Tell for Answer {
-    fn tell(&self) -> Option<Box<RawValue>> {
-        told(&renamed(self))
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        non_empty_json(&renamed(self))
     }
 }
 
-fn told(value: &impl Serialize) -> Option<Box<RawValue>> {
-    let told = to_raw_value(value).ok()?;
-    (!matches!(told.get(), "{}" | "null")).then_some(told)
+fn non_empty_json(value: &impl Serialize) -> Option<Box<RawValue>> {
+    let json = to_raw_value(value).ok()?;
+    (!matches!(json.get(), "{}" | "null")).then_some(json)
 }
 
 /// Adds the parameters that CloudTrail shows with their default values when a request leaves them out.
@@ -112,7 +112,7 @@ pub(super) fn with_defaults(operation: &str, parameters: Option<Box<RawValue>>) 
     for (name, value) in defaults {
         members.entry(name).or_insert(to_raw_value(value).ok()?);
     }
-    told(&members)
+    non_empty_json(&members)
 }
 
 /// Returns an answer with CloudTrail's names and without secrets. Policy documents are percent-encoded.
@@ -137,22 +137,22 @@ fn lower_first(name: &str) -> String {
 }
 
 /// The parameters of a form as what they mean: members, and lists in the order of their numbers.
-enum Told {
+enum FormValue {
     Plain(Value),
-    Members(BTreeMap<String, Told>),
-    List(BTreeMap<u32, Told>),
+    Members(BTreeMap<String, FormValue>),
+    List(BTreeMap<u32, FormValue>),
 }
 
-impl Told {
+impl FormValue {
     fn put(&mut self, path: &[&str], value: Value) {
         match path {
             [] => *self = Self::Plain(value),
-            ["member", place, rest @ ..] => {
+            ["member", index, rest @ ..] => {
                 if !matches!(self, Self::List(_)) {
                     *self = Self::List(BTreeMap::new());
                 }
-                if let (Self::List(list), Ok(place)) = (self, place.parse()) {
-                    list.entry(place)
+                if let (Self::List(list), Ok(index)) = (self, index.parse()) {
+                    list.entry(index)
                         .or_insert(Self::Plain(Value::Null))
                         .put(rest, value);
                 }
@@ -172,7 +172,7 @@ impl Told {
     }
 }
 
-impl Serialize for Told {
+impl Serialize for FormValue {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Plain(value) => value.serialize(serializer),
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_form_is_told_as_what_it_means_and_without_what_proves_somebody() {
+    fn form_is_recorded_as_structured_json_without_secrets() {
         let parameters = [
             ("UserName", "alice"),
             ("Tags.member.2.Key", "b"),
@@ -200,19 +200,19 @@ mod tests {
         let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let form = Form::new(parameters.into());
         let expected = r#"{"tagKeys":[],"tags":[{"key":"a","value":"1"},{"key":"b"}],"userName":"alice"}"#;
-        assert_eq!(form.tell().unwrap().get(), expected);
+        assert_eq!(form.audit_json().unwrap().get(), expected);
         let deep = format!("Tags{}", ".member.1".repeat(50_000));
-        assert!(Form::new([(deep, "x".to_owned())].into()).tell().is_some());
-        assert!(Form::default().tell().is_none());
+        assert!(Form::new([(deep, "x".to_owned())].into()).audit_json().is_some());
+        assert!(Form::default().audit_json().is_none());
     }
 
     #[test]
-    fn credentials_are_told_without_their_secrets() {
+    fn credentials_are_recorded_without_secrets() {
         let credentials = Answer::one("AccessKeyId", "ASIA")
             .with("SecretAccessKey", "secret")
             .with("SessionToken", "secret");
         let answer = Answer::one("Credentials", credentials).with("PackedPolicySize", 0_usize);
         let expected = r#"{"credentials":{"accessKeyId":"ASIA"},"packedPolicySize":0}"#;
-        assert_eq!(answer.tell().unwrap().get(), expected);
+        assert_eq!(answer.audit_json().unwrap().get(), expected);
     }
 }
