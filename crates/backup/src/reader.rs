@@ -16,16 +16,16 @@ use crate::format::{
 #[derive(Debug, thiserror::Error)]
 pub enum Damage {
     /// The file cannot be read.
-    #[error("it cannot be read: {0}")]
+    #[error("the file cannot be read: {0}")]
     Io(#[from] io::Error),
     /// The file is something else.
-    #[error("it is no backup of a region")]
+    #[error("the file is not a Concord KMS backup")]
     NotABackup,
     /// A later version has made it.
-    #[error("it has format {0}, and this program reads formats up to {FORMAT_VERSION}: use a newer one")]
+    #[error("the backup has format {0}, but this version reads formats up to {FORMAT_VERSION}: upgrade it")]
     Newer(u32),
     /// The file ends too early.
-    #[error("it is cut off in frame {frame}, which begins at byte {offset}")]
+    #[error("the file is truncated in frame {frame}, which starts at byte {offset}")]
     Cut {
         /// The frame that is not whole.
         frame: u64,
@@ -33,7 +33,7 @@ pub enum Damage {
         offset: u64,
     },
     /// A frame is not what was written there.
-    #[error("frame {frame}, at byte {offset}, was changed, or does not belong there")]
+    #[error("frame {frame}, at byte {offset}, is corrupt or out of place")]
     Frame {
         /// Its number, from 0.
         frame: u64,
@@ -41,10 +41,10 @@ pub enum Damage {
         offset: u64,
     },
     /// Something follows the end.
-    #[error("something follows its end at byte {0}")]
+    #[error("the file has extra data after the end of the backup, at byte {0}")]
     Surplus(u64),
     /// The frames are whole, and their region has not signed them.
-    #[error("its signature is not the region's: it was made by somebody else")]
+    #[error("the signature is invalid: the backup was not created by the region that it names")]
     Signature,
 }
 

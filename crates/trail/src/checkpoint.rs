@@ -69,8 +69,7 @@ impl<'de, const N: usize> Deserialize<'de> for Hex<N> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut bytes = [0; N];
         let text = String::deserialize(deserializer)?;
-        read_hex(&text, &mut bytes)
-            .ok_or_else(|| D::Error::custom("not as many hexadecimal digits as there should be"))?;
+        read_hex(&text, &mut bytes).ok_or_else(|| D::Error::custom("wrong number of hexadecimal digits"))?;
         Ok(Self(bytes))
     }
 }

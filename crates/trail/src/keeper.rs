@@ -50,7 +50,7 @@ impl Keeper {
             }
             self.look_for_damage(&mut missing);
             if let Err(error) = self.keep(closed) {
-                tracing::warn!(%error, "old files of the audit trail stay as they are");
+                tracing::warn!(%error, "cannot compress or delete old audit trail files");
             }
         }
     }
@@ -176,10 +176,7 @@ impl Keeper {
         if !self.note(&note) {
             return Ok(false);
         }
-        tracing::info!(
-            through = oldest.next - 1,
-            "old lines of the audit trail are removed"
-        );
+        tracing::info!(through = oldest.next - 1, "deleted old audit records");
         self.shared.store.change_closed().remove(&oldest.first);
         if !is_old {
             self.shared.standing().removed_early += oldest.next - oldest.first;

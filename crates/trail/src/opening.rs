@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// Why a trail cannot be opened.
 #[derive(Debug, thiserror::Error)]
-#[error("the audit trail: {what}: {source}")]
+#[error("audit trail: {what}: {source}")]
 pub struct TrailError {
     what: String,
     source: io::Error,
@@ -58,7 +58,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         let what = format!("cannot {what} {}", folder.display());
         move |error| TrailError::new(what.clone(), error)
     };
-    make_folder(folder).map_err(cannot("make"))?;
+    make_folder(folder).map_err(cannot("create"))?;
     let mut closed = closed_segments(folder).map_err(cannot("read"))?;
     let last = closed
         .last_key_value()

@@ -276,7 +276,7 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Resu
 /// Writes an index, if that is possible: it can be made anew from the lines.
 pub(crate) fn keep_index(folder: &Path, index: &Index) {
     if let Err(error) = write_whole(&index_path(folder, index.first), &index.encode()) {
-        tracing::debug!(%error, "an index of the audit trail is not kept");
+        tracing::debug!(%error, "cannot save an audit trail index");
     }
 }
 

@@ -212,19 +212,19 @@ async fn whatever_is_done_to_the_lines_is_found_and_named() {
     )));
     let exchanged = found(&|lines| lines.swap(at, at + 1));
     assert!(
-        exchanged.contains("is missing before it") && exchanged.contains("stands behind"),
+        exchanged.contains("is missing before it") && exchanged.contains("out of order"),
         "{exchanged}"
     );
     let repeated = found(&|lines| lines.insert(at, lines[at - 1].clone()));
-    assert!(repeated.contains("stands behind line"), "{repeated}");
+    assert!(repeated.contains("repeated or out of order"), "{repeated}");
     let put_in = found(&|lines| lines.insert(at, b"{\"eventName\":\"Nothing\"}".to_vec()));
     assert!(
-        put_in.contains(&format!("line {number}: what stands there is no line")),
+        put_in.contains(&format!("line {number}: this is not an audit record")),
         "{put_in}"
     );
     let beheaded = found(&|lines| drop(lines.drain(..20)));
     assert!(
-        beheaded.contains("lines 1 to 20 are missing, and the trail does not say why"),
+        beheaded.contains("lines 1 to 20 are missing, and the trail has no record of their deletion"),
         "{beheaded}"
     );
     // Whoever can write the node's files but has not the region's key cannot chain them anew.
@@ -240,7 +240,7 @@ async fn whatever_is_done_to_the_lines_is_found_and_named() {
                 .into_bytes();
         }
     });
-    assert!(forged.contains("its signature does not fit line"), "{forged}");
+    assert!(forged.contains("the signature does not match line"), "{forged}");
 }
 
 #[tokio::test]
@@ -263,7 +263,7 @@ async fn what_others_have_seen_shows_an_end_that_was_cut_off_and_a_trail_that_is
         Vec::<String>::new()
     );
     let cut = verified(&[first[..20].to_vec(), second.clone()].concat());
-    assert!(problems(&cut)[0].contains("the trail ends at line 20, and us-east-1/2 has seen this one"));
+    assert!(problems(&cut)[0].contains("the trail ends at line 20, but us-east-1/2 has recorded this line"));
     let gone = verified(&second);
     assert!(problems(&gone)[0].starts_with(&(seen + "the whole trail is missing")));
 }
@@ -304,10 +304,7 @@ async fn what_cannot_be_written_is_not_there_and_writing_resumes_by_itself() {
     disk.0.store(false, Ordering::Relaxed);
     let since = std::time::Instant::now();
     while trail.standing().problem.is_some() {
-        assert!(
-            since.elapsed().as_secs() < 10,
-            "nobody calls, and nothing resumes"
-        );
+        assert!(since.elapsed().as_secs() < 10, "an idle writer did not resume");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     write(&trail, 5, 6).await;
@@ -496,7 +493,7 @@ async fn a_trail_that_was_written_anew_is_found_although_others_have_seen_more_o
     let found = problems(&verified(&[lines(&forged), lines(&witness)].concat()));
     assert_eq!(
         found,
-        ["us-east-1/1, line 12: us-east-1/2 has seen another line there"]
+        ["us-east-1/1, line 12: us-east-1/2 has recorded a different digest for this line"]
     );
 }
 
@@ -555,7 +552,9 @@ fn a_keeper_that_has_fallen_behind_removes_nothing_that_fits_compressed_and_leav
     runtime.block_on(write(&trail, 1, 1_200));
     assert!(trail.standing().bytes > 650_000, "{:?}", trail.standing());
     drop(held);
-    runtime.block_on(until("no room is made", || trail.standing().bytes <= 600_000));
+    runtime.block_on(until("the trail did not shrink", || {
+        trail.standing().bytes <= 600_000
+    }));
     drop(trail);
     assert!(crate::store::packed_path(folder.path(), 1).exists());
     let files = folder.path().read_dir().unwrap().map(|file| file.unwrap().path());

@@ -96,7 +96,7 @@ pub enum Unwritten {
     #[error("the audit trail cannot be written: {0}")]
     Disk(String),
     /// Too many wait.
-    #[error("too many records wait for the audit trail")]
+    #[error("too many records are waiting to be written to the audit trail")]
     Overloaded,
     /// The node ends.
     #[error("the audit trail is closed")]
@@ -226,7 +226,7 @@ impl Trail {
             let thread = std::thread::Builder::new().name(name.to_owned());
             thread
                 .spawn(run)
-                .map_err(|error| TrailError::new("starting a thread", error))
+                .map_err(|error| TrailError::new("cannot start a thread", error))
         };
         let threads = vec![
             start("kms-trail", Box::new(move || writer.run(&received)))?,
@@ -253,7 +253,7 @@ impl Trail {
     /// Writes an event of which nobody waits to hear.
     pub fn write_unheard(&self, entry: Entry) {
         if let Err(error) = self.send(entry, None) {
-            tracing::error!(%error, "a record is missing in the audit trail");
+            tracing::error!(%error, "cannot queue an audit record, so it is lost");
         }
     }
 

@@ -161,8 +161,8 @@ impl Reading {
             .filter(|_| self.was_overdue || self.is_overdue());
         let foreign = self
             .signed_by_another
-            .map(|at| (at, "it is signed with another key than the region's"));
-        foreign.or(overdue.map(|(call, _)| (*call, "from here on nothing is signed")))
+            .map(|at| (at, "the signature was not made with the region's key"));
+        foreign.or(overdue.map(|(call, _)| (*call, "this line and all later ones are unsigned")))
     }
 
     /// The digest of a line that was signed, or is among the last.
@@ -220,8 +220,9 @@ impl Verifier {
                 self.findings.push(Finding {
                     trail: trail.clone(),
                     sequence,
-                    problem: "a file ends there, and the one before it goes on: give the oldest first"
-                        .to_owned(),
+                    problem:
+                        "a file ends here, but the previous file has later lines: list the oldest file first"
+                            .to_owned(),
                 });
             }
         }
@@ -234,12 +235,12 @@ impl Verifier {
                 .trails
                 .get(&self.current)
                 .map_or(0, |reading| reading.report.last);
-            let problem = "what stands there is no line of a trail".to_owned();
+            let problem = "this is not an audit record".to_owned();
             self.find(after.saturating_add(1), problem);
             return;
         };
         let Ok(event) = serde_json::from_slice::<Event<'_>>(line) else {
-            self.find(link.sequence, "it cannot be read".to_owned());
+            self.find(link.sequence, "the record cannot be parsed".to_owned());
             return;
         };
         self.current = (event.aws_region.to_string(), link.node);
@@ -251,7 +252,7 @@ impl Verifier {
             Some(false) => {
                 return self.find(
                     link.sequence,
-                    "the file before has other lines up to there".to_owned(),
+                    "the previous file has different lines up to here".to_owned(),
                 );
             }
             None => {}
@@ -270,7 +271,10 @@ impl Verifier {
             });
             reading.recent.clear();
         } else if link.sequence < expected {
-            problem = Some(format!("it stands behind line {}", reading.report.last));
+            problem = Some(format!(
+                "this line is repeated or out of order: it follows line {}",
+                reading.report.last
+            ));
         } else if link.previous != reading.last {
             problem = Some("the line before it was changed".to_owned());
         }
@@ -344,7 +348,9 @@ impl Verifier {
             Some(Note::LinesDamaged { lines }) if node_of(self.current.1) != self.current.1 => {
                 self.find(
                     sequence,
-                    format!("{lines} lines were already damaged when records were copied from their file"),
+                    format!(
+                        "a file was already damaged when records were copied from it (damaged lines: {lines})"
+                    ),
                 );
             }
             Some(Note::TrailCopied(head)) => {
@@ -389,7 +395,7 @@ impl Verifier {
                 if !holds {
                     self.find(
                         sequence,
-                        format!("its signature does not fit line {}", head.sequence),
+                        format!("the signature does not match line {}", head.sequence),
                     );
                 }
             }
@@ -418,7 +424,7 @@ impl Verifier {
                     trail: trail.clone(),
                     sequence: first,
                     problem: format!(
-                        "lines 1 to {} are missing, and the trail does not say why",
+                        "lines 1 to {} are missing, and the trail has no record of their deletion",
                         first - 1
                     ),
                 });
@@ -459,16 +465,19 @@ impl Verifier {
             found.extend(sights.iter().find_map(|((sequence, digest), witness)| {
                 let witness = || trail_name(witness);
                 let problem = match reading {
-                    None => format!("the whole trail is missing, and {} has seen this line", witness()),
+                    None => format!(
+                        "the whole trail is missing, but {} has recorded this line",
+                        witness()
+                    ),
                     Some(_) if *sequence > last => {
                         format!(
-                            "the trail ends at line {last}, and {} has seen this one",
+                            "the trail ends at line {last}, but {} has recorded this line",
                             witness()
                         )
                     }
                     Some(reading) if *sequence < reading.report.first => return None,
                     Some(reading) if reading.digest(*sequence) == Some(digest) => return None,
-                    Some(_) => format!("{} has seen another line there", witness()),
+                    Some(_) => format!("{} has recorded a different digest for this line", witness()),
                 };
                 let finding = Finding {
                     trail: trail.clone(),

@@ -201,7 +201,7 @@ impl Writer {
     fn note_problem(&mut self, reason: &str) {
         let mut standing = self.shared.standing();
         if standing.problem.is_none() {
-            tracing::error!(%reason, "the audit trail cannot be written: no call is answered until it can");
+            tracing::error!(%reason, "the audit trail cannot be written: this node rejects all calls until it can");
             let note = Note::WritingResumed {
                 reason: reason.to_owned(),
             };
@@ -241,7 +241,7 @@ impl Writer {
         if let Err(error) = written {
             // What may be there of it was never acknowledged. Where it cannot be cut off, the next attempt writes over it.
             if let Err(error) = file.set_len(self.written) {
-                tracing::debug!(%error, "the audit trail was not cut back");
+                tracing::debug!(%error, "cannot truncate the audit trail after a failed write");
             }
             return Err(error);
         }
@@ -266,7 +266,7 @@ impl Writer {
         // A node that nobody calls signs, too: with its signatures it writes down what it has seen of others.
         standing.head = head.or(standing.head).or(Some((sequence - 1, previous)));
         if standing.problem.take().is_some() {
-            tracing::info!("the audit trail is written again");
+            tracing::info!("the audit trail can be written again");
         }
         Ok(())
     }
@@ -286,7 +286,7 @@ impl Writer {
         match self.begin_segment() {
             // The old one can still be written.
             Err(error) if self.file.is_some() => {
-                tracing::warn!(%error, "the audit trail goes on in its last file");
+                tracing::warn!(%error, "cannot start a new audit trail file; appending to the current one");
                 Ok(())
             }
             begun => begun,
@@ -325,7 +325,7 @@ impl Writer {
         self.file = Some(file);
         self.written = 0;
         if before.next() > before.first && self.closed.send(before).is_err() {
-            tracing::error!("nobody keeps the audit trail's old files");
+            tracing::error!("the audit trail's maintenance thread has stopped");
         }
         Ok(())
     }

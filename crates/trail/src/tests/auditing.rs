@@ -51,10 +51,13 @@ async fn one_true_signature_vouches_for_nothing_behind_it() {
     trail.note(&started).await.unwrap();
     assert_eq!(
         found(),
-        format!("us-east-1/1, line {}: from here on nothing is signed", signed + 2)
+        format!(
+            "us-east-1/1, line {}: this line and all later ones are unsigned",
+            signed + 2
+        )
     );
     sign(&trail, 1, Vec::new()).await;
-    assert!(found().ends_with("another key than the region's"), "{}", found());
+    assert!(found().ends_with("not made with the region's key"), "{}", found());
 }
 
 #[tokio::test]
@@ -68,13 +71,13 @@ async fn exports_that_overlap_are_one_trail_if_they_agree() {
         assert_eq!(found(&all[from..]), "");
     }
     assert!(found(&all[16..]).contains("line 16 is missing"));
-    assert!(found(&all[..10]).contains("give the oldest first"));
+    assert!(found(&all[..10]).contains("list the oldest file first"));
     for at in 8..15 {
         let mut edited = all.clone();
         edited[at] = String::from_utf8_lossy(&all[at])
             .replace("user-", "eve-")
             .into_bytes();
-        assert!(found(&edited[8..]).contains("has other lines"), "{at}");
+        assert!(found(&edited[8..]).contains("has different lines"), "{at}");
     }
 }
 
