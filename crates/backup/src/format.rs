@@ -1,24 +1,24 @@
-//! What a backup consists of, in bytes.
+//! The byte format of a backup.
 
 use kms_crypto::Fields;
 use kms_crypto::wrap::BackupId;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-/// The newest format that this program reads, and the one that it writes.
+/// The format version that this crate writes, and the newest that it reads.
 pub const FORMAT_VERSION: u32 = 1;
 
-/// Bytes of one frame's body. The longest row has 8 MiB.
+/// The maximum size of a frame's body. It exceeds the largest row, which is 8 MiB.
 pub const FRAME_BYTES_MAX: usize = 9 << 20;
 
 pub(crate) const MAGIC: &[u8; 8] = b"CKMSBACK";
 pub(crate) const CHECK_BYTES: usize = 16;
-/// Kind, length and check.
+/// The size of a frame's kind, length and checksum.
 pub(crate) const FRAME_HEADER_BYTES: usize = 1 + 4 + CHECK_BYTES;
 
 const SIGNED_LABEL: &str = "concord.kms/backup/v1";
 
-/// What a frame is.
+/// The kind of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
@@ -38,40 +38,40 @@ impl Kind {
     }
 }
 
-/// What everybody may read of a backup. Field numbers only grow.
+/// The unencrypted header of a backup. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 pub struct Head {
-    /// 16 random bytes.
+    /// The backup's id, 16 random bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub id: Vec<u8>,
-    /// The region's cluster.
+    /// The name of the cluster.
     #[prost(string, tag = "2")]
     pub cluster: String,
     /// The region.
     #[prost(string, tag = "3")]
     pub region: String,
-    /// Its life, 16 bytes.
+    /// The region's incarnation, 16 bytes.
     #[prost(bytes = "vec", tag = "4")]
     pub incarnation: Vec<u8>,
-    /// The region's signing key in that life, 32 bytes.
+    /// The public signing key of that incarnation, 32 bytes.
     #[prost(bytes = "vec", tag = "5")]
     pub signing_public: Vec<u8>,
-    /// The last log entry that it holds.
+    /// The index of the last log entry that the backup includes.
     #[prost(uint64, tag = "6")]
     pub log_index: u64,
-    /// When it was made, by the clock of the node that made it, in milliseconds since 1970.
+    /// The creating node's clock at the time of the backup, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub made_at_ms: u64,
-    /// The semantics that the region had agreed on.
+    /// The region's feature level.
     #[prost(uint32, tag = "8")]
     pub feature_level: u32,
-    /// Hash of the state in it, 32 bytes.
+    /// The hash of the state, 32 bytes.
     #[prost(bytes = "vec", tag = "9")]
     pub state_hash: Vec<u8>,
     /// The backup's key, wrapped by the region's root key.
     #[prost(bytes = "vec", tag = "10")]
     pub wrapped_key: Vec<u8>,
-    /// The version of the program that made it.
+    /// The version of the `kmsd` that created the backup.
     #[prost(string, tag = "11")]
     pub software_version: String,
     /// Keys in the region, in every state.
@@ -79,13 +79,13 @@ pub struct Head {
     pub keys: u64,
 }
 
-/// The end. Field numbers only grow.
+/// The last frame of a backup. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Tail {
-    /// All rows, so that a reader knows that it has them.
+    /// The total number of rows, so that a reader can check that it has all of them.
     #[prost(uint64, tag = "1")]
     pub(crate) rows: u64,
-    /// Ed25519, by the region, 64 bytes.
+    /// The region's Ed25519 signature, 64 bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) signature: Vec<u8>,
 }
@@ -102,7 +102,7 @@ pub(crate) fn check_of(id: &[u8], number: u64, kind: Kind, body: &[u8]) -> [u8; 
     check
 }
 
-/// What the region signs: `digest` is over all of the file before the tail.
+/// Returns the fields that the region signs. `digest` covers the whole file up to the tail.
 pub(crate) fn signed_fields(id: &BackupId, rows: u64, digest: &[u8; 32]) -> Fields {
     Fields::new(SIGNED_LABEL).bytes(id).number(rows).bytes(digest)
 }

@@ -1,14 +1,16 @@
-//! A backup of a region: one copy of its state in one file, which may lie anywhere.
+//! The backup file: a copy of one region's state that is safe to keep on untrusted storage.
 //!
-//! What it holds is sealed under a key of its own, and that key is wrapped by the region's root key. Whether it is whole is seen without
-//! any secret ([`check`]): each frame is bound to its place in its backup, and the region has signed them all together.
+//! The contents are encrypted under a key for this backup, which the region's root key wraps. [`check`]
+//! verifies a backup without any secret, because each frame has a checksum that binds it to its position, and
+//! the region signs the whole file.
 //!
 //! ```text
-//! file  = "CKMSBACK" | format version u32be | head | sealed frames | tail
+//! file  = "CKMSBACK" | format version u32be | head | encrypted frames | tail
 //! frame = kind u8 | length u32be | check 16 | body
 //! check = first bytes of SHA-256(backup id | frame number u64be | kind | body)
 //! ```
-//! It must not know what the sealed frames hold, but for the rows that are strung together in them.
+//!
+//! This crate treats the rows inside the encrypted frames as opaque bytes.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]

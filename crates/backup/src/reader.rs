@@ -1,4 +1,4 @@
-//! Reading a backup, frame by frame. What is wrong is named with its place.
+//! Reads and verifies a backup frame by frame.
 
 use std::io::{self, Read};
 
@@ -12,57 +12,57 @@ use crate::format::{
     signed_fields,
 };
 
-/// What is wrong with a backup.
+/// The reason why a backup cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Damage {
     /// The file cannot be read.
     #[error("the file cannot be read: {0}")]
     Io(#[from] io::Error),
-    /// The file is something else.
+    /// The file is not a backup.
     #[error("the file is not a Concord KMS backup")]
     NotABackup,
-    /// A later version has made it.
+    /// The backup has a newer format.
     #[error("the backup has format {0}, but this version reads formats up to {FORMAT_VERSION}: upgrade it")]
     Newer(u32),
-    /// The file ends too early.
+    /// The file is truncated.
     #[error("the file is truncated in frame {frame}, which starts at byte {offset}")]
     Cut {
-        /// The frame that is not whole.
+        /// The number of the incomplete frame.
         frame: u64,
-        /// Where it begins.
+        /// The frame's offset in the file.
         offset: u64,
     },
-    /// A frame is not what was written there.
+    /// A frame is corrupt, out of order, or from another backup.
     #[error("frame {frame}, at byte {offset}, is corrupt or out of place")]
     Frame {
-        /// Its number, from 0.
+        /// The number of the frame, starting at 0.
         frame: u64,
-        /// Where it begins.
+        /// The frame's offset in the file.
         offset: u64,
     },
-    /// Something follows the end.
+    /// The file has extra bytes from this offset on.
     #[error("the file has extra data after the end of the backup, at byte {0}")]
     Surplus(u64),
-    /// The frames are whole, and their region has not signed them.
+    /// The frames are intact, but the signature is invalid.
     #[error("the signature is invalid: the backup was not created by the region that it names")]
     Signature,
 }
 
-/// What a backup has shown without any secret.
+/// The facts about a verified backup that need no secret.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Checked {
-    /// Its head.
+    /// The backup's header.
     pub head: Head,
-    /// Rows in it.
+    /// The number of rows.
     pub rows: u64,
-    /// Its length.
+    /// The size of the file.
     pub bytes: u64,
 }
 
-/// Reads a backup to its end, without any secret.
+/// Verifies a whole backup without decrypting it.
 ///
 /// # Errors
-/// [`Damage`], with the place.
+/// Returns the first [`Damage`] and its position.
 pub fn check(file: impl Read) -> Result<Checked, Damage> {
     let mut reader = Reader::open(file)?;
     while reader.next_frame()?.is_some() {}
@@ -73,7 +73,7 @@ pub fn check(file: impl Read) -> Result<Checked, Damage> {
     })
 }
 
-/// A backup that is being read.
+/// Reads a backup sequentially.
 pub struct Reader<R> {
     file: R,
     head: Head,
@@ -86,10 +86,10 @@ pub struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads the head.
+    /// Reads the header.
     ///
     /// # Errors
-    /// [`Damage`].
+    /// Fails if the file is not a readable backup, or if its header is damaged.
     pub fn open(mut file: R) -> Result<Self, Damage> {
         let mut preamble = [0; MAGIC.len() + 4];
         match file.read_exact(&mut preamble) {
@@ -126,16 +126,16 @@ impl<R: Read> Reader<R> {
         Ok(reader)
     }
 
-    /// What everybody may read.
+    /// Returns the unencrypted header.
     pub const fn head(&self) -> &Head {
         &self.head
     }
 
-    /// The next sealed frame, with its number; none after the last, when the signature is right and nothing follows. What was read
-    /// before may be another one's work until then.
+    /// Returns the next encrypted frame and its number, or `None` at the end. The signature is checked only
+    /// at the end, so do not trust any frame until this has returned `None`.
     ///
     /// # Errors
-    /// [`Damage`].
+    /// Fails if a frame is damaged, the signature is invalid, or the file has extra bytes.
     pub fn next_frame(&mut self) -> Result<Option<(u64, Vec<u8>)>, Damage> {
         if self.ended {
             return Ok(None);
@@ -180,7 +180,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// The next frame, whatever its check says.
+    /// Reads the next frame without verifying its checksum.
     fn frame(&mut self) -> Result<(Kind, [u8; CHECK_BYTES], Vec<u8>), Damage> {
         let cut = Damage::Cut {
             frame: self.next,
@@ -208,7 +208,7 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// Whether the file had as many bytes.
+/// Fills `bytes`. Returns false if the file ends first.
 fn read_whole(file: &mut impl Read, bytes: &mut [u8]) -> io::Result<bool> {
     match file.read_exact(bytes) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),

@@ -1,13 +1,13 @@
-//! Rows in one frame, strung together: the length of each as a u32be, then its bytes.
+//! The encoding of rows inside a frame: each row's length as a u32be, followed by its bytes.
 
-/// Adds a row. One is far below 4 GiB, since a frame is.
+/// Appends a row. Its length fits in a u32, because frames are far smaller than 4 GiB.
 pub fn append_row(frame: &mut Vec<u8>, row: &[u8]) {
     let length = u32::try_from(row.len()).unwrap_or(u32::MAX);
     frame.extend_from_slice(&length.to_be_bytes());
     frame.extend_from_slice(row);
 }
 
-/// The rows of a frame; `None` in the place of one that is cut off, which is the last then.
+/// Iterates over the rows of a frame. A truncated row yields `None` and ends the iteration.
 pub fn rows(frame: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let mut rest = Some(frame);
     std::iter::from_fn(move || {

@@ -1,12 +1,13 @@
-//! Writing a long file beside a node that serves: each call waits for a sync of the same disk, and so for whatever is ahead of it.
+//! Writes a large file without delaying requests, each of which waits for a sync of the same disk.
 
 use std::fs::File;
 use std::io::{self, Write};
 
-/// What goes to the disk at once.
+/// The most bytes written between two syncs.
 const UNSYNCED_BYTES_MAX: usize = 256 << 10;
 
-/// Writes to a file, and syncs it little by little. All is on the disk after `flush`.
+/// A writer that syncs after every 256 KiB, so that one large sync cannot delay requests that use the same
+/// disk. All bytes are durable after `flush`.
 #[derive(Debug)]
 pub struct Steady<'a> {
     file: &'a File,
@@ -14,7 +15,7 @@ pub struct Steady<'a> {
 }
 
 impl<'a> Steady<'a> {
-    /// Goes on where the file stands.
+    /// Writes at the file's current position.
     pub const fn new(file: &'a File) -> Self {
         Self { file, unsynced: 0 }
     }

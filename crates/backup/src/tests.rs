@@ -1,4 +1,4 @@
-//! A backup opens under its root key alone, and whatever is done to the file is found and named by its place.
+//! A backup decrypts only under its root key, and every alteration is detected and located.
 
 use crate::format::FRAME_HEADER_BYTES;
 use crate::{Damage, Head, Reader, Writer, append_row, check, rows};
@@ -13,11 +13,11 @@ const ROWS: [&[u8]; 3] = [b"one", b"", b"three"];
 struct Made {
     root: RootKey,
     file: Vec<u8>,
-    /// Where each frame begins, and where the last ends.
+    /// The offset of each frame, followed by the length of the file.
     offsets: Vec<usize>,
 }
 
-/// A backup with two sealed frames.
+/// Creates a backup with two encrypted frames.
 fn made(seed: u64) -> Made {
     let rng = &mut StdRng::seed_from_u64(seed);
     let root = RootKey::generate(rng);
@@ -78,7 +78,7 @@ fn any_changed_bit_is_found_and_its_frame_is_named() {
         let number = backup.offsets.iter().filter(|offset| **offset <= bit / 8).count();
         match damage {
             Damage::NotABackup | Damage::Newer(_) => assert_eq!(number, 0, "{bit}: {damage}"),
-            // A length may claim what the file has not.
+            // A corrupt length can point past the end of the file.
             Damage::Frame { frame, offset } | Damage::Cut { frame, offset } => {
                 assert_eq!(frame as usize + 1, number, "{bit}: {damage}");
                 assert_eq!(offset as usize, backup.offsets[frame as usize], "{bit}: {damage}");

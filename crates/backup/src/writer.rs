@@ -1,4 +1,4 @@
-//! Making a backup, piece by piece: whoever has the pieces written in order has the file.
+//! Produces a backup as a sequence of pieces. The caller writes them to the file in order.
 
 use kms_crypto::Fields;
 use kms_crypto::region::Signature;
@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::format::{FORMAT_VERSION, Head, Kind, MAGIC, Tail, check_of, signed_fields};
 
-/// A backup in the making.
+/// A backup that is being written.
 pub struct Writer {
     id: BackupId,
     next: u64,
@@ -17,7 +17,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Begins with the head, whose id is `id`. Gives the first piece of the file.
+    /// Starts a backup whose header has the id `id`. Returns the writer and the first piece of the file.
     pub fn begin(id: BackupId, head: &Head) -> (Self, Vec<u8>) {
         let mut writer = Self {
             id,
@@ -31,21 +31,21 @@ impl Writer {
         (writer, piece)
     }
 
-    /// The number of the frame that follows, to which its content is to be sealed.
+    /// Returns the number of the next frame, which its encryption must authenticate.
     pub const fn next_frame(&self) -> u64 {
         self.next
     }
 
-    /// Adds a sealed frame with so many rows.
+    /// Returns the piece for an encrypted frame that holds `rows` rows.
     pub fn sealed(&mut self, rows: u64, body: &[u8]) -> Vec<u8> {
         self.rows += rows;
         self.frame(Kind::Sealed, body)
     }
 
-    /// Ends it with the region's signature.
+    /// Returns the last piece, which holds the region's signature.
     ///
     /// # Errors
-    /// Those of `sign`.
+    /// Returns the error of `sign`.
     pub fn end<E>(mut self, sign: impl FnOnce(&Fields) -> Result<Signature, E>) -> Result<Vec<u8>, E> {
         let digest = self.digest.clone().finalize().into();
         let signature = sign(&signed_fields(&self.id, self.rows, &digest))?;

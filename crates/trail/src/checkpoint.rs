@@ -1,4 +1,5 @@
-//! What holds the end of a trail fast: the region's signature, and what others have seen.
+//! Checkpoints, which protect the end of a trail against truncation. A checkpoint holds the region's
+//! signature and the heads of other nodes' trails.
 
 use crate::Digest;
 use crate::line::read_hex;
@@ -7,37 +8,37 @@ use kms_crypto::region::{RegionVerifyingKey, Signature};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// How far a node's trail goes.
+/// The position up to which a node's trail is signed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Head {
     /// The node's region.
     pub region: String,
-    /// The node.
+    /// The node's id.
     pub node: u64,
-    /// Its last line that a call has caused.
+    /// The sequence number of the last line that needs a signature.
     pub sequence: u64,
     /// That line's digest.
     pub digest: Digest,
 }
 
-/// A node's word on its trail, and on those of others as they have told it.
+/// A node's signature over its own trail, with the heads that other nodes have reported to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// The node's cluster.
+    /// The name of the cluster.
     pub cluster: String,
-    /// How far its own trail went.
+    /// The head of the node's own trail.
     pub head: Head,
-    /// The region's key, Ed25519.
+    /// The region's Ed25519 public key.
     pub key: Hex<32>,
-    /// Its signature under [`signed_fields`].
+    /// The signature over [`signed_fields`].
     pub signature: Hex<64>,
-    /// How far others' trails went that have grown since the last checkpoint.
+    /// The heads of other nodes' trails that have grown since the last checkpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seen: Vec<Head>,
 }
 
 impl Checkpoint {
-    /// Whether the region has signed it.
+    /// Whether the signature is valid for the key in the checkpoint.
     pub(crate) fn is_signed(&self) -> bool {
         let key = RegionVerifyingKey::from_bytes(self.key.0);
         let fields = signed_fields(&self.cluster, &self.head);
@@ -45,7 +46,8 @@ impl Checkpoint {
     }
 }
 
-/// What a region signs of a trail: all lines up to its head, since each names the one before it.
+/// Returns the fields that a region signs. They cover every line up to the head, because each line contains
+/// the digest of its predecessor.
 pub fn signed_fields(cluster: &str, head: &Head) -> Fields {
     Fields::new("concord.kms/v1/trail")
         .text(cluster)

@@ -1,30 +1,30 @@
-//! What the trail asks of the disk, so that a node can keep room aside for it and tests can let it fail.
+//! The trail's interface to the disk. A node implements it to reserve space, and tests to inject failures.
 
 use std::fmt::Debug;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Writes lines.
+/// Writes and syncs the active segment.
 pub trait Disk: Debug + Send + Sync {
     /// Writes all of `bytes` at `offset`.
     ///
     /// # Errors
-    /// What the operating system says. What the file holds from `offset` on is not known then.
+    /// Returns the operating system's error. The file's contents from `offset` on are then undefined.
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         file.write_all_at(bytes, offset)
     }
 
-    /// Waits until what was written is on the disk.
+    /// Waits until all written bytes are durable.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns the operating system's error.
     fn sync(&self, file: &File) -> io::Result<()> {
         file.sync_data()
     }
 }
 
-/// The calls of the standard library.
+/// A [`Disk`] that calls the standard library directly.
 #[derive(Debug)]
 pub struct PlainDisk;
 

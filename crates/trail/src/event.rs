@@ -1,16 +1,17 @@
-//! What a line says: a call in the form of AWS CloudTrail, or something that the trail notes of itself.
+//! The contents of a line: a call in AWS CloudTrail's format, or a note about the trail itself.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
-/// The `eventType` of what became of a call.
+/// The `eventType` of a call's outcome.
 pub const CALL: &str = "AwsApiCall";
 
-/// The `eventType` of what stands in the trail before a change is made. The call's own line has the same `eventID`.
+/// The `eventType` of an intent, which is written before a change is proposed. The outcome has the same
+/// `eventID`.
 pub const INTENT: &str = "ConcordIntent";
 
-/// The `eventType` of what a trail says of itself.
+/// The `eventType` of notes and automatic events.
 pub const NOTE: &str = "AwsServiceEvent";
 
 /// The `eventSource` of notes.
@@ -19,122 +20,124 @@ const TRAIL: &str = "audit.concord-kms";
 /// The `eventSource` of calls to STS.
 pub const STS_SOURCE: &str = "sts.amazonaws.com";
 
-/// The version of CloudTrail's form.
+/// The version of CloudTrail's record format.
 const VERSION: &str = "1.11";
 
-/// Room for the JSON of most events, and for their terms.
+/// Initial capacities for an event's JSON and for its terms.
 const USUAL_BYTES: usize = 1_024;
 const USUAL_TERMS: usize = 12;
 
-/// A line without its place. Names are CloudTrail's, but for those that its documentation does not know.
+/// An audit record without its position in the chain. Member names are CloudTrail's where it has one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Event<'a> {
-    /// When it happened, if that is not when its line is written. This member must come first.
+    /// The time of the event, if it differs from the time at which the line is written. This member must come
+    /// first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub event_time: Option<Cow<'a, str>>,
-    /// Of the form.
+    /// The version of the record format.
     pub event_version: Cow<'a, str>,
-    /// Who asked.
+    /// The caller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user_identity: Option<Identity<'a>>,
-    /// The service: `kms.amazonaws.com`.
+    /// The service, such as `kms.amazonaws.com`.
     pub event_source: Cow<'a, str>,
     /// The operation.
     pub event_name: Cow<'a, str>,
-    /// The region that was asked.
+    /// The region that received the call.
     pub aws_region: Cow<'a, str>,
-    /// Where the call came from.
+    /// The caller's IP address.
     #[serde(rename = "sourceIPAddress", skip_serializing_if = "Option::is_none")]
     pub source_ip_address: Option<Cow<'a, str>>,
-    /// What the caller says it uses.
+    /// The user agent that the caller sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user_agent: Option<Cow<'a, str>>,
-    /// Why it was refused.
+    /// The error code, if the call failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_code: Option<Cow<'a, str>>,
-    /// The same in words.
+    /// The error message, if the call failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_message: Option<Cow<'a, str>>,
-    /// What was asked, without secrets.
+    /// The request, without secrets.
     pub request_parameters: Option<Box<RawValue>>,
-    /// What a change has answered, without secrets.
+    /// The response of a change, without secrets.
     pub response_elements: Option<Box<RawValue>>,
-    /// What CloudTrail has no place for.
+    /// Details for which CloudTrail has no member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub additional_event_data: Option<Additional>,
-    /// What the caller can name the call by.
+    /// The request id that was returned to the caller.
     #[serde(rename = "requestID", skip_serializing_if = "Option::is_none")]
     pub request_id: Option<Cow<'a, str>>,
-    /// A UUID that begins with its time.
+    /// A version 7 UUID, which begins with the event's time.
     #[serde(rename = "eventID", skip_serializing_if = "str::is_empty")]
     pub event_id: Cow<'a, str>,
-    /// Whether it could change nothing.
+    /// Whether the operation is read-only.
     pub read_only: bool,
-    /// What it was about.
+    /// The resources that the call referred to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub resources: Vec<Resource<'a>>,
     /// [`CALL`], [`INTENT`] or [`NOTE`].
     pub event_type: Cow<'a, str>,
-    /// CloudTrail's word for everything that is here.
+    /// Always true, because CloudTrail classifies all these calls as management events.
     pub management_event: bool,
-    /// The account that asked.
+    /// The caller's account.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub recipient_account_id: Cow<'a, str>,
     /// Links the caller's record of a cross-account call to the one that the resource's owner sees.
     #[serde(rename = "sharedEventID", skip_serializing_if = "Option::is_none")]
     pub shared_event_id: Option<Cow<'a, str>>,
-    /// The same as `management_event`.
+    /// Always `Management`.
     pub event_category: Cow<'a, str>,
-    /// What a note says.
+    /// The contents of a note or an automatic event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_event_details: Option<Box<RawValue>>,
-    /// In the chain of changes, the place that the record had in the main trail.
+    /// In the chain of changes, the record's position in the main trail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<crate::Link>,
 }
 
-/// What is known of a call beside CloudTrail's form.
+/// Details of a call for which CloudTrail has no member.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Additional {
-    /// What decided about it: statements, grants, rules.
+    /// The policy statements, grants and rules that allowed or denied the call.
     pub decided_by: Vec<String>,
 }
 
-/// Who asked.
+/// The caller, as CloudTrail's `userIdentity`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Identity<'a> {
-    /// `IAMUser`, `AssumedRole`, `WebIdentityUser`, `AWSAccount`; `Operator` for whoever runs the region.
+    /// `IAMUser`, `AssumedRole`, `WebIdentityUser`, `AWSAccount`, or `Operator` for an operator of the
+    /// region.
     #[serde(rename = "type", skip_serializing_if = "str::is_empty")]
     pub kind: Cow<'a, str>,
     /// The unique id of the user or role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub principal_id: Option<Cow<'a, str>>,
-    /// Its ARN.
+    /// The caller's ARN.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub arn: Option<Cow<'a, str>>,
-    /// Its account.
+    /// The caller's account.
     pub account_id: Cow<'a, str>,
-    /// What the request was signed with; absent with a certificate.
+    /// The access key that signed the request. Absent if the caller used a client certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<Cow<'a, str>>,
     /// The name of the user, or of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user_name: Option<Cow<'a, str>>,
-    /// The provider that vouches for a web identity.
+    /// The OpenID Connect provider of a web identity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity_provider: Option<Cow<'a, str>>,
     /// The service that acts for the caller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub invoked_by: Option<Cow<'a, str>>,
-    /// In whose name a session is.
+    /// The origin of the session, for temporary credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session_context: Option<Box<SessionContext>>,
 }
 
-/// In whose name a session is, and since when.
+/// The origin of a session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SessionContext {
@@ -142,82 +145,84 @@ pub struct SessionContext {
     pub session_issuer: SessionIssuer,
     /// `creationDate` and `mfaAuthenticated`.
     pub attributes: SessionAttributes,
-    /// Who has begun it, or the first of its chain, in that caller's words.
+    /// The source identity that the first caller in the role chain supplied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_identity: Option<String>,
 }
 
-/// The role or user in whose name a session is.
+/// The role or user that a session belongs to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SessionIssuer {
     /// `Role` or `IAMUser`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its unique id.
+    /// The issuer's unique id.
     pub principal_id: String,
-    /// Its ARN.
+    /// The issuer's ARN.
     pub arn: String,
-    /// Its account.
+    /// The issuer's account.
     pub account_id: String,
-    /// Its name.
+    /// The issuer's name.
     pub user_name: String,
 }
 
-/// What is said of a session.
+/// The attributes of a session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SessionAttributes {
-    /// When it began.
+    /// The time at which the session started.
     pub creation_date: String,
-    /// There are no second factors here.
+    /// Always `false`, because MFA is not supported.
     pub mfa_authenticated: String,
 }
 
-/// Something that a call was about.
+/// A resource that a call referred to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Resource<'a> {
-    /// Its owner.
+    /// The account that owns the resource.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub account_id: Cow<'a, str>,
-    /// `AWS::KMS::Key` and its like.
+    /// The resource type, such as `AWS::KMS::Key`.
     #[serde(rename = "type")]
     pub kind: Cow<'a, str>,
-    /// Its ARN.
+    /// The resource's ARN.
     #[serde(rename = "ARN")]
     pub arn: Cow<'a, str>,
 }
 
-/// What events are looked up by.
+/// A search term. The index maps each term to the lines that have it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Term<'a> {
-    /// What became of calls, and notes.
+    /// Every searchable record: outcomes of calls, and notes.
     Outcomes,
-    /// An account that made the call, or that owns what it was about.
+    /// The caller's account, or the owner of one of the resources.
     Account(&'a str),
     /// The name of a user or session.
     UserName(&'a str),
     /// An access key.
     AccessKey(&'a str),
-    /// An ARN, or what stands behind its last slash.
+    /// An ARN, or the part after its last slash.
     Resource(&'a str),
-    /// A kind of resource.
+    /// A resource type.
     ResourceKind(&'a str),
     /// An operation.
     Name(&'a str),
     /// A service.
     Source(&'a str),
-    /// Whether the call could change nothing.
+    /// Whether the operation is read-only.
     ReadOnly(bool),
-    /// An event. Found by the time in its id; only what was noted later has an entry of its own.
+    /// An `eventID`. Most events are located by the time in their id. Only events that may be written much
+    /// later have an index entry.
     Id(&'a str),
     /// A record in the chain of changes.
     Copy,
 }
 
 impl Term<'_> {
-    /// As the index holds it: FNV-1a. Two terms may share one, so that what is found is compared once more.
+    /// Returns the FNV-1a hash that the index stores. Hashes can collide, so searches compare each match with
+    /// the record itself.
     pub(crate) fn hash(self) -> u64 {
         let (kind, value) = match self {
             Self::Outcomes => (0, ""),
@@ -240,16 +245,16 @@ impl Term<'_> {
     }
 }
 
-/// Notes that are there every few seconds.
+/// Frequent housekeeping notes, which are not indexed.
 const OWN_NOTES: [&str; 2] = ["SegmentBegun", "Checkpoint"];
 
-/// The error code of a call whose node ended before it had an outcome.
+/// The error code of a call whose node stopped before the outcome was recorded.
 pub const INTERRUPTED: &str = "OutcomeUnknown";
 
 /// The error message of such a call.
 pub(crate) const NODE_ENDED: &str = "The node ended before the call had an outcome.";
 
-/// The error codes of a change that may have been made.
+/// The error codes with which a change may still have taken effect.
 const UNDECIDED: [&str; 3] = [
     INTERRUPTED,
     "DependencyTimeoutException",
@@ -257,7 +262,7 @@ const UNDECIDED: [&str; 3] = [
 ];
 
 impl Event<'_> {
-    /// An event of which only the form is known.
+    /// Returns an event in which only the constant members are set.
     pub fn new() -> Self {
         Self {
             event_version: VERSION.into(),
@@ -268,7 +273,7 @@ impl Event<'_> {
         }
     }
 
-    /// What it is found by. Intents are found by nothing, and neither is what a trail needs for itself alone.
+    /// Returns the terms under which the event is indexed. Intents and housekeeping notes have none.
     pub fn terms(&self) -> Vec<Term<'_>> {
         let is_own = self.event_type == NOTE && OWN_NOTES.contains(&&*self.event_name);
         if self.event_type == INTENT || is_own {
@@ -310,7 +315,7 @@ impl Event<'_> {
         terms
     }
 
-    /// Whether it is one that is looked for.
+    /// Whether the event matches a search term.
     pub fn has(&self, term: Term<'_>) -> bool {
         match term {
             Term::Id(id) => {
@@ -360,69 +365,70 @@ impl Event<'_> {
         Some(format!("{time}-{random}"))
     }
 
-    /// Whoever owns what a stranger was refused learns nothing of it, as the stranger learns nothing of what is there.
+    /// Whether the owners of the resources see this record. They do not see denied calls, just as the denied
+    /// caller does not learn whether the resource exists.
     fn is_shown_to_owners(&self) -> bool {
         self.error_code.as_deref() != Some("AccessDenied")
     }
 
-    /// Its JSON.
+    /// Serializes the event.
     pub(crate) fn to_json(&self) -> Vec<u8> {
         let mut json = Vec::with_capacity(USUAL_BYTES);
-        // It consists of nothing that has no JSON.
+        // Every field can be serialized, and writing to a `Vec` cannot fail.
         let _ = serde_json::to_writer(&mut json, self);
         json
     }
 }
 
-/// What a trail says of itself.
+/// A record about the trail itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "note")]
 pub enum Note {
-    /// A segment's first line: the intents whose calls were under way.
+    /// The first line of a segment. It lists the intents that had no outcome yet.
     SegmentBegun {
-        /// Their sequence numbers.
+        /// The sequence numbers of those intents.
         open: Vec<u64>,
     },
     /// The node was started.
     NodeStarted {
-        /// The version of its program.
+        /// The version of `kmsd`.
         version: String,
     },
-    /// Lines that the node had are gone: its trail was put back, or lost.
+    /// Lines that the node had written are missing, because its files were rolled back, deleted or damaged.
     LinesLost {
-        /// The first that is missing.
+        /// The first missing line.
         from: u64,
-        /// The last.
+        /// The last missing line.
         through: u64,
         /// The file and its damage, if the node was running. `verify` shows which lines are still intact.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cause: Option<String>,
     },
-    /// A part of the last segment cannot be read any more.
+    /// Some lines of a segment are unreadable.
     LinesDamaged {
-        /// How many lines.
+        /// The number of unreadable lines.
         lines: u64,
     },
-    /// Old lines were removed, because of their age or their size.
+    /// Retention deleted old lines, because of their age or the size limit.
     LinesRemoved {
-        /// The last one that is gone.
+        /// The last deleted line.
         through: u64,
-        /// Its digest, which the first that is left names.
+        /// That line's digest, which the first remaining line refers to.
         digest: Digest,
-        /// How far the node's chain of changes went, if it has one.
+        /// The head of the node's chain of changes, if it has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         changes: Option<crate::Head>,
     },
-    /// Nothing could be written for a while.
+    /// The trail is writable again after a failure.
     WritingResumed {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
     /// The node has signed its trail.
     Checkpoint(Box<crate::Checkpoint>),
     /// The region was restored on this node.
     RegionRestored {
-        /// Its members before.
+        /// The region's members before the restore.
         #[serde(rename = "formerNodes")]
         former_nodes: Vec<u64>,
         /// The key that signed their trails.
@@ -466,7 +472,7 @@ impl Note {
         }
     }
 
-    /// As an event of this region.
+    /// Wraps the note in an event.
     pub(crate) fn event(&self, region: &str) -> Event<'static> {
         Event {
             event_source: TRAIL.into(),

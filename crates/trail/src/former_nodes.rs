@@ -38,7 +38,7 @@ pub(crate) struct FormerNodes {
 }
 
 impl FormerNodes {
-    /// Takes note of a successful RemoveNode call.
+    /// Records a successful RemoveNode call.
     pub(crate) fn read_call(&mut self, event: &Event<'_>) {
         let is_removal = event.event_name == "RemoveNode" && event.event_source == ADMIN_SOURCE;
         if !is_removal || event.event_type != CALL || event.error_code.is_some() {

@@ -1,10 +1,10 @@
-//! For kms-fuzz: what else is reached only through files.
+//! Gives `kms-fuzz` access to parsers that otherwise only read files.
 
 use crate::index::Index;
 use crate::line::write_line;
 use crate::{Digest, Event, Link};
 
-/// Lines of a trail of node 1, each with the one before it.
+/// Returns the events as a chained trail of node 1.
 pub fn chained(events: &[Event<'_>]) -> Vec<u8> {
     let mut lines = Vec::new();
     let mut previous = Digest::default();
@@ -20,17 +20,17 @@ pub fn chained(events: &[Event<'_>]) -> Vec<u8> {
     lines
 }
 
-/// A note as a line has it.
+/// Wraps a note in an event.
 pub fn noted(note: &crate::Note) -> Event<'static> {
     note.event("us-east-1")
 }
 
-/// The index of lines, as it is kept.
+/// Returns the encoded index of the lines.
 pub fn indexed(lines: &[u8]) -> Vec<u8> {
     crate::store::scan(1, lines).index.encode()
 }
 
-/// Whether bytes are an index, and encode to themselves again.
+/// Whether the bytes decode to an index that encodes to the same bytes.
 pub fn is_index(bytes: &[u8]) -> bool {
     Index::decode(bytes).is_some_and(|index| index.encode() == bytes)
 }

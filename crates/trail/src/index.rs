@@ -1,4 +1,5 @@
-//! Where what stands in a segment. Lines are counted from 0 within it; terms are hashes, each with the lines that have it.
+//! The index of a segment: the offset of each line, and the lines that have each term. Line numbers start at
+//! 0 in each segment, and terms are stored as hashes.
 
 use crate::Digest;
 use prost::Message;
@@ -6,22 +7,22 @@ use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::ops::Range;
 
-/// Lines that are read, and compressed, together, in bytes. A search unpacks so much for each line that it finds.
+/// The target size of a block. A search reads and decompresses one block for each line that it finds.
 const BLOCK_BYTES: u32 = 32 << 10;
 
-/// What tells a damaged index from a whole one.
+/// The length of the checksum at the end of an encoded index.
 const CHECK_BYTES: usize = 8;
 
-/// Lines that are read together.
+/// Consecutive lines that are read and compressed together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Block {
-    /// Its first line.
+    /// The block's first line.
     pub(crate) first_line: u32,
-    /// Where it begins in the segment.
+    /// The block's offset in the uncompressed segment.
     pub(crate) start: u32,
-    /// Where it begins in the compressed segment.
+    /// The block's offset in the compressed segment.
     pub(crate) packed_start: u32,
-    /// The time of its earliest line, and of its latest.
+    /// The time range of the block's lines.
     pub(crate) earliest_ms: u64,
     pub(crate) latest_ms: u64,
 }
@@ -29,15 +30,15 @@ pub(crate) struct Block {
 /// The index of one segment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    /// The sequence number of its first line.
+    /// The sequence number of the first line.
     pub(crate) first: u64,
-    /// Where each line begins.
+    /// The offset of each line.
     pub(crate) starts: Vec<u32>,
-    /// The length of all lines.
+    /// The length of the uncompressed segment.
     pub(crate) bytes: u32,
     /// The length of the compressed segment; 0 if it is not compressed.
     pub(crate) packed_bytes: u32,
-    /// In order.
+    /// The blocks, in order of offset.
     pub(crate) blocks: Vec<Block>,
     /// The digest of the last line.
     pub(crate) last: Digest,
@@ -52,7 +53,7 @@ impl Index {
         }
     }
 
-    /// Whether it tells of this segment as it is now.
+    /// Whether this index describes the given segment in its present form.
     pub(crate) const fn is_of(&self, first: u64, is_packed: bool) -> bool {
         self.first == first && (self.packed_bytes > 0) == is_packed
     }
@@ -76,7 +77,7 @@ impl Index {
             .unwrap_or(0)
     }
 
-    /// Adds a line, whose length is counted with its end.
+    /// Adds a line. `bytes` includes its newline.
     pub(crate) fn add(&mut self, bytes: u32, ms: u64, digest: Digest, terms: &[u64]) {
         let line = u32::try_from(self.starts.len()).unwrap_or(u32::MAX);
         match self.blocks.last_mut() {
@@ -100,8 +101,8 @@ impl Index {
         }
     }
 
-    /// Makes the frames of the compressed segment its blocks, whatever their size: each is where it begins there, and what it holds of
-    /// the segment.
+    /// Replaces the blocks with the LZ4 frames of a compressed segment. Each frame is given as its compressed
+    /// offset and the uncompressed range that it holds.
     pub(crate) fn follow_frames(&mut self, frames: &[(u32, Range<u32>)], packed_bytes: u32) {
         let blocks = frames.iter().filter_map(|(packed_start, held)| {
             let first = self.blocks.partition_point(|block| block.start <= held.start);
@@ -119,7 +120,7 @@ impl Index {
         self.packed_bytes = packed_bytes;
     }
 
-    /// The same, for those who know already which lines they want.
+    /// Returns a copy without the term lists, which is enough to read known lines.
     pub(crate) fn without_terms(&self) -> Self {
         Self {
             first: self.first,
@@ -146,19 +147,19 @@ impl Index {
         shortest.iter().filter(in_all).copied().collect()
     }
 
-    /// The block in which a line is.
+    /// Returns the block that contains a line.
     pub(crate) fn block_of(&self, line: u32) -> Option<usize> {
         self.blocks
             .partition_point(|block| block.first_line <= line)
             .checked_sub(1)
     }
 
-    /// Where a block ends in the segment.
+    /// Returns the uncompressed offset of a block's end.
     pub(crate) fn end_of(&self, block: usize) -> u32 {
         self.blocks.get(block + 1).map_or(self.bytes, |next| next.start)
     }
 
-    /// Where a block begins and ends in the compressed segment.
+    /// Returns the offsets of a block's start and end in the compressed segment.
     pub(crate) fn packed(&self, block: usize) -> Option<(u32, u32)> {
         let start = self.blocks.get(block).filter(|_| self.packed_bytes > 0)?;
         let next = self.blocks.get(block + 1);
@@ -168,13 +169,13 @@ impl Index {
         ))
     }
 
-    /// Where a line ends in the segment.
+    /// Returns the uncompressed offset of a line's end.
     pub(crate) fn end_of_line(&self, line: u32) -> u32 {
         let next = self.starts.get(line as usize + 1);
         next.copied().unwrap_or(self.bytes)
     }
 
-    /// As it is kept.
+    /// Encodes the index, followed by a checksum.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut terms: Vec<(&u64, &Vec<u32>)> = self.terms.iter().collect();
         terms.sort_unstable();
@@ -203,7 +204,7 @@ impl Index {
         bytes
     }
 
-    /// What [`Index::encode`] has made; `None` if it is not whole.
+    /// Decodes the output of [`Index::encode`]. Returns `None` if it is damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (bytes, check) = bytes.split_at_checked(bytes.len().checked_sub(CHECK_BYTES)?)?;
         if Sha256::digest(bytes).get(..CHECK_BYTES) != Some(check) {
@@ -233,7 +234,7 @@ impl Index {
     }
 }
 
-/// Field numbers only grow.
+/// The stored form of an index. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 struct Stored {
     #[prost(uint64, tag = "1")]
@@ -244,13 +245,13 @@ struct Stored {
     lengths: Vec<u32>,
     #[prost(message, repeated, tag = "4")]
     blocks: Vec<StoredBlock>,
-    /// In order.
+    /// The term hashes, sorted.
     #[prost(fixed64, repeated, tag = "5")]
     terms: Vec<u64>,
-    /// How many lines each term has.
+    /// The number of lines of each term.
     #[prost(uint32, repeated, tag = "6")]
     counts: Vec<u32>,
-    /// These lines, one term after the other, each as the distance from the one before it.
+    /// The delta-encoded line numbers of all terms, concatenated.
     #[prost(uint32, repeated, tag = "7")]
     lines: Vec<u32>,
     #[prost(uint32, tag = "8")]

@@ -1,4 +1,4 @@
-//! What is done to segments that get no more lines: their index is kept, they are compressed, and removed when they are old.
+//! Maintains closed segments: saves their index, compresses them, and deletes them when retention expires.
 
 use crate::changes::Evicted;
 use crate::damage::FileId;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
-/// How often there is something to do.
+/// How often maintenance runs when no segment is closed.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a closed segment stays as it is, so that whoever follows it comes to its end.
+/// How long a closed segment stays uncompressed, so that log shippers can read it to the end.
 const FOLLOWED_FOR: Duration = Duration::from_secs(600);
 
-/// Closed segments that stay so long at most.
+/// The most closed segments that stay uncompressed.
 const FOLLOWED_MAX: usize = 4;
 
 pub(crate) struct Keeper {
@@ -38,7 +38,7 @@ impl Keeper {
         }
     }
 
-    /// Keeps segments until the writer ends.
+    /// Maintains segments until the writer stops.
     pub(crate) fn run(self, closed: &Receiver<Index>) {
         (self.options.give_way)();
         let mut missing = Vec::new();
@@ -80,7 +80,8 @@ impl Keeper {
         }
     }
 
-    /// On a busy node segments end faster than they are compressed, and nothing else may wait for that.
+    /// Compresses and deletes segments until none is due. A busy node closes segments faster than they are
+    /// compressed, so indexes are saved and old segments deleted between compressions.
     fn keep(&self, closed: &Receiver<Index>) -> io::Result<()> {
         loop {
             closed
@@ -88,7 +89,7 @@ impl Keeper {
                 .for_each(|index| keep_index(&self.options.folder, &index));
             let before = self.shared.store.disk_bytes();
             let packed = self.pack_oldest();
-            // Nothing is removed while compressing makes room faster than calls take it.
+            // Delete nothing while compression frees space faster than new records use it.
             if self.shared.store.disk_bytes() >= before || !matches!(packed, Ok(true)) {
                 while self.remove_oldest()? {}
             }
@@ -98,7 +99,7 @@ impl Keeper {
         }
     }
 
-    /// Compresses the oldest segment that nobody follows any more, if there is one.
+    /// Compresses the oldest uncompressed segment if it is due. Returns whether it was.
     fn pack_oldest(&self) -> io::Result<bool> {
         let due = {
             let closed = self.shared.store.closed();
@@ -122,10 +123,11 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Removes the oldest segment if it is too old, or if all take too much room. The trail says so before.
+    /// Deletes the oldest segment if it has expired or the trail exceeds its size limit. A note in the trail
+    /// records the deletion first.
     fn remove_oldest(&self) -> io::Result<bool> {
         let now = (self.options.agreed_time)();
-        // One of which nothing can be read is as old as the next.
+        // An unreadable segment counts as being as old as the next one.
         let latest_ms = self
             .shared
             .store
@@ -195,7 +197,7 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Whether a note is on the disk.
+    /// Writes a note, and returns whether it is durable.
     fn note(&self, note: &Note) -> bool {
         let entry = Entry::note(note, &self.options.region);
         write_blocking(&self.shared, &self.messages, vec![entry]).is_ok()

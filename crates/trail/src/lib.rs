@@ -1,27 +1,28 @@
-//! The audit trail of one node: what was asked of it, by whom, and what became of it, as lines of JSON that form a chain.
+//! The audit trail of one node: a hash chain of JSON lines that records each call, its caller and its
+//! outcome.
 //!
 //! ```text
-//! FIRST.jsonl       a segment: lines from that sequence number on. Log shippers follow these
-//! FIRST.jsonl.lz4   an older one, compressed
-//! FIRST.index       where what stands in a closed one; made anew if it is missing
+//! FIRST.jsonl       a segment that starts at sequence number FIRST; log shippers follow these
+//! FIRST.jsonl.lz4   an older, compressed segment
+//! FIRST.index       the index of a closed segment; rebuilt if it is missing
 //! changes/          the records of changes that were evicted for space, as a second chain
 //! former/ID/        copies of the trails of nodes that have left the region
 //! ```
 //!
-//! Each line ends with its place: node, sequence number, and the SHA-256 of the line before it. So nothing can be changed,
-//! taken out or put elsewhere without a trace, but at the end. The end is held fast by what the node signs every few seconds and
-//! by what others have seen of it ([`Verifier`]).
+//! Each line ends with its node, its sequence number and the SHA-256 of the previous line. Editing, deleting
+//! or moving a line therefore breaks the chain. Truncation does not, so the node signs the end every few
+//! seconds, and other nodes record that position in their own trails. [`Verifier`] checks all three.
 //!
-//! | what | where |
+//! | Subject | Location |
 //! |---|---|
-//! | what a line says | [`Event`], [`Term`] |
-//! | its place in the chain | [`Link`] |
-//! | one writer, who groups all that waits into one sync | [`Trail`] |
-//! | segments, their index, and looking things up | `store.rs`, `index.rs`, `search.rs` |
-//! | compressing and removing old ones | `keeper.rs` |
-//! | files that another process deleted or changed | `damage.rs` |
-//! | keeping changes through a flood of other calls | `changes.rs` |
-//! | trails of former nodes | [`Archive`], `former_nodes.rs` |
+//! | The contents of a line | [`Event`], [`Term`] |
+//! | A line's position in the chain | [`Link`] |
+//! | Writing, with one sync for all waiting records | [`Trail`] |
+//! | Segments, indexes and searches | `store.rs`, `index.rs`, `search.rs` |
+//! | Compression and retention | `maintenance.rs` |
+//! | Files that another process deleted or changed | `damage.rs` |
+//! | Keeping changes through a flood of other calls | `changes.rs` |
+//! | Trails of former nodes | [`Archive`], `former_nodes.rs` |
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]

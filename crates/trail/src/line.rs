@@ -1,4 +1,4 @@
-//! A line's place in the chain.
+//! Writes and parses a line's position in the hash chain.
 
 use jiff::Timestamp;
 use serde::de::Error;
@@ -8,36 +8,36 @@ use std::fmt;
 use std::io::Write;
 use std::str::FromStr;
 
-/// What stands before a line's place, which is the last that it says. Within a text of JSON its quotes would be escaped, so that
-/// nothing that a caller has sent looks like it from here on.
+/// The start of a line's last member, which holds its position. Quotes inside JSON strings are escaped, so a
+/// caller's text cannot imitate it.
 const CHAIN: &[u8] = b",\"chain\":";
 
 /// The member that replaces [`CHAIN`] in the copy of a line.
 const COPY_OF: &str = ",\"copyOf\":";
 
-/// SHA-256 over a line without its end.
+/// The SHA-256 of a line without its newline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Digest(pub [u8; 32]);
 
-/// A line's place.
+/// A line's position in the chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
-    /// The node that wrote it.
+    /// The node that wrote the line.
     pub node: u64,
-    /// Its place in the node's trail, from 1.
+    /// The line's number in the node's trail, starting at 1.
     pub sequence: u64,
-    /// When it was written, in milliseconds since the Unix epoch, by the region's time.
+    /// The cluster time at which the line was written, in milliseconds since the Unix epoch.
     pub ms: u64,
-    /// The line before it; zeros for the first.
+    /// The digest of the previous line, or zeros in the first line.
     pub previous: Digest,
 }
 
-/// The digest of a line, which has no end of line.
+/// Returns the digest of a line. `line` must not include the newline.
 pub fn digest_of(line: &[u8]) -> Digest {
     Digest(Sha256::digest(line).into())
 }
 
-/// The place that a line names, if it is whole and one of a trail.
+/// Returns a line's position, or `None` if the line is incomplete or not part of a trail.
 pub fn link_of(line: &[u8]) -> Option<Link> {
     let at = chain_at(line)?;
     let chain = line.get(at + CHAIN.len()..)?.strip_suffix(b"}")?;
@@ -60,8 +60,8 @@ pub(crate) fn original_of(copy: &str) -> Option<String> {
     Some(format!("{event},\"chain\":{link}}}"))
 }
 
-/// Writes an event, as JSON, with its time before it and its place behind. Gives its digest; the end of the line follows it.
-/// An event that has its own `eventTime` keeps it.
+/// Appends a line to `out`: the time, the members of the JSON object `event`, the position and a newline. An
+/// event that has its own `eventTime` keeps it. Returns the line's digest.
 pub(crate) fn write_line(out: &mut Vec<u8>, event: &[u8], link: &Link) -> Digest {
     let start = out.len();
     let inner = event

@@ -1,4 +1,4 @@
-//! Finding out how a trail ended when its node did.
+//! Recovers the end of a trail when its node starts.
 
 use crate::damage::FileId;
 use crate::event::{INTERRUPTED, NODE_ENDED, Note};
@@ -30,28 +30,28 @@ impl TrailError {
     }
 }
 
-/// A trail that can go on.
+/// A trail that is ready for writing.
 pub(crate) struct Opened {
     pub(crate) store: Store,
     pub(crate) tail: Tail,
 }
 
-/// Where it goes on.
+/// The point at which writing resumes.
 pub(crate) struct Tail {
-    /// The segment, unless a new one is to begin.
+    /// The last segment, or `None` if a new one must be started.
     pub(crate) file: Option<File>,
     /// The next line's number, and the digest of the one before it.
     pub(crate) next: u64,
     pub(crate) last: Digest,
-    /// The last line that a call has caused.
+    /// The last line that needs a signature.
     pub(crate) head: Option<(u64, Digest)>,
-    /// What is to be written before anything else.
+    /// Entries to write before any new record.
     pub(crate) first: Vec<Entry>,
     /// Whether lines were lost or damaged while the node was down.
     pub(crate) is_damaged: bool,
 }
 
-/// Opens the folder of a trail.
+/// Opens a trail's folder, and creates it if necessary.
 pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
     let folder = &options.folder;
     let cannot = |what: &str| {
@@ -106,7 +106,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
     })
 }
 
-/// All segments, as if none were written any more.
+/// Lists all segments in a folder, treating the last one as closed too.
 pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>> {
     let mut firsts = BTreeSet::new();
     for entry in fs::read_dir(folder)? {
@@ -120,12 +120,13 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>
         let (raw, packed) = (raw_path(folder, first), packed_path(folder, first));
         let is_packed = packed.exists();
         if is_packed && raw.exists() {
-            // The node ended between the two.
+            // The node stopped after compressing the segment and before deleting the original.
             fs::remove_file(&raw)?;
         }
         let index = read_index(folder, first, is_packed)?;
         if !is_packed && index.next() == first && !fs::read(&raw)?.contains(&b'\n') {
-            // The node ended before the segment had a line: the chain goes on from the one before it.
+            // The node stopped before it wrote the segment's first line. The chain continues from the
+            // previous segment.
             fs::remove_file(&raw)?;
             continue;
         }
@@ -147,12 +148,12 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>
     Ok(closed)
 }
 
-/// Reads the last segment to its end, and cuts off what was never written whole.
+/// Scans the last segment and truncates an incomplete last line.
 fn go_on_in(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scanned> {
     let path = raw_path(folder, first);
     let bytes = fs::read(&path)?;
     let scanned = scan(first, &bytes);
-    // One that was closed before has an index, which would lack the lines to come.
+    // If the segment was closed before, its index would lack the lines that are appended now.
     let index = index_path(folder, first);
     if index.exists() {
         fs::remove_file(index)?;
@@ -171,12 +172,13 @@ fn go_on_in(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scanned> {
         tail.last = scanned.index.last;
     }
     tail.head = scanned.head;
-    // A segment whose lines have lost their places gets no more of them.
+    // Never append to a segment whose line count no longer matches its sequence numbers.
     tail.file = (scanned.damaged == 0 && tail.next == scanned.index.next()).then_some(file);
     Ok(scanned)
 }
 
-/// Changes that were under way when the node ended: nobody has heard of them, and they may have been made.
+/// Returns an `OutcomeUnknown` record for each change that was in progress when the node stopped. Its caller
+/// got no response, but the change may have taken effect.
 fn interrupted(folder: &Path, closed: &BTreeMap<u64, Closed>, scanned: &Scanned) -> Vec<Entry> {
     let mut found = Vec::new();
     for sequence in &scanned.open {
@@ -196,7 +198,7 @@ fn interrupted(folder: &Path, closed: &BTreeMap<u64, Closed>, scanned: &Scanned)
     found
 }
 
-/// A line by its number.
+/// Reads the line with a given sequence number.
 fn line_at(folder: &Path, closed: &BTreeMap<u64, Closed>, sequence: u64) -> Option<String> {
     let (first, segment) = closed.range(..=sequence).next_back()?;
     let index = read_index(folder, *first, segment.is_packed).ok()?;
@@ -208,7 +210,8 @@ fn line_at(folder: &Path, closed: &BTreeMap<u64, Closed>, sequence: u64) -> Opti
     String::from_utf8(text.to_vec()).ok()
 }
 
-/// Goes on behind what the node remembers, and says what is missing.
+/// If the files end before the last line that the node's Raft log remembers, records the gap and continues
+/// after that line.
 fn note_loss(options: &Options, tail: &mut Tail, active: &mut Index, closed: &mut BTreeMap<u64, Closed>) {
     let Some((known, digest)) = options.known.filter(|(known, _)| *known >= tail.next) else {
         return;

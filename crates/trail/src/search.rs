@@ -1,42 +1,43 @@
-//! Looking up what became of calls, newest first.
+//! Searches the records of a trail, newest first.
 
 use crate::index::Index;
 use crate::store::{Lines, Store};
 use crate::{Event, Link, Term, link_of};
 use std::io;
 
-/// How long before and after its event's id a line may have been written, in milliseconds: clocks differ, and calls last.
+/// How long before and after the time in its `eventID` a line may have been written, in milliseconds. This
+/// allows for clock skew and long calls.
 const ID_BEFORE_MS: u64 = 10_000;
 const ID_AFTER_MS: u64 = 200_000;
 
-/// What is looked for.
+/// The criteria of a search.
 #[derive(Debug, Clone)]
 pub struct Wanted<'a> {
-    /// All of them.
+    /// A record must have all of these terms.
     pub terms: Vec<Term<'a>>,
     /// The earliest time, in milliseconds since the Unix epoch.
     pub from_ms: u64,
-    /// The latest.
+    /// The latest time, inclusive.
     pub to_ms: u64,
-    /// Lines before this one.
+    /// Only lines with a lower sequence number match.
     pub before: u64,
-    /// How many.
+    /// The most lines to return.
     pub limit: usize,
 }
 
-/// A line that was found.
+/// A line that matched a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// Its sequence number.
+    /// The line's sequence number.
     pub sequence: u64,
-    /// When it was written.
+    /// The time at which the line was written, in milliseconds since the Unix epoch.
     pub ms: u64,
-    /// JSON.
+    /// The line's JSON.
     pub text: String,
 }
 
 impl Store {
-    /// The newest lines that are wanted; fewer than the limit if there are no more.
+    /// Returns the newest matching lines, up to the limit.
     pub(crate) fn search(&self, wanted: &Wanted<'_>) -> io::Result<Vec<Line>> {
         let by_id = wanted.terms.iter().find_map(|term| match term {
             Term::Id(id) => Some(*id),
@@ -57,13 +58,14 @@ impl Store {
         let indexed: Vec<Term<'_>> = indexed.filter(|term| !matches!(term, Term::Id(_))).collect();
         let found = self.search_between(&near, &indexed)?;
         match found.is_empty() {
-            // Noted when the node had been started again.
+            // The record may have been written much later, for example after a restart.
             true => self.search_between(wanted, &wanted.terms),
             false => Ok(found),
         }
     }
 
-    /// Lines with the wanted terms, of which some are in the index.
+    /// Searches within the query's time range. Only the `indexed` terms are looked up in the index; all terms
+    /// are checked against each candidate.
     fn search_between(&self, wanted: &Wanted<'_>, indexed: &[Term<'_>]) -> io::Result<Vec<Line>> {
         let hashes = indexed.iter().copied().chain([Term::Outcomes]).map(Term::hash);
         let hashes: Vec<u64> = hashes.collect();
@@ -88,7 +90,7 @@ impl Store {
                 && segment.latest_ms >= wanted.from_ms;
             if is_within && segment.first != active.first {
                 let index = match self.index_of(&segment) {
-                    // Removed meanwhile.
+                    // Retention has just deleted the segment.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     index => index?,
                 };
@@ -114,7 +116,7 @@ struct Finding<'a> {
 }
 
 impl Finding<'_> {
-    /// Looks at these lines of a segment, from the last to the first.
+    /// Checks these candidate lines of a segment, from the last to the first.
     fn look(&mut self, index: &Index, lines: &[u32]) -> io::Result<()> {
         let wanted = self.wanted;
         for line in lines.iter().rev() {

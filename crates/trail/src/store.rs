@@ -1,4 +1,4 @@
-//! The segments of a trail: which there are, and how lines are read from them while others are written, compressed and removed.
+//! The list of a trail's segments. Lines can be read while segments are written, compressed and deleted.
 
 use crate::damage::FileId;
 use crate::index::Index;
@@ -12,28 +12,28 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Instant;
 
-/// How often a segment is looked for again that was compressed meanwhile.
+/// How often a read is attempted when its segment's file disappears because it has just been compressed.
 const ATTEMPTS_MAX: usize = 3;
 
-/// What goes to the disk at once of a whole file: the records of calls wait behind it.
+/// The most bytes written between two syncs of a large file. A longer sync would delay the records of calls.
 const SYNCED_BYTES_MAX: usize = 512 << 10;
 
-/// Blocks that are given at once to whoever reads a trail through.
+/// The most blocks that one sequential read returns.
 const BLOCKS_READ_MAX: usize = 16;
 
-/// What a bad sector is read as.
+/// The error number of a bad sector.
 const EIO: i32 = 5;
 
-/// A segment that gets no more lines.
+/// A closed segment, to which no more lines are appended.
 #[derive(Debug, Clone)]
 pub(crate) struct Closed {
-    /// Its first line, and the one behind its last.
+    /// The range of its sequence numbers is `first..next`.
     pub(crate) first: u64,
     pub(crate) next: u64,
-    /// The times of its lines.
+    /// The time range of its lines.
     pub(crate) earliest_ms: u64,
     pub(crate) latest_ms: u64,
-    /// What it takes on the disk, with its index.
+    /// Its size on disk, including its index.
     pub(crate) disk_bytes: u64,
     /// Whether it is compressed.
     pub(crate) is_packed: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
-    /// One that is closed now.
+    /// Describes an active segment that is being closed.
     pub(crate) fn of(index: &Index, folder: &Path) -> Self {
         Self {
             file: FileId::at(&raw_path(folder, index.first)).ok().flatten(),
@@ -66,21 +66,21 @@ impl Closed {
     }
 }
 
-/// All segments.
+/// All segments of a trail.
 #[derive(Debug)]
 pub(crate) struct Store {
     folder: PathBuf,
     closed: RwLock<BTreeMap<u64, Closed>>,
-    /// The one that is being written. Its lines are in the file before they are here.
+    /// The index of the active segment. A line is added here only after it is in the file.
     active: RwLock<Index>,
-    /// Listings and exports go on where they were.
+    /// The most recently used index, cached because paged searches and exports return to the same segment.
     last_read: Mutex<Option<Arc<Index>>>,
 }
 
-/// Lines that were read together.
+/// The uncompressed bytes of one or more blocks.
 #[derive(Debug)]
 pub(crate) struct Lines {
-    /// Where they begin in the segment.
+    /// Their offset in the segment.
     pub(crate) start: u32,
     pub(crate) bytes: Vec<u8>,
 }
@@ -95,7 +95,7 @@ impl Store {
         }
     }
 
-    /// What all segments take on the disk.
+    /// Returns the size of all segments on disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let active = u64::from(self.active().bytes);
         active
@@ -126,7 +126,7 @@ impl Store {
         self.active.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The index of a closed segment, which is made anew if it is not there or not whole.
+    /// Returns the index of a closed segment, and rebuilds it if it is missing or damaged.
     pub(crate) fn index_of(&self, closed: &Closed) -> io::Result<Arc<Index>> {
         let last_read = || self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
         let is_it = |index: &Arc<Index>| index.is_of(closed.first, closed.is_packed);
@@ -138,7 +138,7 @@ impl Store {
         Ok(index)
     }
 
-    /// Whole lines from a number on, with the number behind them.
+    /// Returns a batch of complete lines starting at `from`, and the sequence number of the next batch.
     pub(crate) fn read_from(&self, from: u64) -> io::Result<Option<(Vec<u8>, u64)>> {
         let active = self.active().without_terms();
         let closed = self.closed();
@@ -170,7 +170,8 @@ impl Store {
         }
     }
 
-    /// A block that is damaged has no lines, so that `verify` names them, and comes to those behind them.
+    /// Reads a block, treating a damaged one as empty. `verify` can then report the gap and check later
+    /// lines.
     pub(crate) fn read_what_is_left(&self, index: &Index, block: usize) -> io::Result<Lines> {
         self.read_block(index, block).or_else(|error| {
             if !self.is_damage(index.first, &error) {
@@ -209,7 +210,7 @@ impl Store {
         Ok(Some((lines.bytes, next.unwrap_or(index.next()))))
     }
 
-    /// A block of a segment.
+    /// Reads and decompresses one block.
     pub(crate) fn read_block(&self, index: &Index, block: usize) -> io::Result<Lines> {
         let found = index.blocks.get(block).ok_or(io::ErrorKind::InvalidInput)?;
         let (start, end) = (found.start, index.end_of(block));
@@ -230,7 +231,7 @@ impl Store {
         Err(io::ErrorKind::NotFound.into())
     }
 
-    /// The index that the caller has may be from before the segment was compressed: then it is read once more.
+    /// Reads a block of a compressed segment. Reloads the index if the caller's predates the compression.
     fn read_packed(&self, index: &Index, block: usize) -> io::Result<Vec<u8>> {
         let place = match index.packed(block) {
             Some(place) => Some(place),
@@ -241,7 +242,7 @@ impl Store {
     }
 }
 
-/// The index of a closed segment.
+/// Loads the index of a closed segment, or rebuilds it from the segment.
 pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Result<Index> {
     let kept = fs::read(index_path(folder, first)).ok();
     let kept = kept.and_then(|bytes| Index::decode(&bytes));
@@ -261,7 +262,7 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Resu
             .is_ok();
         match is_whole {
             true => frames.push((packed_start, start..length(&lines))),
-            // No reason for a node not to start: `verify` names the lines that are missing.
+            // A damaged frame must not stop the node from starting. `verify` reports the missing lines.
             false => lines.truncate(start as usize),
         }
     }
@@ -273,7 +274,7 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Resu
     Ok(index)
 }
 
-/// Writes an index, if that is possible: it can be made anew from the lines.
+/// Saves an index. A failure is ignored, because the index can be rebuilt.
 pub(crate) fn keep_index(folder: &Path, index: &Index) {
     if let Err(error) = write_whole(&index_path(folder, index.first), &index.encode()) {
         tracing::debug!(%error, "cannot save an audit trail index");
@@ -292,20 +293,20 @@ fn unpack(packed: &[u8]) -> io::Result<Vec<u8>> {
     Ok(lines)
 }
 
-/// What a segment's lines say.
+/// The result of scanning a segment.
 pub(crate) struct Scanned {
     pub(crate) index: Index,
-    /// The intents of which it has no outcome, by their sequence numbers.
+    /// The sequence numbers of intents that have no outcome in this segment.
     pub(crate) open: BTreeSet<u64>,
-    /// The ids of events that it has the outcome of and not the intent.
+    /// The ids of changes whose outcome is in this segment, but whose intent is not.
     pub(crate) ended: BTreeSet<String>,
-    /// The last line that a call has caused.
+    /// The last line that needs a signature.
     pub(crate) head: Option<(u64, Digest)>,
-    /// Lines that cannot be read, though others follow them.
+    /// The number of unreadable lines that are followed by readable ones.
     pub(crate) damaged: u64,
 }
 
-/// Reads lines, of which the last that can be read is the end.
+/// Scans a segment. Bytes after the last readable line are ignored.
 pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
     let mut scanned = Scanned {
         index: Index::new(first),
@@ -322,7 +323,7 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
             unread.push(line);
             continue;
         };
-        // They keep their places, so that those behind them can be found.
+        // Damaged lines keep their numbers, so that later lines can still be located.
         for damaged in unread.drain(..) {
             scanned.damaged += 1;
             scanned
@@ -347,7 +348,7 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
     scanned
 }
 
-/// What a segment's first line says of those before it.
+/// Returns the open intents of earlier segments that a `SegmentBegun` note lists.
 fn open_intents(event: &Event<'_>) -> Vec<u64> {
     let details = event.service_event_details.as_ref();
     match details.and_then(|details| serde_json::from_str(details.get()).ok()) {
@@ -372,7 +373,7 @@ pub(crate) fn index_path(folder: &Path, first: u64) -> PathBuf {
     folder.join(format!("{first:020}.index"))
 }
 
-/// Writes a file that is there whole or not at all. Only its owner may read it.
+/// Writes a file atomically, readable only by its owner.
 pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
@@ -387,7 +388,7 @@ pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
     match written.and_then(|()| fs::rename(&new, path)) {
         Ok(()) => sync_folder_of(path),
         Err(error) => {
-            // It takes room that is needed.
+            // Free the space, because the disk may be full.
             let _ = fs::remove_file(&new);
             Err(error)
         }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const REGION: &str = "us-east-1";
 const DAY_MS: u64 = 86_400_000;
 
-/// A clock that moves by a millisecond each time it is asked, and as tests want.
+/// Returns a clock that advances by a millisecond at each reading, and a handle that moves it.
 fn clock(from: u64) -> (Arc<AtomicU64>, Arc<dyn Fn() -> u64 + Send + Sync>) {
     let now = Arc::new(AtomicU64::new(from));
     let read = Arc::clone(&now);
@@ -159,7 +159,7 @@ async fn each_call_is_found_once_by_whatever_it_is_asked_for_and_a_new_start_goe
                 .unwrap()
                 .is_empty()
         );
-        // Page by page it is the same.
+        // Paging returns the same lines.
         let (mut before, mut pages) = (u64::MAX, Vec::new());
         loop {
             let page = Wanted {
@@ -177,7 +177,7 @@ async fn each_call_is_found_once_by_whatever_it_is_asked_for_and_a_new_start_goe
     }
 }
 
-/// Where each damage is, as an auditor reads it.
+/// Checks the exact text that an auditor sees for each kind of tampering.
 #[tokio::test]
 async fn whatever_is_done_to_the_lines_is_found_and_named() {
     let folder = tempfile::tempdir().unwrap();
@@ -227,7 +227,7 @@ async fn whatever_is_done_to_the_lines_is_found_and_named() {
         beheaded.contains("lines 1 to 20 are missing, and the trail has no record of their deletion"),
         "{beheaded}"
     );
-    // Whoever can write the node's files but has not the region's key cannot chain them anew.
+    // An attacker who can write the files can recompute the chain, but cannot sign it.
     let forged = found(&|lines| {
         let text = String::from_utf8(lines[at].clone()).unwrap();
         lines[at] = text.replace("user-", "eve-").into_bytes();
@@ -268,7 +268,7 @@ async fn what_others_have_seen_shows_an_end_that_was_cut_off_and_a_trail_that_is
     assert!(problems(&gone)[0].starts_with(&(seen + "the whole trail is missing")));
 }
 
-/// A disk that fails when tests want it to, in the middle of a line.
+/// A disk that fails on demand, after writing half of the bytes.
 #[derive(Debug, Default)]
 struct Failing(AtomicBool);
 
@@ -320,7 +320,7 @@ async fn what_cannot_be_written_is_not_there_and_writing_resumes_by_itself() {
     assert_eq!(problems(&verified(&lines(&trail))), Vec::<String>::new());
 }
 
-/// The node dies at any byte of its last lines.
+/// The node dies with one change in progress and an incomplete last line.
 #[tokio::test]
 async fn a_change_that_was_under_way_when_the_node_died_is_noted_once_without_an_outcome() {
     let folder = tempfile::tempdir().unwrap();
@@ -343,7 +343,7 @@ async fn a_change_that_was_under_way_when_the_node_died_is_noted_once_without_an
                 .await
                 .unwrap();
         }
-        // Its intent is in a segment before the last.
+        // Move the intents out of the last segment.
         write(&trail, 100, 160).await;
         let event = change(2);
         trail
@@ -430,7 +430,7 @@ async fn old_lines_are_compressed_found_as_before_and_removed_with_a_word() {
         40
     );
     assert_eq!(problems(&verified(&lines(&trail))), Vec::<String>::new());
-    // An index that is gone is made anew.
+    // A missing index is rebuilt.
     for entry in folder.path().read_dir().unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|kind| kind == "index") {
@@ -531,7 +531,7 @@ async fn old_lines_are_removed_although_they_cannot_be_compressed() {
     }
 }
 
-/// The keeper waits for this before it does anything.
+/// The maintenance thread waits for this lock before it starts.
 static KEEPER_HELD: std::sync::RwLock<()> = std::sync::RwLock::new(());
 
 #[test]

@@ -1,4 +1,4 @@
-//! The trail as the rest of the node has it: something to write to, to look things up in, and to read from.
+//! The public handle of a trail, for writing, searching and reading.
 
 use crate::changes::{self, changes_of};
 use crate::event::Note;
@@ -17,41 +17,41 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
-/// Records that wait to be written.
+/// The most records that may wait to be written.
 const WAITING_MAX: usize = 65_536;
 
-/// What a trail is, and how much of it is kept.
+/// The location, identity and retention of a trail.
 #[derive(Clone)]
 pub struct Options {
-    /// Where its segments are; made if it is not there.
+    /// The folder of the segments. It is created if necessary.
     pub folder: PathBuf,
     /// The node's region.
     pub region: String,
-    /// The node.
+    /// The node's id.
     pub node: u64,
-    /// The version of the program.
+    /// The version of `kmsd`, which is recorded at each start.
     pub version: String,
-    /// A segment ends when it has so many bytes.
+    /// The size at which a segment is closed.
     pub segment_bytes: u32,
     /// How long lines are kept, in milliseconds.
     pub keep_ms: u64,
-    /// What all segments may take on the disk, in bytes.
+    /// The size limit of all segments on disk, in bytes.
     pub bytes_max: u64,
-    /// The newest line that the node remembers elsewhere.
+    /// The newest line that the node has recorded outside the trail. It reveals a trail that was rolled back.
     pub known: Option<(u64, Digest)>,
-    /// Milliseconds since the Unix epoch.
+    /// Returns the time for new lines, in milliseconds since the Unix epoch.
     pub clock: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// The same, once other clocks agree. Lines grow old by this alone.
+    /// Returns the cluster time, once a majority of clocks agree. Retention uses only this time.
     pub agreed_time: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
-    /// Writes lines.
+    /// Writes the active segment.
     pub disk: Arc<dyn Disk>,
-    /// Called once on each thread that is to give way to all others.
+    /// Lowers the priority of the calling thread. The maintenance thread calls it once.
     pub give_way: fn(),
-    /// Where those run who wait for their records.
+    /// The runtime of the tasks that wait for their records.
     pub runtime: tokio::runtime::Handle,
 }
 
-/// One event, ready to be written.
+/// A serialized event, ready to be written.
 #[derive(Debug, Clone)]
 pub struct Entry {
     pub(crate) json: Vec<u8>,
@@ -59,23 +59,23 @@ pub struct Entry {
     pub(crate) record: Record,
 }
 
-/// What a line is to a change.
+/// The role of a line in the trail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
-    /// A change with this event's id is about to be made.
+    /// The change with this `eventID` is about to be proposed.
     Intent(String),
-    /// It has an outcome, or none is to come.
+    /// The change with this `eventID` has ended. This closes its intent.
     Outcome(String),
-    /// The call could change nothing.
+    /// A line without an intent that needs a signature, such as a read-only call.
     Look,
-    /// A record that the chain of changes takes over.
+    /// A copy in the chain of changes.
     Copy,
-    /// No call.
+    /// A note that needs no signature.
     Note,
 }
 
 impl Entry {
-    /// An event's.
+    /// Serializes an event.
     pub fn new(event: &Event<'_>, record: Record) -> Self {
         Self {
             json: event.to_json(),
@@ -89,38 +89,38 @@ impl Entry {
     }
 }
 
-/// Why a record is not on the disk.
+/// The reason why a record was not written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unwritten {
-    /// The disk does not take it.
+    /// The write or sync failed.
     #[error("the audit trail cannot be written: {0}")]
     Disk(String),
-    /// Too many wait.
+    /// Too many records are waiting.
     #[error("too many records are waiting to be written to the audit trail")]
     Overloaded,
-    /// The node ends.
+    /// The node is shutting down.
     #[error("the audit trail is closed")]
     Closed,
 }
 
-/// How a trail stands.
+/// The health and size of a trail.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// Why nothing can be written at the moment.
+    /// The cause of the failure, while the trail cannot be written.
     pub problem: Option<String>,
-    /// The last line that a call has caused.
+    /// The last line that needs a signature.
     pub head: Option<(u64, Digest)>,
-    /// What all segments take on the disk.
+    /// The size of all segments on disk.
     pub bytes: u64,
     /// The time of the oldest line, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<u64>,
-    /// Lines that were removed for want of room since it was opened.
+    /// The number of lines that the size limit has evicted since the trail was opened.
     pub removed_early: u64,
     /// Files that were found deleted, replaced or truncated since it was opened.
     pub files_damaged: u64,
 }
 
-/// What writer and readers share.
+/// The state that the writer shares with readers.
 pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) standing: Mutex<Standing>,
@@ -175,7 +175,7 @@ pub(crate) fn write_blocking(
     written.blocking_recv().unwrap_or(Err(Unwritten::Closed))
 }
 
-/// An open trail. Dropping it writes what waits.
+/// An open trail. Dropping it writes all waiting records.
 pub struct Trail {
     shared: Arc<Shared>,
     messages: Sender<Message>,
@@ -192,10 +192,11 @@ impl fmt::Debug for Trail {
 }
 
 impl Trail {
-    /// Opens a trail, or begins one. What was under way when the node ended is noted as such.
+    /// Opens or creates a trail. Changes that were in progress when the node stopped are recorded as
+    /// `OutcomeUnknown`.
     ///
     /// # Errors
-    /// When the folder cannot be read. One that cannot be written is no error: [`Trail::standing`] says so.
+    /// Fails if the folder cannot be read. If it cannot be written, [`Trail::standing`] reports that instead.
     pub fn open(options: Options) -> Result<Self, TrailError> {
         Self::open_chain(options, true)
     }
@@ -240,24 +241,25 @@ impl Trail {
         })
     }
 
-    /// Writes an event. It is on the disk when this returns.
+    /// Writes an event and waits until it is durable.
     ///
     /// # Errors
-    /// When it is not: then nothing is left of it, but that the outcome of a change follows when that is possible.
+    /// Fails if the event was not written. After a disk error, the outcome of a change is written later, when
+    /// the disk recovers. Any other event is discarded.
     pub async fn write(&self, entry: Entry) -> Result<(), Unwritten> {
         let (done, written) = oneshot::channel();
         self.send(entry, Some(done))?;
         written.await.unwrap_or(Err(Unwritten::Closed))
     }
 
-    /// Writes an event of which nobody waits to hear.
+    /// Queues an event without waiting until it is durable.
     pub fn write_unheard(&self, entry: Entry) {
         if let Err(error) = self.send(entry, None) {
             tracing::error!(%error, "cannot queue an audit record, so it is lost");
         }
     }
 
-    /// Notes something of the trail itself.
+    /// Writes a note about the trail itself.
     ///
     /// # Errors
     /// As [`Trail::write`].
@@ -296,7 +298,7 @@ impl Trail {
         self.messages.send(message).map_err(|_| Unwritten::Closed)
     }
 
-    /// Why nothing can be written at the moment.
+    /// Returns the cause of the failure, while the trail cannot be written.
     pub fn problem(&self) -> Option<String> {
         self.shared.standing().problem.clone()
     }
@@ -306,7 +308,7 @@ impl Trail {
         self.shared.store.active().next() - 1
     }
 
-    /// How it stands.
+    /// Returns the trail's health and size, including its chain of changes.
     pub fn standing(&self) -> Standing {
         let mut standing = self.shared.standing().clone();
         standing.bytes = self.shared.store.disk_bytes();
@@ -322,19 +324,19 @@ impl Trail {
         standing
     }
 
-    /// The newest lines that are wanted; fewer than the limit if there are no more. Reads files.
+    /// Returns the newest matching lines, up to the limit. Blocks on the disk.
     ///
     /// # Errors
-    /// When a segment cannot be read.
+    /// Fails if a segment cannot be read.
     pub fn search(&self, wanted: &Wanted<'_>) -> io::Result<Vec<Line>> {
         changes::search(self.store(), self.changes().map(Self::store), wanted)
     }
 
-    /// Whole lines from this sequence number on, or from the first that is left, as many as are read at once; and the number
-    /// from which to go on. Nothing if there are none yet. Reads files.
+    /// Returns a batch of complete lines, starting at `from` or at the oldest remaining line, and the
+    /// sequence number of the next batch. Returns `None` at the end of the trail. Blocks on the disk.
     ///
     /// # Errors
-    /// When a segment cannot be read.
+    /// Fails if a segment cannot be read.
     pub fn read(&self, from: u64) -> io::Result<Option<(Vec<u8>, u64)>> {
         self.shared.store.read_from(from)
     }
@@ -342,7 +344,7 @@ impl Trail {
 
 impl Drop for Trail {
     fn drop(&mut self) {
-        // A writer that is gone has nothing to write.
+        // Sending fails only if the writer has already stopped.
         let _ = self.messages.send(Message::End);
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {

@@ -1,4 +1,5 @@
-//! Whether trails are whole: line after line, each against the one before it, what is signed, and what others have seen.
+//! Verifies trails. Each line is checked against its predecessor, the region's signatures, and the heads that
+//! other nodes have recorded.
 
 use crate::changes::node_of;
 use crate::event::Note;
@@ -9,13 +10,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-/// Lines of which a checkpoint can speak. More are not written between a node's look at its trail and its signature.
+/// How many recent digests are kept for checking checkpoints. A node never writes this many lines between
+/// reading its head and writing the checkpoint.
 const RECENT_MAX: usize = 1 << 20;
 
-/// A node that has written on for so long behind a call has had many turns to sign it, in milliseconds.
+/// A call is overdue for a signature once its node has kept writing for this many milliseconds after it.
 const UNSIGNED_MS_MAX: u64 = 60_000;
 
-/// Whose a trail is: a region, and a node of it.
+/// Identifies a trail by region and node id.
 pub(crate) type Place = (String, u64);
 
 /// Names a trail for people: `us-east-1/2`, or `us-east-1/2 (changes)` for that node's chain of changes.
@@ -26,14 +28,14 @@ pub fn trail_name((region, trail): &Place) -> String {
     }
 }
 
-/// Something that is wrong, and where.
+/// A problem at one line of a trail.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// The region and node of the trail.
     pub trail: Place,
-    /// The line, by its number.
+    /// The sequence number of the line.
     pub sequence: u64,
-    /// What is wrong.
+    /// A description of the problem.
     pub problem: String,
 }
 
@@ -44,31 +46,31 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What was found of one node's trail.
+/// A summary of one node's trail.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeReport {
-    /// The first line and the last.
+    /// The sequence number of the first line.
     pub first: u64,
-    /// As above.
+    /// The sequence number of the last line.
     pub last: u64,
-    /// The times of both, in milliseconds since the Unix epoch.
+    /// The time of the first line, in milliseconds since the Unix epoch.
     pub first_ms: u64,
-    /// As above.
+    /// The time of the last line.
     pub last_ms: u64,
     /// The last line that is signed; 0 if there is none.
     pub signed: u64,
-    /// Lines of calls behind it.
+    /// The number of calls after the last signed line.
     pub unsigned: usize,
     /// The keys that have signed it, as hexadecimal digits.
     pub keys: BTreeSet<String>,
 }
 
-/// What was found.
+/// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// Each trail, by region and node.
     pub trails: BTreeMap<Place, NodeReport>,
-    /// What is wrong, in order.
+    /// The signs of damage or tampering, ordered by trail and line.
     pub findings: Vec<Finding>,
     /// Trails that were lost with the disks of former nodes, wholly or from some line on.
     pub losses: Vec<Finding>,
@@ -76,45 +78,46 @@ pub struct Report {
     pub acknowledged_losses: Vec<Finding>,
 }
 
-/// One trail, as far as it was read.
+/// The verifier's progress through one trail.
 #[derive(Default)]
 struct Reading {
     report: NodeReport,
     last: Digest,
-    /// What the first line names as the one before it.
+    /// The digest that the first line gives for its predecessor.
     before_first: Digest,
-    /// Digests of the last lines, of which the last has the number `report.last`.
+    /// The digests of the most recent lines, ending with line `report.last`.
     recent: VecDeque<Digest>,
-    /// Where it was signed, or where another trail refers to it.
+    /// The digests of lines that were signed, or that another trail refers to.
     signed: BTreeMap<u64, Digest>,
-    /// What it says to have removed.
+    /// The last line and digest of each deletion that the trail has recorded.
     removed: BTreeMap<u64, Digest>,
     /// Numbers and times of the calls that no signature covers yet.
     unsigned: VecDeque<(u64, u64)>,
     /// The first signature by another key since the last one by the trusted key.
     signed_by_another: Option<u64>,
-    /// When its node last began again to write.
+    /// The time at which the node last started or resumed writing.
     resumed_ms: u64,
-    /// No later line but a signature makes up for that.
+    /// Set once a call is overdue for a signature. Only a signature clears it, not a later restart.
     was_overdue: bool,
     overlap: Overlap,
     /// Notes about former nodes, by line, that wait for a signature.
     unsigned_notes: Vec<(u64, Note)>,
 }
 
-/// Exports that follow each other have lines in common.
+/// Tracks the lines that consecutive export files have in common.
 #[derive(Default, Clone, Copy)]
 enum Overlap {
     #[default]
     None,
-    /// Another file has begun.
+    /// A new file has started, and may repeat lines.
     Possible,
-    /// It has repeated lines up to this one.
+    /// The new file has repeated lines up to this one.
     UpTo(u64, Digest),
 }
 
 impl Reading {
-    /// Whether a line that an earlier file has is the same; none if it is a new one. The last that both have vouches for the chain before it.
+    /// If an earlier file already had this line, returns whether the two agree. Returns `None` for a new
+    /// line. Comparing the last common line is enough, because its digest covers the chain before it.
     fn repeats(&mut self, link: &Link, digest: Digest) -> Option<bool> {
         let is_known = link.sequence <= self.report.last;
         let follows = match std::mem::take(&mut self.overlap) {
@@ -129,7 +132,7 @@ impl Reading {
         Some(follows && digest == self.last)
     }
 
-    /// Notes a signature that fits. It covers nothing if its line was not read.
+    /// Records a valid signature. It covers nothing if the signed line was not read.
     fn sign(&mut self, at: u64, checkpoint: &Checkpoint, is_trusted: impl Fn(&str) -> bool) {
         let (head, key) = (&checkpoint.head, Digest(checkpoint.key.0).to_string());
         let is_read = self.digest(head.sequence).is_some();
@@ -153,7 +156,8 @@ impl Reading {
         since.is_some_and(|ms| self.report.last_ms.saturating_sub(ms) > UNSIGNED_MS_MAX)
     }
 
-    /// From where on the trusted key does not vouch for it, although it should.
+    /// Returns the first line that lacks a signature by the trusted key although it should have one, with the
+    /// reason.
     fn unvouched(&self) -> Option<(u64, &'static str)> {
         let overdue = self
             .unsigned
@@ -165,21 +169,22 @@ impl Reading {
         foreign.or(overdue.map(|(call, _)| (*call, "this line and all later ones are unsigned")))
     }
 
-    /// The digest of a line that was signed, or is among the last.
+    /// Returns the digest of a signed or recent line.
     fn digest(&self, sequence: u64) -> Option<&Digest> {
         let back = usize::try_from(self.report.last.checked_sub(sequence)?).ok()?;
         self.recent.iter().nth_back(back).or(self.signed.get(&sequence))
     }
 }
 
-/// Reads lines of any number of trails, each in its order.
+/// Verifies any number of trails. The lines of each trail must be supplied in order.
 #[derive(Default)]
 pub struct Verifier {
     trails: BTreeMap<Place, Reading>,
     findings: Vec<Finding>,
-    /// All that others have seen of each trail, and who was first. The newest alone would vouch for a trail that was written anew before.
+    /// Every head of each trail that another trail has recorded, with the first witness. Checking only the
+    /// newest head would miss a trail that was rewritten before that head was recorded.
     seen: BTreeMap<Place, BTreeMap<(u64, Digest), Arc<Place>>>,
-    /// Of which trail the last line was.
+    /// The trail of the most recent line.
     current: Place,
     /// The only key whose signatures count, as hexadecimal digits.
     trusted: Option<String>,
@@ -187,12 +192,13 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// One that has read nothing.
+    /// Returns a verifier that accepts signatures by any key.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// One for which signatures count only if they are by this key: anybody can sign with another.
+    /// Returns a verifier that accepts only signatures by this key. Without it, a forger could sign with a
+    /// key of their own.
     pub fn trusting(key: &str) -> Self {
         Self {
             trusted: Some(key.to_owned()),
@@ -200,7 +206,8 @@ impl Verifier {
         }
     }
 
-    /// Holds the trails of a region that are read from now on against what those of another region have seen of them. Says whether that is anything.
+    /// Adds the heads of `region`'s trails that `witness` found in another region's trails. Lines that are
+    /// read afterwards are checked against them. Returns whether there are any.
     pub fn hear(&mut self, witness: &Self, region: &str) -> bool {
         for (trail, sights) in witness.seen.iter().filter(|((of, _), _)| of == region) {
             self.seen.entry(trail.clone()).or_default().extend(sights.clone());
@@ -213,7 +220,7 @@ impl Verifier {
         self.former.members.insert(region.to_owned(), members);
     }
 
-    /// The next file may begin with lines that this one has.
+    /// Marks the end of a file. The next file may start with lines that this one has.
     pub fn end_file(&mut self) {
         for (trail, reading) in &mut self.trails {
             if let Overlap::UpTo(sequence, _) = std::mem::replace(&mut reading.overlap, Overlap::Possible) {
@@ -228,7 +235,7 @@ impl Verifier {
         }
     }
 
-    /// Reads the next line, without its end.
+    /// Checks the next line, given without its newline.
     pub fn line(&mut self, line: &[u8]) {
         let Some(link) = link_of(line) else {
             let after = self
@@ -303,7 +310,8 @@ impl Verifier {
         self.former.read_call(&event);
     }
 
-    /// The last line of a trail of which the others speak; 0 if they do not. It has to be read that far.
+    /// Returns the last line of a trail that another trail refers to, or 0. The trail must be read at least
+    /// that far.
     pub fn seen_up_to(&self, region: &str, node: u64) -> u64 {
         let sights = self.seen.get(&(region.to_owned(), node));
         sights
@@ -403,7 +411,7 @@ impl Verifier {
         }
     }
 
-    /// What all of it says together.
+    /// Runs the checks that need all lines, and returns the report.
     pub fn finish(mut self) -> Report {
         self.end_file();
         for (trail, reading) in &mut self.trails {
@@ -452,12 +460,12 @@ impl Verifier {
         }
     }
 
-    /// Each trail against what others have seen of it: the first sight that does not fit is named.
+    /// Compares each trail with the heads that others have recorded, and reports the first mismatch.
     fn compare_with_seen(&self) -> Vec<(Finding, Absence)> {
         let mut found = Vec::new();
         for (trail, sights) in &self.seen {
             let reading = self.trails.get(trail);
-            // Another region's trails are checked where they are.
+            // The trails of other regions are verified in those regions.
             if !self.trails.keys().any(|(known, _)| *known == trail.0) {
                 continue;
             }

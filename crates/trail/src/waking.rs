@@ -1,4 +1,5 @@
-//! Telling calls that their records are written. On a busy node syncs and wake-ups cost more than the records do, so that there are to be few.
+//! Wakes the calls whose records are durable. On a busy node, syncs and wake-ups cost more than the records
+//! themselves, so both are batched.
 
 use crate::Unwritten;
 use std::sync::Arc;
@@ -7,16 +8,16 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot::Sender;
 
-/// Below this it was no lack of processors that kept a group waiting.
+/// A shorter delay than this, in microseconds, does not indicate busy processors.
 const BUSY_US: u32 = 300;
 
-/// The longest that records are left to gather.
+/// The longest time that the writer waits for more records, in microseconds.
 const GATHER_US_MAX: u32 = 2_000;
 
-/// Who waits for a record.
+/// The channel of a call that waits for its record.
 pub(crate) type Waiting = Sender<Result<(), Unwritten>>;
 
-/// Knows how long a group usually waits for a processor once it is written.
+/// Wakes groups of calls, and measures how long they wait for a processor afterwards.
 pub(crate) struct Waking {
     runtime: Handle,
     waited_us: Arc<AtomicU32>,
@@ -28,7 +29,8 @@ impl Waking {
         Self { runtime, waited_us }
     }
 
-    /// Lets more records come for as long as those before them were kept waiting by other work; so not at all where processors are free.
+    /// Waits for more records for as long as recent groups waited for a processor. Does not wait on an idle
+    /// machine.
     pub(crate) fn let_gather(&self) {
         let waited_us = self.waited_us.load(Ordering::Relaxed);
         if waited_us >= BUSY_US {
@@ -36,14 +38,15 @@ impl Waking {
         }
     }
 
-    /// One task wakes all: from there it costs no call of the operating system. None of the calls can do that, since it may never run again.
+    /// Wakes all calls from one task, where a wake-up needs no system call. That task cannot be one of the
+    /// calls, because a call may be cancelled.
     pub(crate) fn tell_all(&self, group: Vec<Waiting>, outcome: Result<(), Unwritten>) {
         let (since, usual_us) = (Instant::now(), Arc::clone(&self.waited_us));
         self.runtime.spawn(async move {
             for call in group {
                 drop(call.send(outcome.clone()));
             }
-            // Runs after them.
+            // This task runs after the woken calls, so it measures their delay.
             tokio::spawn(async move {
                 let waited_us = u32::try_from(since.elapsed().as_micros()).unwrap_or(u32::MAX);
                 let sum = 7 * usual_us.load(Ordering::Relaxed) + waited_us.min(GATHER_US_MAX);

@@ -1,5 +1,4 @@
-//! The one writer of a trail: whatever waits gets its places in the chain, is written together, and is on the disk after one
-//! sync.
+//! The single writer of a trail. It chains all waiting records, writes them together and syncs once.
 
 use crate::damage::{Damage, FileId};
 use crate::index::Index;
@@ -18,35 +17,36 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
-/// Bytes that are written together, but for a longer line.
+/// The writer stops adding records to a group at this size.
 const GROUP_BYTES: usize = 4 << 20;
 
-/// How often a disk that has failed is tried again though nobody calls.
+/// How often an idle writer retries a disk that has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often an idle writer checks that its file is intact. A busy one checks before each write.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Outcomes of changes that are written when that is possible again. Each had an intent on the disk, so that there are few.
+/// The most outcomes that are kept for a retry after a disk error. Few are expected, because a change needs a
+/// durable intent before it starts.
 const OWED_MAX: usize = 10_000;
 
-/// How long a segment gets lines, in milliseconds: old ones are removed as a whole.
+/// The longest time for which a segment stays active, in milliseconds. Retention deletes only whole segments.
 const SEGMENT_MS_MAX: u64 = 24 * 3_600 * 1_000;
 
-/// What the writer is told.
+/// A message to the writer.
 pub(crate) enum Message {
     /// Entries that are written together or not at all.
     Write(Vec<Job>),
     End,
 }
 
-/// An entry, and who waits for it.
+/// An entry, and the call that waits for it.
 pub(crate) struct Job {
     pub(crate) entry: Entry,
     pub(crate) done: Option<Waiting>,
 }
 
-/// A line that has its place.
+/// A line with its position in the chain.
 struct Placed {
     link: Link,
     digest: Digest,
@@ -57,13 +57,13 @@ pub(crate) struct Writer {
     shared: Arc<Shared>,
     options: Options,
     file: Option<File>,
-    /// What is on the disk of the segment.
+    /// The durable length of the active segment.
     written: u64,
     next: u64,
     last: Digest,
-    /// Changes under way, by the ids of their events.
+    /// The sequence numbers of intents without an outcome, by `eventID`.
     open: BTreeMap<String, u64>,
-    /// What is to be written before anything else.
+    /// Entries to write before any new record.
     first: Vec<Entry>,
     closed: Sender<Index>,
     buffer: Vec<u8>,
@@ -112,7 +112,7 @@ impl Writer {
                 }
             };
             if ends {
-                // What was sent before the end is written.
+                // Write the records that are still queued.
                 while let Ok(Message::Write(jobs)) = messages.try_recv() {
                     ends = self.write_with(jobs, messages) || ends;
                 }
@@ -121,7 +121,7 @@ impl Writer {
         }
     }
 
-    /// Writes jobs, and all that wait. Says whether the end was among them.
+    /// Writes `jobs` together with all queued jobs. Returns whether the queue contained [`Message::End`].
     fn write_with(&mut self, mut jobs: Vec<Job>, messages: &Receiver<Message>) -> bool {
         self.waking.let_gather();
         let length = |jobs: &[Job]| jobs.iter().map(|job| job.entry.json.len()).sum::<usize>();
@@ -153,13 +153,14 @@ impl Writer {
         let mut calls = Vec::with_capacity(jobs.len());
         for Job { entry, done } in jobs {
             match done {
-                // The keeper waits for notes and copies, also when no task runs any more.
+                // The maintenance thread waits for notes and copies, and must be woken even after the runtime
+                // has stopped.
                 Some(done) if matches!(entry.record, Record::Note | Record::Copy) => {
                     drop(done.send(outcome.clone()))
                 }
                 done => calls.extend(done),
             }
-            // The change may have been made: its outcome follows when there is room.
+            // The change may have taken effect, so its outcome is written when the disk recovers.
             let is_owed = outcome.is_err() && matches!(entry.record, Record::Outcome(_));
             if is_owed && self.first.len() < OWED_MAX {
                 self.first.push(entry);
@@ -197,7 +198,7 @@ impl Writer {
         self.close_segment();
     }
 
-    /// Says once that nothing can be written, here and, when that is possible again, in the trail.
+    /// Logs a write failure once, and queues a note that records it when writing resumes.
     fn note_problem(&mut self, reason: &str) {
         let mut standing = self.shared.standing();
         if standing.problem.is_none() {
@@ -210,7 +211,7 @@ impl Writer {
         standing.problem = Some(reason.to_owned());
     }
 
-    /// Appends what is to come first and then the jobs, all or nothing.
+    /// Appends the entries in `first` and then the jobs, all or nothing.
     fn append(&mut self, jobs: &[Job]) -> io::Result<()> {
         let Some(file) = &self.file else {
             return Err(io::ErrorKind::NotFound.into());
@@ -239,7 +240,7 @@ impl Writer {
             .write(file, &buffer, self.written)
             .and_then(|()| disk.sync(file));
         if let Err(error) = written {
-            // What may be there of it was never acknowledged. Where it cannot be cut off, the next attempt writes over it.
+            // The partial write was never acknowledged. If truncation fails, the next attempt overwrites it.
             if let Err(error) = file.set_len(self.written) {
                 tracing::debug!(%error, "cannot truncate the audit trail after a failed write");
             }
@@ -263,7 +264,7 @@ impl Writer {
         self.first.clear();
         self.buffer = buffer;
         let mut standing = self.shared.standing();
-        // A node that nobody calls signs, too: with its signatures it writes down what it has seen of others.
+        // An idle node signs too, because its checkpoints record the heads of other nodes.
         standing.head = head.or(standing.head).or(Some((sequence - 1, previous)));
         if standing.problem.take().is_some() {
             tracing::info!("the audit trail can be written again");
@@ -271,7 +272,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Begins a segment where there is none, or where it is large or old enough.
+    /// Starts a new segment if there is none, or if the active one has reached its size or age limit.
     fn begin_segment_if_due(&mut self) -> io::Result<()> {
         let ms = (self.options.clock)();
         let is_due = {
@@ -284,7 +285,7 @@ impl Writer {
             return Ok(());
         }
         match self.begin_segment() {
-            // The old one can still be written.
+            // The current segment can still be written.
             Err(error) if self.file.is_some() => {
                 tracing::warn!(%error, "cannot start a new audit trail file; appending to the current one");
                 Ok(())
@@ -297,7 +298,7 @@ impl Writer {
     fn close_segment(&self) -> Index {
         let mut active = self.shared.store.change_active();
         let before = std::mem::replace(&mut *active, Index::new(self.next));
-        // Before others see the new one, so that no line is nowhere meanwhile.
+        // List the closed segment before the lock is released, so that readers never miss its lines.
         if before.next() > before.first {
             let closed = Closed::of(&before, &self.options.folder);
             self.shared.store.change_closed().insert(before.first, closed);
@@ -320,7 +321,7 @@ impl Writer {
         };
         self.first.insert(0, Entry::note(&begun, &self.options.region));
         let before = self.close_segment();
-        // What is signed from now on is a line of this one, which outlasts the others.
+        // From now on, sign a line of the new segment, which retention deletes last.
         self.shared.standing().head = None;
         self.file = Some(file);
         self.written = 0;

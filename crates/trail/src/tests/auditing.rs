@@ -1,4 +1,4 @@
-//! What an auditor meets over the years: many exports, forged ones, old files that are damaged or gone, wrong clocks.
+//! Verification of overlapping and forged exports, damaged or missing files, and wrong clocks.
 
 use super::*;
 use std::fs;

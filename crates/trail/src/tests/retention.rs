@@ -39,7 +39,7 @@ async fn flood(trail: &Trail) {
         assert!(since.elapsed().as_secs() < 120, "nothing is evicted");
         write(trail, 1_000, 1_050).await;
     }
-    // The keeper may still be removing segments.
+    // The maintenance thread may still be deleting segments.
     until("the trail to fit", || trail.standing().bytes <= 160_000).await;
     assert!(first() > last);
 }
