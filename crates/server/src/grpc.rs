@@ -1,4 +1,4 @@
-//! The public gRPC API. Translates shapes, identities and errors; holds no rules.
+//! The public gRPC API. It translates messages, identities and errors, and contains no business rules.
 
 mod iam;
 mod kms;
@@ -6,6 +6,6 @@ mod kms;
 pub use iam::IamService;
 pub use kms::KmsService;
 pub(crate) use kms::request_id;
-// For kms-fuzz: else a time-out is read only within a call of a running node.
+// Exported for kms-fuzz, which could otherwise reach this parser only through a running node.
 #[doc(hidden)]
 pub use kms::timeout;

@@ -1,14 +1,18 @@
-//! AWS clients as they are: AWS JSON 1.1 for KMS, the query protocol for IAM and for STS GetCallerIdentity, signed with SigV4, over
-//! HTTP/1.1 and HTTP/2. Translates shapes, identities and errors; holds no rules. docs/reference/http.md is what callers see of it.
+//! The listener for AWS clients: AWS JSON 1.1 for KMS and CloudTrail, and the query protocol for IAM and STS,
+//! signed with SigV4, over HTTP/1.1 or HTTP/2.
+//!
+//! This module translates messages, identities and errors. It contains no business rules.
+//! docs/reference/http.md describes it for callers.
 //!
 //! ```text
-//! listener ─> connection ─> api ─> request, sigv4::claim      headers only, before anything is read or looked up
-//!                             ├──> authenticate               the access key that they name
-//!                             ├──> body                       bounded
-//!                             ├──> sigv4::verify
-//!                             ├──> kms ─> json ─> operations  AWS JSON
-//!                             ├──> cloudtrail                 LookupEvents of AWS CloudTrail
-//!                             └──> query ─> iam, sts          forms and XML
+//! listener ─> connection ─> api ─> request, sigv4::auth_headers   check the headers, before any lookup
+//!                            ├──> authenticate                    look up the access key
+//!                            ├──> body                            read the body, within limits
+//!                            ├──> sigv4::verify                   verify the signature
+//!                            ├──> forwarding                      requests signed for another region
+//!                            ├──> kms ─> json ─> operations       AWS JSON
+//!                            ├──> cloudtrail                      LookupEvents
+//!                            └──> query ─> iam, sts               forms and XML
 //! ```
 
 mod api;

@@ -1,8 +1,8 @@
-//! AWS IAM: users, groups, roles, managed policies and providers of web identities of the caller's account.
+//! AWS IAM: the users, groups, roles, managed policies and OIDC providers of the caller's account.
 //!
-//! An operation is a function of the request's parameters and of the state. It asks for the right to what it names, by its ARN, and answers
-//! with names and values, which each API writes in its own way: XML for AWS clients (`http/`), JSON for gRPC. What rows promise each
-//! other is checked where they are written (`domain/commands/put_iam_resource.rs`).
+//! Each operation is a function of the request's parameters and the state. It authorizes the caller for the
+//! ARN that it acts on, and returns a tree of values. `http/` encodes that tree as XML, and gRPC as JSON.
+//! Constraints between rows are checked when the command is applied (`domain/commands/put_iam_resource.rs`).
 
 mod access_keys;
 mod account;
@@ -44,7 +44,7 @@ use crate::service::{Call, Service};
 use kms_authz::{Action, Parameters};
 use std::sync::Arc;
 
-/// An operation of IAM, by its name.
+/// A supported IAM operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IamOperation {
     name: &'static str,
@@ -58,19 +58,19 @@ impl From<IamOperation> for Action {
     }
 }
 
-/// A request under way.
+/// One IAM request that is being handled.
 pub(crate) struct Iam {
     service: Arc<Service>,
     call: Arc<Call<IamOperation>>,
     form: Form,
-    /// What conditions read of the form.
+    /// The condition keys that are derived from the form.
     parameters: Parameters,
 }
 
 macro_rules! operations {
     ($($kind:ident $name:ident by $module:ident::$function:ident($($of:expr)?);)+) => {
         impl IamOperation {
-            /// The operation of this name, if it is built.
+            /// Returns the operation with this name, if it is supported.
             pub(crate) fn named(name: &str) -> Option<Self> {
                 match name {
                     $(stringify!($name) => Some(Self {
@@ -81,15 +81,15 @@ macro_rules! operations {
                 }
             }
 
-            /// The names of all.
+            /// The names of all supported operations.
             pub(crate) const ALL: &[&str] = &[$(stringify!($name)),+];
         }
 
         impl Iam {
-            /// Carries out the call.
+            /// Validates the parameters and runs the call's operation.
             ///
             /// # Errors
-            /// When it is refused.
+            /// If a parameter is invalid, the caller is not authorized, or the operation fails.
             pub(crate) async fn execute(
                 service: Arc<Service>,
                 call: Arc<Call<IamOperation>>,

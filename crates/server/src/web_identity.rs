@@ -1,7 +1,8 @@
-//! Web identities: who shows a token of a provider that an account of this region knows.
+//! Authenticates web identity tokens against an account's OpenID Connect providers.
 //!
-//! A provider's keys are fetched by whichever node needs them first, and kept in the region's log, so that every node knows them and goes on
-//! while the provider does not answer. A token that a stored key verifies waits at most half a second.
+//! The first node that needs a provider's keys fetches them and stores them in the region's log. Every node
+//! can then verify tokens, even while the provider is unreachable. A token that a stored key verifies waits
+//! at most half a second for a refresh.
 
 mod claims;
 mod error;
@@ -31,17 +32,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Keys that were fetched this long ago are asked for again, while they are used.
+/// Stored keys of this age are refreshed when they are next used.
 const FRESH_MS: u64 = 3_600_000;
-/// Keys that were fetched this long ago are used no more: the provider may have given them up long since.
+/// Stored keys of this age are no longer used, because the provider may have withdrawn them.
 const EXPIRY_MS: u64 = 24 * 3_600_000;
 /// How long the call that starts a refresh waits for it, before it falls back to the stored keys. Without
 /// this wait, the first call after an idle period would accept a key that was withdrawn hours ago.
 const REFRESH_WAIT: Duration = Duration::from_millis(500);
-/// Longest wait for the region to keep what a provider has told.
+/// How long to wait for the region to store fetched keys.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Knows web identities by their tokens.
+/// Verifies web identity tokens, and fetches the providers' keys when needed.
 #[derive(Clone)]
 pub(crate) struct WebIdentities {
     node: Node,
@@ -63,7 +64,7 @@ impl WebIdentities {
     /// Verifies a token against the providers of `account`, for assuming the role with the ARN `role`.
     ///
     /// # Errors
-    /// [`OperationError::Token`] when it proves nobody.
+    /// [`OperationError::Token`] if the token is invalid or the provider's keys cannot be fetched.
     pub(crate) async fn verify_token(
         &self,
         token: UnverifiedToken,
@@ -138,7 +139,7 @@ impl WebIdentities {
         Some(stored.key_set.as_str().into())
     }
 
-    /// Asks a provider for its keys, unless somebody has just done so, and has the region keep them.
+    /// Fetches a provider's keys and stores them in the region. Reuses the result of a very recent fetch.
     async fn fetch_keys(&self, mut lock: FetchGuard, id: IamId, address: &str) -> FetchResult {
         if let Some(result) = lock.recent(Instant::now()) {
             return result.clone();
@@ -155,7 +156,8 @@ impl WebIdentities {
         result
     }
 
-    /// Tells the region. If that fails, the next token that needs the keys leads here again.
+    /// Stores fetched keys in the region's log. If that fails, the next token that needs them causes another
+    /// attempt.
     async fn store_keys(&self, id: IamId, key_set: &str) {
         let now = self.clock.now();
         // Anyone can cause a fetch with a forged token, and that must not cost a log entry.

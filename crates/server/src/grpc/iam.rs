@@ -1,4 +1,5 @@
-//! `concord.kms.v1.Iam`: AWS IAM over gRPC, with the parameters of its query protocol and answers in JSON.
+//! `concord.kms.v1.Iam`: AWS IAM over gRPC. Requests use the query protocol's parameters, and responses are
+//! JSON.
 
 use super::kms::{peer_of, request_id, timeout_of, user_agent};
 use crate::errors::{OperationError, status};
@@ -13,13 +14,13 @@ use kms_proto::kms::v1::iam_server::Iam as IamCalls;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// The API over one node.
+/// The gRPC IAM service of one node.
 pub struct IamService {
     service: Arc<Service>,
 }
 
 impl IamService {
-    /// Serves these operations.
+    /// Creates the gRPC service on top of the node's operations.
     pub fn new(service: Arc<Service>) -> Self {
         Self { service }
     }

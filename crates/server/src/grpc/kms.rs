@@ -1,4 +1,4 @@
-//! `concord.kms.v1.Kms`: hands each call to the operation of its name.
+//! `concord.kms.v1.Kms`: dispatches each gRPC call to the operation of the same name.
 
 use crate::errors::{OperationError, status};
 use crate::identity::Peer;
@@ -16,19 +16,19 @@ use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
-/// The public API over the operations of one node.
+/// The gRPC KMS service of one node.
 pub struct KmsService {
     service: Arc<Service>,
 }
 
 impl KmsService {
-    /// Serves these operations.
+    /// Creates the gRPC service on top of the node's operations.
     pub fn new(service: Arc<Service>) -> Self {
         Self { service }
     }
 }
 
-/// The caller's id for its request, if it gave one.
+/// Returns the request id that the caller sent, if any.
 pub(crate) fn request_id(metadata: &MetadataMap) -> Result<Option<RequestId>, OperationError> {
     let value = metadata.get(REQUEST_ID_HEADER);
     Ok(RequestId::from_header(
@@ -36,7 +36,7 @@ pub(crate) fn request_id(metadata: &MetadataMap) -> Result<Option<RequestId>, Op
     )?)
 }
 
-/// Who is at the other end.
+/// Returns the caller's address and the principal in its client certificate.
 pub(super) fn peer_of<T>(request: &Request<T>) -> Result<&Peer<Principal>, OperationError> {
     request.extensions().get::<Peer<Principal>>().ok_or_else(|| {
         OperationError::from(KmsError::AccessDenied(
@@ -45,12 +45,11 @@ pub(super) fn peer_of<T>(request: &Request<T>) -> Result<&Peer<Principal>, Opera
     })
 }
 
-/// What the caller says it uses.
 pub(super) fn user_agent(metadata: &MetadataMap) -> Option<&str> {
     metadata.get("user-agent").and_then(|agent| agent.to_str().ok())
 }
 
-/// How long the caller waits, if it says so.
+/// Returns the caller's `grpc-timeout`, if it sent a valid one.
 pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
     metadata
         .get("grpc-timeout")
@@ -58,7 +57,7 @@ pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
         .and_then(timeout)
 }
 
-/// Who calls, from where, under which id, until when.
+/// Builds a call from the request's caller, address, request id and timeout.
 fn call<T>(service: &Service, operation: Operation, request: &Request<T>) -> Result<Call, OperationError> {
     let peer = peer_of(request)?;
     let caller = Caller::Administrator(peer.identity.clone());
@@ -68,10 +67,10 @@ fn call<T>(service: &Service, operation: Operation, request: &Request<T>) -> Res
     Ok(Call::new(operation, context, request_id, deadline(allowed)))
 }
 
-/// The gRPC over HTTP/2 TimeoutValue: at most 8 digits and a unit.
+/// Parses a `TimeoutValue` of gRPC over HTTP/2: at most 8 digits and a unit.
 pub fn timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    // A number with a sign in front would parse, too.
+    // `parse` alone would accept a leading sign.
     let well_formed = digits.len() <= 8 && digits.bytes().all(|digit| digit.is_ascii_digit());
     let number: u64 = digits.parse().ok().filter(|_| well_formed)?;
     match unit {

@@ -1,4 +1,5 @@
-//! One request to its answer: which protocol, who calls, what is asked, and how it is told.
+//! Handles one HTTP request: selects the protocol, authenticates the caller, runs the operation and encodes
+//! the response.
 
 mod deactivated_keys;
 mod unsigned;
@@ -36,15 +37,15 @@ use tokio::time::Instant;
 use tracing::Instrument;
 use zeroize::Zeroizing;
 
-/// On every answer, and what a caller's question about it can name.
+/// The response header with the request id, which callers can quote when they report a problem.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 const JSON: HeaderValue = HeaderValue::from_static("application/x-amz-json-1.1");
 const XML: HeaderValue = HeaderValue::from_static("text/xml");
 
-/// Where clients sign for whose requests are for no region.
+/// The region that AWS clients sign for when they call a global service such as IAM.
 const GLOBAL_REGION: &str = "us-east-1";
 
-/// The AWS protocols over the operations of one node.
+/// Serves the AWS protocols for one node.
 pub(crate) struct AwsApi {
     pub(super) service: Arc<Service>,
     authenticator: Authenticator,
@@ -56,20 +57,21 @@ pub(crate) struct AwsApi {
     is_secure: bool,
 }
 
-/// An answer of this region's, or another's as it came.
+/// The result of a request: a body produced by this region, or a peer region's complete response.
 enum Outcome {
     Local(Bytes),
     Forwarded(Response<Full<Bytes>>),
 }
 
-/// How a request has come to the region that has handed it on.
+/// How a forwarded request reached the region that forwarded it.
 #[derive(Clone, Copy)]
 pub(super) struct ForwardedOrigin {
     pub(super) is_secure: Option<bool>,
 }
 
 impl AwsApi {
-    /// `is_secure` says whether callers come over TLS. Without `forwarder`, what is signed for another region is refused.
+    /// Creates the API. `is_secure` is whether clients connect over TLS. Without a `forwarder`, requests
+    /// signed for another region are rejected.
     pub(crate) fn new(
         service: Arc<Service>,
         authenticator: Authenticator,
@@ -89,7 +91,8 @@ impl AwsApi {
         }
     }
 
-    /// Answers a request; one that was `forwarded` by another region goes no further.
+    /// Returns the response to a request. `forwarded` is set if a peer region forwarded the request, which is
+    /// then never forwarded again.
     pub(super) async fn respond<B>(
         &self,
         request: Request<B>,
@@ -146,7 +149,8 @@ impl AwsApi {
         }
     }
 
-    /// Says in `is_authenticated` whether the request's signature holds, whatever comes of it.
+    /// Authenticates a request and runs or forwards it. Sets `is_authenticated` once the signature is
+    /// verified, even if the operation then fails.
     async fn execute<B>(
         &self,
         (request_id, from, is_secure): (&str, SocketAddr, bool),
@@ -177,7 +181,8 @@ impl AwsApi {
         self.service
             .await_catch_up(Instant::now() + CALL_DURATION_MAX)
             .await?;
-        // Before the body, so that whoever has no access key can make nobody keep one.
+        // Look up the key before reading the body, so that a client without a valid access key id cannot use
+        // the memory for authenticated bodies.
         let mut key = match authenticator
             .find_key(&auth, Instant::now() + CALL_DURATION_MAX)
             .await
@@ -255,8 +260,10 @@ impl AwsApi {
         }
     }
 
-    /// IAM has one endpoint for all regions, whose requests clients sign for `us-east-1` or for their own region: what is signed for one
-    /// of the cluster's is good in each.
+    /// Returns an authenticator for an IAM request that is signed for `us-east-1` or for a paired region.
+    ///
+    /// In AWS, IAM has one global endpoint, and clients sign either for `us-east-1` or for their own region.
+    /// Every region therefore accepts all of these scopes.
     fn global_iam_authenticator(&self, headers: &HeaderMap, protocol: AwsService) -> Option<Authenticator> {
         let region = sigv4::scope_region(headers).filter(|_| protocol == AwsService::Iam)?;
         let region: RegionName = region.parse().ok()?;
@@ -265,8 +272,8 @@ impl AwsApi {
         (is_known && is_other).then(|| self.authenticator.for_region(region))
     }
 
-    /// Reads the body. If it is not there yet the view of its `key` is given up: whoever sends slowly keeps no old state in
-    /// memory.
+    /// Reads the body. If it has not fully arrived, first releases the state view held by `key`, so that a
+    /// slow client cannot keep an old state in memory.
     async fn read_body<B>(
         &self,
         headers: &HeaderMap,
@@ -284,7 +291,7 @@ impl AwsApi {
         reading.await
     }
 
-    /// An operation of IAM.
+    /// Runs an IAM operation and returns its XML response.
     async fn call_iam(
         &self,
         auth: &AuthHeaders,
@@ -315,7 +322,7 @@ impl AwsApi {
         )
         .await?;
         let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
-        // It may hold the secret of a new access key.
+        // Zeroize the response after sending, because it may contain the secret of a new access key.
         Ok(Bytes::from_owner(Zeroizing::new(xml.into_bytes())))
     }
 
@@ -330,7 +337,8 @@ impl AwsApi {
         let is_change = kms::is_change(operation);
         let account = incoming.context.caller.principal().account();
         if is_change {
-            // It is as new as this request. What a change decides on is to be as new as can be.
+            // The view used for authentication dates from the request's arrival. A change must be decided on
+            // the newest state.
             incoming.seen = None;
         }
         let call = RequestId::from_header(invocation.map(HeaderValue::as_bytes))
@@ -343,15 +351,15 @@ impl AwsApi {
                 .admit(auth, account, request_id.map(RequestId::as_str), now)?;
         }
         let answer = kms::execute(&self.service, operation, call, &signed.body).await?;
-        // Zeroized when the connection has sent it.
+        // The response may contain plaintext. It is zeroized after the connection has sent it.
         Ok(Bytes::from_owner(answer))
     }
 }
 
-/// An authenticated request, before it is known what it asks for.
+/// An authenticated request whose operation is not yet known.
 pub(super) struct AuthenticatedRequest<'a> {
     context: Context,
-    /// What the answer is called.
+    /// The id that the response will carry.
     request_id: &'a str,
     deadline: Instant,
     seen: Option<Seen>,
@@ -366,23 +374,24 @@ impl AuthenticatedRequest<'_> {
     }
 }
 
-/// What the caller says it uses.
 fn user_agent(headers: &HeaderMap) -> Option<&str> {
     headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok())
 }
 
-/// The id that answer, log and last usage have in common: the one that AWS SDKs give a request, and its repetitions. Clients
-/// rely on a UUID.
+/// Returns the request id shared by the response, the log and the key's last-usage record.
+///
+/// This is the invocation id that AWS SDKs send with a request and its retries. Clients rely on it being a
+/// UUID, so a new one is generated if the header is missing or has another format.
 fn request_id_of(headers: &HeaderMap) -> String {
     let given = headers.get(REQUEST_ID_HEADER).and_then(|id| id.to_str().ok());
     let given = given.filter(|id| uuid::Uuid::parse_str(id).is_ok());
     given.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
 }
 
-/// What a request claims by its first line and headers alone, before its body is read or anything is looked up.
+/// Validates the request line and parses the authentication headers, without reading the body or the state.
 ///
 /// # Errors
-/// When it is no request for this place, or claims nothing that can hold.
+/// If the method or URI is wrong, or the headers cannot belong to a valid signature.
 pub(super) fn parse_request_head(
     parts: &mut Parts,
     protocol: AwsService,
@@ -414,7 +423,7 @@ fn response(
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, if protocol.is_json() { JSON } else { XML });
-    // A UUID is always a header's value.
+    // A UUID is always a valid header value.
     if let Ok(id) = HeaderValue::from_str(request_id) {
         headers.insert(REQUEST_ID, id);
     }
@@ -422,7 +431,7 @@ fn response(
 }
 
 fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> Response<Full<Bytes>> {
-    // What an operation refuses is counted with it.
+    // Errors from operations are counted in the operations' own metrics.
     if !matches!(refusal, Refusal::Operation(_)) {
         metrics::counter!("kms_http_refused_total", "reason" => refusal.reason()).increment(1);
     }

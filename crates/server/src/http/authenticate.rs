@@ -1,5 +1,7 @@
-//! From a request's signature to its caller: the access key is looked up in a view of the state that is at least as new
-//! as the request, so that a key that was deleted in time proves nothing on any node.
+//! Identifies the caller from a request's signature.
+//!
+//! The access key is looked up in a view of the state that is at least as new as the request. A key that was
+//! deleted before the request arrived is therefore rejected on every node.
 
 use super::refusal::Refusal;
 use super::sigv4::{self, AuthHeaders, KeyScope, MalformedSecret, Signed, SigningKeys};
@@ -19,7 +21,7 @@ use scratchstack_aws_signature::KSigningKey;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Knows callers by their access keys.
+/// Authenticates callers by their access keys, for signatures scoped to one region.
 pub(crate) struct Authenticator {
     node: Node,
     keyring: Arc<Keyring>,
@@ -28,7 +30,7 @@ pub(crate) struct Authenticator {
     signing_keys: SigningKeys,
 }
 
-/// The key that a claim names. Whether its holder made the claim is not known yet.
+/// The access key that a request names, before the signature has been verified.
 pub(crate) struct UnverifiedKey {
     signing_key: KSigningKey,
     caller: Caller,
@@ -36,13 +38,13 @@ pub(crate) struct UnverifiedKey {
 }
 
 impl UnverifiedKey {
-    /// Gives up the view in which the key was found.
+    /// Drops the state view in which the key was found.
     pub(crate) fn release_view(&mut self) {
         self.seen = None;
     }
 }
 
-/// Who signed a request, and what was seen to find it out, unless that was given up.
+/// A verified request and its caller, with the state view used for authentication unless it was released.
 pub(crate) struct Authenticated {
     pub(crate) caller: Caller,
     pub(crate) signed: Signed,
@@ -60,7 +62,7 @@ impl Authenticator {
         }
     }
 
-    /// The same for signatures that are meant for another region.
+    /// Returns an authenticator for signatures that are scoped to `region`.
     pub(super) fn for_region(&self, region: RegionName) -> Self {
         Self::new(
             self.node.clone(),
@@ -70,7 +72,7 @@ impl Authenticator {
         )
     }
 
-    /// Whether this region knows a region of this name, as far as this node knows.
+    /// Whether `region` is a paired region, according to this node's possibly stale view.
     pub(super) fn is_paired_with(&self, region: &RegionName) -> bool {
         self.node.view().state.peer(region).is_some()
     }
@@ -83,10 +85,10 @@ impl Authenticator {
         &self.clock
     }
 
-    /// The key that a claim names, looked up in a view that is at least as new as the claim.
+    /// Looks up the request's access key or session, in a view that is at least as new as the request.
     ///
     /// # Errors
-    /// When the key is unknown or has ended, or no view can be had in time.
+    /// If the key is unknown or inactive, the session token is invalid, or the read misses the deadline.
     pub(crate) async fn find_key(
         &self,
         auth: &AuthHeaders,
@@ -116,8 +118,8 @@ impl Authenticator {
         })
     }
 
-    /// Returns a key that [`Self::find_key`] has refused, if it still has a secret. It serves only to find out
-    /// whether the refusal belongs in the audit trail.
+    /// Returns a key that [`Self::find_key`] rejected, if it still has a secret. It is used only to decide
+    /// whether the rejection belongs in the audit trail.
     pub(super) fn find_deactivated_key(&self, auth: &AuthHeaders) -> Option<UnverifiedKey> {
         let state = &self.node.view().state;
         let access_key = state.access_key(&auth.access_key)?;
@@ -133,10 +135,10 @@ impl Authenticator {
         })
     }
 
-    /// Who signed this request.
+    /// Verifies the request's signature with `key`, and returns the caller.
     ///
     /// # Errors
-    /// When the signature does not hold.
+    /// If the signature is wrong.
     pub(crate) async fn verify_caller(
         &self,
         parts: Parts,
@@ -176,7 +178,8 @@ impl From<MalformedSecret> for OperationError {
     }
 }
 
-/// The access key that a claim names, if it proves anything: it is active, and so is its account unless that has no row.
+/// Returns the request's access key if both the key and its account are active. An account without a row
+/// counts as active.
 fn active_access_key<'a>(state: &'a State, auth: &AuthHeaders) -> Option<&'a AccessKey> {
     let access_key = state.access_key(&auth.access_key)?;
     let account = state.account(access_key.principal.account());

@@ -1,4 +1,4 @@
-//! Reading a request's body: bounded in bytes, in time, and in what all callers together may keep in memory.
+//! Reads request bodies, with limits on their size, their duration and their total memory.
 
 use super::body_memory::{BodyMemory, Reservation};
 use super::refusal::Refusal;
@@ -13,15 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Bodies in memory at a time, of all callers together.
+/// The memory for the bodies of all signed requests together.
 const ALL_BODIES_BYTES_MAX: usize = 64 << 20;
-/// A body whose sender has signed nothing, and all such bodies at a time: a web identity token has up to 20,000 characters.
+/// The limits for one unauthenticated body and for all of them together. A web identity token has up to
+/// 20,000 characters.
 const UNAUTHENTICATED_BODY_BYTES_MAX: usize = 32 << 10;
 const UNAUTHENTICATED_BODIES_BYTES_MAX: usize = 4 << 20;
-/// What is counted of a body at the least.
+/// The least memory that is reserved for a body.
 const BODY_BYTES_MIN: usize = 1 << 10;
 
-/// Bounds on bodies.
+/// The limits on request bodies, and the memory pool that they share.
 #[derive(Clone)]
 pub(crate) struct BodyLimits {
     bytes_max: usize,
@@ -29,14 +30,15 @@ pub(crate) struct BodyLimits {
     memory: Arc<BodyMemory>,
 }
 
-/// A body, and its place until it is dropped. It may hold plaintext and is zeroized.
+/// A complete body, which holds its memory reservation until it is dropped. It may contain plaintext, so it
+/// is zeroized.
 pub(crate) struct ReadBody {
     pub(crate) bytes: Bytes,
     _reservation: Reservation,
 }
 
 impl BodyLimits {
-    /// Bodies of at most so many bytes, each read within so much time.
+    /// Allows each body `bytes_max` bytes, and `time_max` to arrive.
     pub(crate) fn new(bytes_max: usize, time_max: Duration) -> Self {
         Self {
             bytes_max,
@@ -45,8 +47,8 @@ impl BodyLimits {
         }
     }
 
-    /// The same for callers who prove themselves by what is in the body: their bodies are short, and have memory of their own, so that they take
-    /// none from those who have signed.
+    /// Returns the limits for callers whose credentials are in the body. Their bodies are smaller and use a
+    /// separate memory pool, so they cannot take memory from signed requests.
     pub(crate) fn for_unauthenticated(&self) -> Self {
         Self {
             bytes_max: UNAUTHENTICATED_BODY_BYTES_MAX.min(self.bytes_max),
@@ -55,15 +57,16 @@ impl BodyLimits {
         }
     }
 
-    /// Reads a body whole.
+    /// Reads a complete body.
     ///
     /// # Errors
-    /// When it is too large, too slow, broken off, finds no room or has to make room for another.
+    /// If the body is too large, too slow or incomplete, if no memory is free, or if it is evicted for a
+    /// newer one.
     pub(crate) async fn read<B>(&self, headers: &HeaderMap, body: B) -> Result<ReadBody, Refusal>
     where
         B: Body<Data = Bytes>,
     {
-        // Without a length it may become as large as any.
+        // Without a Content-Length, reserve memory for the largest allowed body.
         let announced = announced_bytes(headers).unwrap_or(self.bytes_max);
         if announced > self.bytes_max {
             return Err(Refusal::TooLarge);
@@ -76,7 +79,7 @@ impl BodyLimits {
                 OperationError::Throttled(text.to_owned())
             })?;
         tokio::select! {
-            // First what has arrived: most bodies come with their headers, and need no timer.
+            // Poll the body first. Most bodies arrive with their headers, and then no timer is needed.
             biased;
             read = read_within(announced, body) => complete(read?, reservation),
             () = tokio::time::sleep(self.time_max) => Err(Refusal::TooSlow),
@@ -85,7 +88,7 @@ impl BodyLimits {
     }
 }
 
-/// Reads a body of at most as many bytes as it announced.
+/// Reads a body of at most `announced` bytes.
 async fn read_within<B>(announced: usize, body: B) -> Result<Zeroizing<Vec<u8>>, Refusal>
 where
     B: Body<Data = Bytes>,
@@ -94,7 +97,7 @@ where
     let mut body = pin!(body);
     while let Some(frame) = body.frame().await {
         let broken = |_| Refusal::Serialization("The request body is incomplete.".to_owned());
-        // What is no data is a trailer, which nothing here reads.
+        // Frames without data are trailers, which are ignored.
         let Ok(data) = frame.map_err(broken)?.into_data() else {
             continue;
         };
@@ -106,7 +109,7 @@ where
     Ok(bytes)
 }
 
-/// A body that has arrived, unless it had to make room for another in its last moment.
+/// Marks a body as complete, unless it was evicted just as it finished arriving.
 fn complete(bytes: Zeroizing<Vec<u8>>, mut reservation: Reservation) -> Result<ReadBody, Refusal> {
     if !reservation.complete() {
         return Err(Refusal::TooSlow);
@@ -117,7 +120,7 @@ fn complete(bytes: Zeroizing<Vec<u8>>, mut reservation: Reservation) -> Result<R
     })
 }
 
-/// The announced length; a server of HTTP has checked that there are not two that differ.
+/// Returns the Content-Length. The HTTP server has already rejected conflicting values.
 fn announced_bytes(headers: &HeaderMap) -> Option<usize> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
@@ -163,7 +166,7 @@ mod tests {
         assert!(limits.read(&announced(1), one()).await.is_ok());
     }
 
-    /// A body that is written by hand, and may never end.
+    /// Returns a body whose frames the test sends one by one. It ends only when the sender is dropped.
     fn streamed_body() -> (
         mpsc::Sender<Result<Frame<Bytes>, Infallible>>,
         impl Body<Data = Bytes, Error = Infallible>,
@@ -225,7 +228,7 @@ mod tests {
             let limits = limits.clone();
             tokio::spawn(async move { limits.read(&HeaderMap::new(), slow).await.err() })
         };
-        // Until the slow one has its place.
+        // Let the slow body reserve its memory.
         tokio::task::yield_now().await;
         let quick = Full::new(Bytes::from_static(b"x"));
         let read = limits.read(&HeaderMap::new(), quick).await.ok().unwrap();

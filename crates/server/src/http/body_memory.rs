@@ -1,11 +1,13 @@
-//! The memory that bodies of all callers may take together. Until a body is whole, nothing proves who sends it; so one that
-//! is still arriving never keeps another out: where there is no room, the one that began first has to go.
+//! Limits the total memory of request bodies.
+//!
+//! A sender is not authenticated until its body is complete, so an incomplete body must never block another
+//! request. When memory is full, the oldest incomplete body is evicted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 
-/// Memory for so many bytes.
+/// A memory pool of `bytes_max` bytes for request bodies.
 pub(super) struct BodyMemory {
     bytes_max: usize,
     usage: Mutex<Usage>,
@@ -23,7 +25,7 @@ struct Arriving {
     evicted: CancellationToken,
 }
 
-/// The place of one body, until it is dropped.
+/// The memory reserved for one body. Dropping it frees the memory.
 pub(super) struct Reservation {
     number: u64,
     bytes: usize,
@@ -40,7 +42,8 @@ impl BodyMemory {
         })
     }
 
-    /// A place for a body of so many bytes that begins to arrive. `None` when whole bodies have taken all the room.
+    /// Reserves `bytes` for a new body, evicting incomplete bodies if needed. Returns `None` if complete
+    /// bodies leave too little memory.
     pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let mut usage = self.usage();
         while usage.bytes.saturating_add(bytes) > self.bytes_max {
@@ -72,12 +75,12 @@ impl BodyMemory {
 }
 
 impl Reservation {
-    /// Returns when this body has to make room for another.
+    /// Resolves when this body is evicted.
     pub(super) async fn evicted(&self) {
         self.evicted.cancelled().await;
     }
 
-    /// The body has arrived: it stays, unless it had to go already. Whether it stays.
+    /// Marks the body as complete, which protects it from eviction. Returns false if it was already evicted.
     pub(super) fn complete(&mut self) -> bool {
         if self.memory.usage().arriving.remove(&self.number).is_some() {
             self.is_complete = true;
@@ -89,7 +92,7 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         let mut usage = self.memory.usage();
-        // What had to go has given its room back.
+        // The memory of an evicted body was freed at eviction.
         if usage.arriving.remove(&self.number).is_some() || self.is_complete {
             usage.bytes -= self.bytes;
         }
@@ -110,7 +113,7 @@ mod tests {
         assert!(!first.complete() && second.complete());
         drop(first);
         assert_eq!(memory.usage().bytes, 8);
-        // A whole body stays, although it began before the third.
+        // The second body is older than the third, but it is complete and cannot be evicted.
         let fourth = memory.reserve(4).unwrap();
         assert!(third.evicted.is_cancelled() && !second.evicted.is_cancelled());
         drop((second, third, fourth));

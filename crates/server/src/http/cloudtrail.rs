@@ -1,4 +1,5 @@
-//! LookupEvents of AWS CloudTrail: an account sees what became of its own calls, and of others' calls on what it owns.
+//! CloudTrail's LookupEvents. An account sees the records of its own calls, and of other accounts' calls on
+//! its resources.
 
 use super::api::{AuthenticatedRequest, AwsApi};
 use super::refusal::Refusal;
@@ -19,13 +20,13 @@ use prost_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Events in an answer.
+/// The most events in one response.
 const EVENTS_MAX: u32 = 50;
 
-/// What markers of this listing are bound to.
+/// The operation's name, to which its pagination tokens are bound.
 const LISTING: &str = "LookupEvents";
 
-/// The one operation that there is.
+/// The only CloudTrail operation that is supported.
 #[derive(Debug, Clone, Copy)]
 struct LookupEvents;
 
@@ -85,7 +86,7 @@ struct EventResource {
 }
 
 impl AwsApi {
-    /// An operation of CloudTrail.
+    /// Runs a CloudTrail request and returns its JSON response.
     pub(super) async fn look_up_events(
         &self,
         incoming: AuthenticatedRequest<'_>,
@@ -124,7 +125,8 @@ impl AwsApi {
         service
             .look(call, |authorizer| authorizer.account().map(drop))
             .await?;
-        // What decided and what is on the other nodes' disks are no state: nothing of it is asked twice.
+        // Search after the authorization and outside its closure. The records are on the nodes' disks, not in
+        // the state, so the search need not be repeated if the authorization is.
         let limit = lookup.max_results.unwrap_or(EVENTS_MAX);
         let page = service.audit.look_up(&filter, &position, limit).await;
         let silent = page
@@ -174,7 +176,7 @@ fn filter_of(lookup: &LookupRequest, account: AccountId) -> Result<AuditFilter, 
     let mut filter = AuditFilter {
         account_id: Some(account.to_string()),
         from: lookup.start_time.map(|start| time_of(start, 0)),
-        // Times are shown in whole seconds: the last one counts as a whole.
+        // Event times are shown in whole seconds, so include all of the last second.
         to: lookup.end_time.map(|end| time_of(end, 999_000_000)),
         ..AuditFilter::default()
     };
@@ -218,7 +220,8 @@ fn time_of(seconds: f64, nanos: i32) -> Timestamp {
     }
 }
 
-/// An event as the account sees it. Of strangers who use what it owns it learns their account and id, as they learn nothing of it.
+/// Converts a record to the event that `account` may see. For a caller from another account, it shows only
+/// the account and the principal id, and omits the authorization details.
 fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
     let mut event: Event<'_> = serde_json::from_str(&line.text).unwrap_or_default();
     let is_own = event.recipient_account_id == account.to_string();
@@ -263,7 +266,7 @@ fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
     }
 }
 
-/// What stands for the events of a node that does not answer.
+/// Returns a placeholder event for a node that could not be searched.
 fn unsearched_node_event(node: u64, problem: &str, call: &Call<LookupEvents>) -> LookupEvent {
     let text = format!(
         "node {node} of {} was not searched: {problem}",

@@ -1,9 +1,9 @@
-//! One connection: HTTP/1.1 or HTTP/2, as its first bytes say, ended when it is idle for too long.
+//! Serves one connection, as HTTP/1.1 or HTTP/2 depending on its first bytes.
 //!
-//! A connection that has not sent one request's headers in time, or that has been silent since its last answer for too
-//! long, is asked to end and then dropped; so slow headers, half-open connections and clients that do not read their
-//! answers cost a place for a bounded time only. One whose client has signed nothing valid yet may have to make place for
-//! another at any time.
+//! A connection is shut down gracefully and then dropped if its first headers do not arrive in time, or if it
+//! stays idle for too long after a response. Slow headers, half-open connections and clients that never read
+//! therefore hold a slot for a limited time. A connection without an authenticated request can be evicted at
+//! any time.
 
 use super::open_connections::OpenConnection;
 use crate::config::Limits;
@@ -26,34 +26,34 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How long a connection that is asked to end may take for it, once nothing is under way on it.
+/// How long a graceful shutdown may take after the last request has finished.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
-/// How long connections go on as before when the listener ends. To a client of HTTP/1.1 only an answer can announce the end, and
-/// a request that is on its way when a silent connection closes is lost.
+/// How long connections keep serving after the listener stops. An HTTP/1.1 client can learn of the shutdown
+/// only from a response, and a request in transit is lost if its idle connection closes.
 const DRAIN_DELAY: Duration = Duration::from_secs(1);
-/// hyper's least.
+/// The smallest buffer that hyper accepts.
 const BUFFER_BYTES_MIN: usize = 8_192;
-/// What an HTTP/2 client may send of a body before any of it is read, and of all bodies of a connection: this is memory that
-/// no other limit counts.
+/// The HTTP/2 flow-control windows of a stream and of a connection. They bound the unread body data, which no
+/// other limit counts.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
-/// Streams of HTTP/2 that a client may reset before they were looked at (rapid reset).
+/// The most HTTP/2 streams that a client may reset before they are accepted (the rapid reset attack).
 const PENDING_RESETS_MAX: usize = 20;
-/// Streams that this side resets because of what a client sends.
+/// The most HTTP/2 streams that the server resets because of a client's protocol errors.
 const LOCAL_RESETS_MAX: usize = 256;
-/// A silent HTTP/2 connection is asked for a sign of life this often, and may take as long for it.
+/// The interval between pings on an idle HTTP/2 connection, and the timeout for the reply.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// What is answered to a request.
+/// The result of handling a request.
 pub(crate) struct HandledRequest {
     pub(crate) response: Response<Full<Bytes>>,
-    /// Whether the request's signature held.
+    /// Whether the request's caller was authenticated.
     pub(crate) is_authenticated: bool,
 }
 
-/// Who answers the requests. A door, so that connections can be tested without a node.
+/// Handles the requests of a connection. This is a trait so that connections can be tested without a node.
 pub(crate) trait RequestHandler: Send + Sync + 'static {
-    /// Answers any request of the client at this address.
+    /// Handles a request from the client at `from`.
     fn handle(
         &self,
         request: Request<Incoming>,
@@ -61,7 +61,7 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
     ) -> impl Future<Output = HandledRequest> + Send;
 }
 
-/// How connections are served.
+/// The HTTP settings and timeouts for connections.
 pub(super) struct Protocols {
     builder: auto::Builder<TokioExecutor>,
     header_time: Duration,
@@ -95,8 +95,8 @@ impl Protocols {
         }
     }
 
-    /// Serves a connection until it ends, is idle for too long, has to go, or `stop` is cancelled, its client was told, and what
-    /// is under way has ended.
+    /// Serves a connection until the client closes it, it is idle for too long, or it is evicted. After
+    /// `stop` is cancelled, notifies the client and lets requests in flight finish.
     pub(super) async fn serve<S, A>(
         &self,
         (stream, from): (S, SocketAddr),
@@ -130,7 +130,7 @@ impl Protocols {
             })
         };
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(stream), service));
-        // As a set, of this one alone, because a set polls what has been woken, and not for every packet.
+        // `FuturesUnordered` polls this future only when it has been woken, instead of once for every packet.
         let mut interruption = FuturesUnordered::from_iter([async {
             tokio::select! {
                 () = open.evicted() => Interruption::Immediate,
@@ -139,7 +139,7 @@ impl Protocols {
             }
         }]);
         tokio::select! {
-            // How a connection ends is its client's affair.
+            // Errors that end a connection are the client's concern.
             _ = connection.as_mut() => return,
             Some(how) = interruption.next() => match how {
                 Interruption::Immediate => return,
@@ -154,14 +154,14 @@ impl Protocols {
     }
 }
 
-/// How a connection is ended from this side.
+/// How the server closes a connection.
 enum Interruption {
     Immediate,
-    /// Asked to end.
+    /// Notify the client and let requests in flight finish.
     Graceful,
 }
 
-/// What a connection has been doing.
+/// Tracks whether a connection is idle, and since when.
 struct Activity {
     now: Mutex<ActivityState>,
     header_time: Duration,
@@ -194,13 +194,14 @@ impl Activity {
         state.since = Instant::now();
     }
 
-    /// When patience ends; `None` while requests are under way.
+    /// Returns when the idle timeout `after` expires, or `None` while requests are in flight.
     fn idle_deadline(&self, after: impl Fn(&ActivityState) -> Duration) -> Option<Instant> {
         let state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         (state.requests == 0).then(|| state.since + after(&state))
     }
 
-    /// Returns when no request has been under way for as long as this connection may be idle.
+    /// Resolves when the connection has exceeded its idle timeout, or the header timeout before its first
+    /// request.
     async fn idle_timeout(&self) {
         let timeout = |state: &ActivityState| {
             if state.served_any {
@@ -212,9 +213,9 @@ impl Activity {
         self.idle_beyond(timeout).await;
     }
 
-    /// Returns when no request has been under way for so long.
+    /// Resolves when no request has been in flight for `time`.
     async fn quiet_for(&self, time: Duration) {
-        // Counted from here: what was idle before has not had its time for a farewell.
+        // Restart the timer, so that an already idle connection gets the full grace period.
         self.update(|_| {});
         self.idle_beyond(|_| time).await;
     }
@@ -225,14 +226,14 @@ impl Activity {
             match self.idle_deadline(&timeout) {
                 Some(end) if end <= now => return,
                 Some(end) => tokio::time::sleep_until(end).await,
-                // A request under way has limits of its own; it is looked at again when it can have ended.
+                // A request in flight has its own time limits. Check again later.
                 None => tokio::time::sleep(self.header_time.min(SHUTDOWN_GRACE)).await,
             }
         }
     }
 }
 
-/// A request under way, for as long as this lives.
+/// Counts a request as in flight until this guard is dropped.
 struct InFlight(Arc<Activity>);
 
 impl InFlight {

@@ -1,7 +1,7 @@
 //! Slows down an address whose web identity tokens keep being rejected.
 //!
 //! Anyone can send a token, and each one costs a read of the state and a signature check. Many callers can
-//! share one address behind NAT or a load balancer, so no request is turned away unchecked. Instead, rejections
+//! share one address behind NAT or a load balancer, so no request is rejected unchecked. Instead, rejections
 //! beyond the address's allowance are delayed, which limits what each connection can cost.
 
 use crate::bucket::{Bucket, Rate};
@@ -19,12 +19,12 @@ const FAILURES: Rate = Rate {
     burst: 100.0,
     per_second: 10.0,
 };
-/// Addresses that are remembered; those that fail no more go first.
+/// The most addresses that are tracked. Those without recent failures are evicted first.
 const ADDRESSES_MAX: u64 = 10_000;
-/// After this long an address has all its failures back.
+/// After this long without a failure, an address has its full allowance again.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 
-/// What is left to each address.
+/// The remaining allowance of rejections for each address.
 pub(super) struct FailedTokens {
     allowance: Cache<IpAddr, Arc<Mutex<Bucket>>>,
 }
@@ -47,7 +47,7 @@ impl FailedTokens {
     }
 }
 
-/// Whoever has one IPv6 address has 2^64 of them.
+/// Groups IPv6 addresses by their /64 prefix, because one client usually controls a whole prefix.
 fn rate_limit_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(ip) => IpAddr::V6(Ipv6Net::new_assert(ip, 64).network()),

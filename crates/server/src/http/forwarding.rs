@@ -1,6 +1,8 @@
-//! Requests that are signed for another region. Tools with one endpoint for all regions send them, and so does whoever makes a
-//! replica key at the replica's endpoint. What shows no plaintext is handed on, once and never further; the region that it is
-//! signed for verifies it again and answers.
+//! Forwards KMS requests that are signed for a paired region.
+//!
+//! Tools with one endpoint for all regions send such requests, as do clients that manage a replica key
+//! through the primary's endpoint. Only operations without plaintext are forwarded, and only for one hop. The
+//! target region verifies the signature again and runs the operation.
 
 use super::api::{AwsApi, ForwardedOrigin};
 use super::authenticate::Authenticator;
@@ -22,22 +24,22 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Requests that wait for one other region at a time.
+/// The most requests that may wait for one peer region at a time.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// What a client hears of another region's headers.
+/// The headers of a peer region's response that are passed on to the client.
 const HEADERS_PASSED: [&str; 2] = ["content-type", "x-amzn-requestid"];
 
-/// The way to other regions.
+/// Forwards requests to paired regions.
 pub(crate) struct OtherRegions {
     replication: kms_replication::Handle,
-    /// At most as many as are paired.
+    /// Holds at most one entry for each paired region.
     regions: Mutex<BTreeMap<RegionName, Arc<PeerRegion>>>,
 }
 
-/// A paired region.
+/// A paired region to which requests can be forwarded.
 pub(super) struct PeerRegion {
-    /// Verifies signatures that are meant for it.
+    /// Verifies signatures that are scoped to this peer.
     pub(super) authenticator: Authenticator,
     permits: Semaphore,
 }
@@ -50,14 +52,14 @@ impl OtherRegions {
         }
     }
 
-    /// The paired region other than this one that a request's signature names.
+    /// Returns the paired region that a KMS request is signed for, or `None` if it must be handled locally.
     pub(super) fn peer_in_scope(
         &self,
         own: &Authenticator,
         headers: &HeaderMap,
         protocol: AwsService,
     ) -> Option<Arc<PeerRegion>> {
-        // Most requests are for this region: they cost no more than a comparison.
+        // Most requests are for this region, and cost only this comparison.
         let region = scope_region(headers).filter(|region| *region != own.region().as_str())?;
         let region: RegionName = region.parse().ok().filter(|_| protocol == AwsService::Kms)?;
         if !own.is_paired_with(&region) {
@@ -74,7 +76,7 @@ impl OtherRegions {
         Some(Arc::clone(peer))
     }
 
-    /// The other region's answer to a request whose signature holds.
+    /// Sends a verified request to a peer region and returns that region's response.
     pub(super) async fn forward(
         &self,
         to: &PeerRegion,
@@ -103,7 +105,7 @@ impl OtherRegions {
             secure: Some(is_secure),
             ..Default::default()
         };
-        // With its request id a change happens once, however often it is sent.
+        // A change with a request id is applied once, however often it is sent.
         let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !kms::is_change(operation);
         let reply = self.replication.hand_on(region, request, repeatable).await;
         let reply = reply.map_err(|error| {
@@ -122,7 +124,8 @@ impl OtherRegions {
     }
 }
 
-/// No region sees what another encrypts, decrypts, signs or makes at random.
+/// Whether an operation must not be forwarded. No region may see the data that another one encrypts,
+/// decrypts, signs or generates.
 fn stays_in_its_region(operation: Operation) -> bool {
     operation.uses_keys() || operation == Operation::GenerateRandom
 }
@@ -143,7 +146,7 @@ impl AnswerHandedOn for AwsApi {
     fn answer(&self, forwarded: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>> {
         Box::pin(async move {
             let headers = header_map(forwarded.headers);
-            // The region that hands it on has refused this before; this one does not rely on it.
+            // The forwarding region should have rejected such an operation, but it is not trusted to.
             if request::operation(&headers).is_ok_and(stays_in_its_region) {
                 return HandOnResponse {
                     status: u32::from(StatusCode::FORBIDDEN.as_u16()),

@@ -1,4 +1,4 @@
-//! The messages of kms.proto as AWS JSON 1.1 has them.
+//! Encodes and decodes the messages of kms.proto as AWS JSON 1.1.
 
 mod codec;
 mod shapes;
@@ -12,16 +12,16 @@ use codec::{Reader, Value};
 use prost::Message;
 use zeroize::Zeroizing;
 
-/// Why a body is not the request that it should be.
+/// The reason why a body is not a valid request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ReadError {
-    /// No JSON, or a member of another type: SerializationException.
+    /// The body is not JSON, or a member has the wrong type (SerializationException).
     Serialization(String),
-    /// A required member is absent: ValidationException.
+    /// A required member is missing (ValidationException).
     Validation(String),
 }
 
-/// Reads a request.
+/// Decodes a request body.
 pub(crate) fn read<S: Shape>(body: &[u8]) -> Result<S, ReadError> {
     let members = value::parse(body).map_err(|malformed| ReadError::Serialization(malformed.0.to_owned()))?;
     let mut reader = Reader::default();
@@ -32,7 +32,7 @@ pub(crate) fn read<S: Shape>(body: &[u8]) -> Result<S, ReadError> {
     }
 }
 
-/// Writes an answer; nothing at all for a shape without members, as AWS does. It may hold plaintext.
+/// Encodes a response, which may contain plaintext. As in AWS, a shape without members has an empty body.
 pub(crate) fn write<S: Shape>(answer: &S) -> Zeroizing<Vec<u8>> {
     let mut out = Zeroizing::new(Vec::new());
     if !S::MEMBERS.is_empty() {
@@ -42,14 +42,14 @@ pub(crate) fn write<S: Shape>(answer: &S) -> Zeroizing<Vec<u8>> {
     out
 }
 
-/// Room for an answer that holds a plaintext, so that it does not grow and leave copies of it behind. A blob becomes larger
-/// by a third, rounded up, and two quotes; the rest is for the names.
+/// Returns enough capacity for a response with plaintext, because a buffer that grows leaves copies behind.
+/// Base64 and quotes less than double a blob, and the constant covers the member names.
 fn capacity_for(answer: &impl Message) -> usize {
     const NAMES_BYTES: usize = 512;
     NAMES_BYTES + 2 * answer.encoded_len()
 }
 
-/// The body of an error.
+/// Encodes the body of an error response.
 pub(crate) fn error(exception: &str, message: Option<&str>) -> Vec<u8> {
     let mut out = b"{\"__type\":".to_vec();
     codec::write_text(exception, &mut out);

@@ -1,4 +1,4 @@
-//! Hands each AWS JSON request to the operation that its target names.
+//! Dispatches AWS JSON requests to the KMS operation that their target names.
 
 use super::json::{self, ReadError, Shape};
 use super::refusal::Refusal;
@@ -13,7 +13,7 @@ use std::future::Future;
 use std::sync::{Arc, LazyLock};
 use zeroize::Zeroizing;
 
-/// Reads a request, carries it out, and writes its answer. The answer may hold plaintext.
+/// Decodes a request, runs `operation` and encodes its response, which may contain plaintext.
 async fn execute_typed<Q, R, F>(
     (measures, audit): (&Measures, &Audit),
     call: Result<Call, OperationError>,
@@ -45,10 +45,10 @@ fn unsupported(operation: Operation) -> Refusal {
 
 macro_rules! operations {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        /// Carries out an authenticated request.
+        /// Runs an authenticated KMS request.
         ///
         /// # Errors
-        /// When the body is not the operation's request, or the operation refuses it or is not built.
+        /// If the body is not a valid request, or the operation fails or is not supported.
         pub(crate) async fn execute(
             service: &Service,
             operation: Operation,
@@ -59,7 +59,7 @@ macro_rules! operations {
                 $(Operation::$name => {
                     static MEASURES: LazyLock<Measures> = LazyLock::new(|| Measures::of(Operation::$name.as_str()));
                     let handler = async |call: Arc<Call>, request: v1::$request| service.$method(&call, request).await;
-                    // On the heap: the largest operation would be the size of all.
+                    // Boxed, or every call's future would be as large as that of the largest operation.
                     Box::pin(execute_typed((&MEASURES, &service.audit), call, body, handler)).await
                 })+
                 _ => Err(unsupported(operation)),
@@ -74,7 +74,7 @@ macro_rules! operations {
             }
         }
 
-        /// The operations that are built.
+        /// The operations that are implemented.
         #[cfg(test)]
         const IMPLEMENTED: &[Operation] = &[$(Operation::$name),+];
     };

@@ -1,4 +1,4 @@
-//! Accepting connections of AWS clients: bounded in number and in time, over TLS or, where the configuration says so, plain.
+//! Accepts the connections of AWS clients, over TLS or plain TCP, with limits on their number and duration.
 
 use super::connection::{Protocols, RequestHandler};
 use super::open_connections::OpenConnections;
@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 
 const NAME: &str = "http";
 
-/// How long accepting rests when the operating system has no socket to give.
+/// How long to wait before accepting again after an error, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The listener, and what it needs for each connection.
+/// The listener for AWS clients, with the settings that its connections share.
 pub(crate) struct Listening<A> {
     api: Arc<A>,
     tls: Option<Arc<ReloadingTls>>,
@@ -28,7 +28,7 @@ pub(crate) struct Listening<A> {
 }
 
 impl<A: RequestHandler> Listening<A> {
-    /// Serves `api`, plain without `tls`.
+    /// Creates a listener for `api`. It serves plain HTTP if `tls` is `None`.
     pub(crate) fn new(api: A, tls: Option<Arc<ReloadingTls>>, limits: &Limits) -> Self {
         Self {
             api: Arc::new(api),
@@ -39,10 +39,10 @@ impl<A: RequestHandler> Listening<A> {
         }
     }
 
-    /// Accepts until `stop` is cancelled, and returns when every connection has ended.
+    /// Accepts connections until `stop` is cancelled, then waits for all of them to close.
     pub(crate) async fn serve(self, listener: TcpListener, stop: CancellationToken) {
         let listening = Arc::new(self);
-        // Dropped with this future, so that whoever ends the listener ends its connections.
+        // Dropping this future drops the set, which aborts the connections.
         let mut connections = JoinSet::new();
         loop {
             let accepted = tokio::select! {
@@ -64,7 +64,7 @@ impl<A: RequestHandler> Listening<A> {
                 }
             }
         }
-        // Whoever the operating system has let in is served: closing the listener would cut them off.
+        // Serve the connections still in the accept queue, because closing the listener would reset them.
         while let Some(Ok((socket, address))) = listener.accept().now_or_never() {
             connections.spawn(Arc::clone(&listening).serve_connection(socket, address, stop.child_token()));
         }
@@ -72,7 +72,7 @@ impl<A: RequestHandler> Listening<A> {
         while connections.join_next().await.is_some() {}
     }
 
-    /// One connection from its handshake on.
+    /// Performs the TLS handshake, if any, and serves the connection.
     async fn serve_connection(
         self: Arc<Self>,
         socket: TcpStream,
@@ -80,7 +80,7 @@ impl<A: RequestHandler> Listening<A> {
         stop: CancellationToken,
     ) {
         let open = self.connections.register();
-        // Only latency is lost if the system refuses this.
+        // A failure here only costs latency.
         let _ = socket.set_nodelay(true);
         let api = Arc::clone(&self.api);
         let Some(tls) = &self.tls else {
@@ -101,7 +101,7 @@ impl<A: RequestHandler> Listening<A> {
     }
 }
 
-/// Counts a connection that did not become one.
+/// Counts a connection that failed its handshake or was evicted.
 pub(super) fn count_rejected_connection(reason: &'static str) {
     metrics::counter!("kms_connections_refused_total", "listener" => NAME, "reason" => reason).increment(1);
 }

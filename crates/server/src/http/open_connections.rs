@@ -1,5 +1,7 @@
-//! Who is connected. Anyone can make connections, so a newcomer, whose client has not signed anything valid yet, never keeps
-//! anyone out: where there are too many, the oldest goes. Those who are known stay.
+//! Limits the number of open connections.
+//!
+//! Anyone can connect, so a connection without an authenticated request must never block another client. When
+//! there are too many such connections, the oldest is evicted. Authenticated connections are not evicted.
 
 use super::listener::count_rejected_connection;
 use std::collections::BTreeMap;
@@ -7,10 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 
-/// Of all places, so many are for newcomers.
+/// One slot in this many is reserved for unauthenticated connections.
 const UNAUTHENTICATED_ONE_IN: usize = 4;
 
-/// All connections of a listener.
+/// The open connections of one listener.
 pub(super) struct OpenConnections {
     unauthenticated_max: usize,
     authenticated_max: usize,
@@ -24,7 +26,7 @@ struct Registry {
     authenticated: usize,
 }
 
-/// A connection, until it is dropped.
+/// One connection's slot. Dropping it frees the slot.
 pub(super) struct OpenConnection {
     number: u64,
     is_protected: AtomicBool,
@@ -33,7 +35,7 @@ pub(super) struct OpenConnection {
 }
 
 impl OpenConnections {
-    /// At most `max` at a time.
+    /// Allows at most `max` connections.
     pub(super) fn new(max: usize) -> Arc<Self> {
         let unauthenticated_max = (max / UNAUTHENTICATED_ONE_IN).max(1);
         Arc::new(Self {
@@ -43,7 +45,8 @@ impl OpenConnections {
         })
     }
 
-    /// A newcomer, for whom the oldest goes where there are too many.
+    /// Registers a new, unauthenticated connection, and evicts the oldest such connection if there are too
+    /// many.
     pub(super) fn register(self: &Arc<Self>) -> OpenConnection {
         let evicted = CancellationToken::new();
         let mut registry = self.registry();
@@ -71,14 +74,14 @@ impl OpenConnections {
 }
 
 impl OpenConnection {
-    /// Returns when this one has to make place for another.
+    /// Resolves when this connection is evicted.
     pub(super) async fn evicted(&self) {
         self.evicted.cancelled().await;
     }
 
-    /// Its client has signed something: it stays, if there is a place among the known. May be said again.
+    /// Protects the connection from eviction, if a slot for authenticated connections is free. Idempotent.
     pub(super) fn mark_authenticated(&self) {
-        // Said with every answer; the lock is taken only until it stays.
+        // This runs for every response, so avoid the lock once the connection is protected.
         if self.is_protected.load(Ordering::Relaxed) {
             return;
         }
@@ -134,7 +137,7 @@ mod tests {
         let gone = all.register();
         let last = all.register();
         assert!(gone.evicted.is_cancelled() && !last.evicted.is_cancelled());
-        // It had to go, and may still learn that it was right.
+        // A request on an evicted connection may still finish authenticating.
         gone.mark_authenticated();
         drop((gone, last));
         let registry = all.registry();

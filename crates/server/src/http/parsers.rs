@@ -1,4 +1,4 @@
-//! The parsers of this listener for kms-fuzz, which else would reach them only within calls of a running node.
+//! Exposes this listener's parsers to kms-fuzz, which could otherwise reach them only through a running node.
 
 use super::json::{self, Shape};
 use super::{query, request, sigv4, sts};
@@ -7,8 +7,8 @@ use kms_domain::Operation;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 use kms_proto::kms::v1;
 
-/// Reads a body as the request of an operation, writes it and reads it again. `None` if it is refused or the operation is
-/// not built; otherwise whether it came back the same.
+/// Decodes a body as the request of `operation`, encodes it and decodes it again. Returns whether the result
+/// is unchanged, or `None` if the body is invalid or the operation is not supported.
 pub fn comes_back(operation: Operation, body: &[u8]) -> Option<bool> {
     fn of<S: Shape + PartialEq>(body: &[u8]) -> Option<bool> {
         let request: S = json::read(body).ok()?;
@@ -27,13 +27,13 @@ pub fn comes_back(operation: Operation, body: &[u8]) -> Option<bool> {
     kms_proto::every_kms_operation!(operations)
 }
 
-/// Which access key the headers claim to be signed with, at this time in this region.
+/// Returns the access key named by the authentication headers, if they are valid for this region and time.
 pub fn claimed_key(headers: &HeaderMap, region: &RegionName, now: Timestamp) -> Option<AccessKeyId> {
     let auth = sigv4::parse_auth_headers(headers, request::protocol(headers, None), region, now).ok()?;
     Some(auth.access_key)
 }
 
-/// Whether a form asks for the caller's identity.
+/// Whether a form is a GetCallerIdentity request.
 pub fn asks_for_identity(form: &[u8]) -> bool {
     let parsed = query::read(sigv4::AwsService::Sts, form);
     parsed.is_ok_and(|parsed| parsed.action == sts::GET_CALLER_IDENTITY)

@@ -1,4 +1,5 @@
-//! AWS's query protocol, which STS and IAM speak: a form that names an action, and an answer in XML.
+//! AWS's query protocol, used by STS and IAM. A request is a form that names an action, and a response is
+//! XML.
 
 use super::refusal::{Refusal, WireError};
 use super::sigv4::AwsService;
@@ -8,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// The version of a service's API, and the namespace of its answers.
+/// Returns a service's API version and the XML namespace of its responses.
 const fn versions(service: AwsService) -> (&'static str, &'static str) {
     match service {
         AwsService::Iam => ("2010-05-08", "https://iam.amazonaws.com/doc/2010-05-08/"),
@@ -18,17 +19,17 @@ const fn versions(service: AwsService) -> (&'static str, &'static str) {
     }
 }
 
-/// What a form asks for: an action, and its parameters by name.
+/// A decoded form: the action and its parameters.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct QueryRequest {
     pub(crate) action: String,
     pub(crate) parameters: BTreeMap<String, String>,
 }
 
-/// Reads a form.
+/// Decodes a form.
 ///
 /// # Errors
-/// When it cannot be read, names no action, or is for another version of the API.
+/// If the form is malformed, names no action, or is for another API version.
 pub(crate) fn read(service: AwsService, form: &[u8]) -> Result<QueryRequest, Refusal> {
     let malformed = |text: &str| Refusal::Serialization(text.to_owned());
     let text = std::str::from_utf8(form).map_err(|_| malformed("The request body is not valid UTF-8."))?;
@@ -50,13 +51,14 @@ pub(crate) fn read(service: AwsService, form: &[u8]) -> Result<QueryRequest, Ref
     }
 }
 
-/// The refusal of an action that a service does not have.
+/// The error for an action that the service does not have.
 pub(crate) fn unknown_action(service: AwsService, action: String) -> Refusal {
     let (version, _) = versions(service);
     Refusal::UnknownAction(action, version)
 }
 
-/// A name or value of `application/x-www-form-urlencoded`; `None` for an incomplete escape or no text.
+/// Decodes a name or value of `application/x-www-form-urlencoded`. Returns `None` for an invalid escape or
+/// invalid UTF-8.
 fn decode(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains(['%', '+']) {
         return Some(Cow::Borrowed(text));
@@ -71,10 +73,10 @@ fn decode(text: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(decoded.into_owned()))
 }
 
-/// The one operation whose result is there although it holds nothing; clients look for it.
+/// The only operation whose result element is written even when it is empty, because clients require it.
 const HAS_EMPTY_RESULT: &str = "UpdateRole";
 
-/// An answer: the result by its action's name, unless there is nothing to say.
+/// Encodes a successful response. An empty result is omitted.
 pub(crate) fn response(service: AwsService, action: &str, result: &Answer, request_id: &str) -> String {
     let (_, namespace) = versions(service);
     let mut xml = format!("<{action}Response xmlns=\"{namespace}\">");
@@ -86,7 +88,7 @@ pub(crate) fn response(service: AwsService, action: &str, result: &Answer, reque
     xml
 }
 
-/// An element with what it holds. Answers are as deep as the service model has them.
+/// Writes an element and its content. The service model bounds the depth of the recursion.
 fn element(xml: &mut String, name: &str, value: &Answer) {
     // Writing to a String does not fail.
     let _ = write!(xml, "<{name}>");
@@ -116,7 +118,7 @@ pub(crate) fn percent_encoded(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).collect()
 }
 
-/// A refusal.
+/// Encodes an error response.
 pub(crate) fn error(service: AwsService, wire_error: &WireError, request_id: &str) -> String {
     let fault = if wire_error.status.is_server_error() {
         "Receiver"
@@ -133,7 +135,7 @@ pub(crate) fn error(service: AwsService, wire_error: &WireError, request_id: &st
     )
 }
 
-/// Text between XML tags. What XML 1.0 cannot hold at all is shown as a question mark.
+/// Escapes text for an XML element. Characters that XML 1.0 cannot represent become question marks.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

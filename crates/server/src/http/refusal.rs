@@ -1,50 +1,52 @@
-//! Why a request is refused before or instead of an answer, and what each protocol says of it: the one table of both
-//! protocols. docs/reference/http.md shows it to callers. What operations refuse is in [`crate::errors`]; here it is only told.
+//! The reasons for rejecting a request, and the error code and status of each in both protocols.
+//!
+//! docs/reference/http.md has the same table for callers. The errors of operations are defined in
+//! [`crate::errors`], and only translated here.
 
 use crate::errors::OperationError;
 use http::StatusCode;
 use kms_domain::KmsError;
 
-/// What a caller is told where AWS tells the same of an unknown key, a session token and a key that has ended.
+/// AWS's message for an unknown access key, an invalid session token and a deactivated key alike.
 const TOKEN_INVALID: &str = "The security token included in the request is invalid.";
 
-/// A refusal.
+/// The reason why a request is rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// A method, path or query string that the protocol does not use.
     WrongEndpoint(&'static str),
     /// No operation of the service model has this name.
     UnknownOperation,
-    /// The same, told with the name and the version of the API.
+    /// An unknown action of the query protocol: its name and the API version.
     UnknownAction(String, &'static str),
-    /// No operation is named.
+    /// The request names no operation.
     NoOperation,
-    /// More bytes than a request may have.
+    /// The body exceeds the size limit.
     TooLarge,
-    /// The body took too long.
+    /// The body did not arrive in time.
     TooSlow,
-    /// The body is not what its protocol says; the text shows nothing of it.
+    /// The body is malformed. The message never quotes it.
     Serialization(String),
     /// The request has no Authorization header.
     Unsigned,
     /// A header that authentication needs is missing, repeated or malformed.
     Incomplete(String),
-    /// The signature is not valid for this request, here and now.
+    /// The signature is not valid for this request, region or time.
     Mismatch(String),
-    /// The access key is unknown or has ended, or there is a session token.
+    /// The access key is unknown or inactive, or its session token is missing or unexpected.
     UnknownClient,
-    /// Refused by the operation, or by the service on its behalf.
+    /// The operation failed, or the service rejected the call before running it.
     Operation(OperationError),
 }
 
-/// What a caller is told of a refusal.
+/// An error as it is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WireError {
     /// `__type` in JSON, `Code` in XML.
     pub(crate) code: &'static str,
-    /// The status.
+    /// The HTTP status.
     pub(crate) status: StatusCode,
-    /// The text, if there is one.
+    /// The message. Some errors have none.
     pub(crate) message: Option<String>,
 }
 
@@ -55,7 +57,7 @@ impl From<OperationError> for Refusal {
 }
 
 impl Refusal {
-    /// As AWS JSON tells it: the exceptions of KMS and of its protocol.
+    /// Returns the error for AWS JSON, with KMS's exception names.
     pub(crate) fn in_json(&self) -> WireError {
         let (code, status) = match self {
             Self::WrongEndpoint(_) => ("UnknownOperationException", StatusCode::NOT_FOUND),
@@ -74,7 +76,7 @@ impl Refusal {
         self.wire_error(code, status)
     }
 
-    /// As the query protocol tells it: the error codes of STS.
+    /// Returns the error for the query protocol, with the codes of STS and IAM.
     pub(crate) fn in_xml(&self) -> WireError {
         let (code, status) = match self {
             Self::WrongEndpoint(_) => ("InvalidAction", StatusCode::NOT_FOUND),
@@ -96,7 +98,7 @@ impl Refusal {
                 "ValidationException" => ("ValidationError", StatusCode::BAD_REQUEST),
                 "PackedPolicyTooLarge" => ("PackedPolicyTooLarge", StatusCode::BAD_REQUEST),
                 "InvalidParameterValue" => ("InvalidParameterValue", StatusCode::BAD_REQUEST),
-                // Of IAM alone.
+                // The following codes are IAM's.
                 "NotFoundException" => ("NoSuchEntity", StatusCode::NOT_FOUND),
                 "AlreadyExistsException" => ("EntityAlreadyExists", StatusCode::CONFLICT),
                 "ConflictException" if error.is_of_another_home() => {
@@ -141,7 +143,7 @@ impl Refusal {
         }
     }
 
-    /// A short word for metrics.
+    /// Returns the `reason` label for metrics.
     pub(crate) const fn reason(&self) -> &'static str {
         match self {
             Self::WrongEndpoint(_) | Self::UnknownOperation | Self::UnknownAction(..) | Self::NoOperation => {
@@ -163,7 +165,7 @@ mod tests {
         "why".to_owned()
     }
 
-    /// Both protocols' table, row by row, as docs/reference/http.md has it.
+    /// Checks each row of the error table in docs/reference/http.md.
     #[test]
     fn error_codes_and_statuses_match_the_documented_table() {
         let rows = [

@@ -1,4 +1,4 @@
-//! What kind of request arrived, by its first line and headers.
+//! Classifies and validates a request by its request line and headers.
 
 use super::query;
 use super::refusal::Refusal;
@@ -37,23 +37,23 @@ fn is_cloudtrail(headers: &HeaderMap) -> bool {
         .starts_with(b"CloudTrail_20131101.")
 }
 
-/// The operation of AWS CloudTrail that X-Amz-Target names.
+/// Returns the CloudTrail operation that X-Amz-Target names.
 pub(crate) fn cloudtrail_operation(headers: &HeaderMap) -> Option<&str> {
     let target = headers.get(TARGET)?.to_str().ok()?;
     target.rsplit_once('.').map(|(_, name)| name)
 }
 
-/// Whether a request is a gRPC call, which has lost its way.
+/// Whether a request is a gRPC call that was sent to the wrong listener.
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     let content_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
 }
 
-/// Accepts `POST /`. The query protocol may also have parameters in the query string, and may then use GET.
-/// A signature in the query string is never accepted.
+/// Accepts `POST /`. The query protocol may also have parameters in the query string, and may then use GET. A
+/// signature in the query string is never accepted.
 ///
 /// # Errors
-/// What is different.
+/// Names the part of the request line that is wrong.
 pub(crate) fn check_method_and_uri(parts: &Parts, protocol: AwsService) -> Result<(), Refusal> {
     let has_parameters = !protocol.is_json() && parts.uri.query().is_some();
     if parts.method != Method::POST && !(parts.method == Method::GET && has_parameters) {
@@ -89,10 +89,10 @@ pub(super) fn parameters(
     }
 }
 
-/// HTTP/2 names the host in `:authority`; what was signed is `host`.
+/// Copies HTTP/2's `:authority` to the `host` header, which is the name under which clients sign it.
 ///
 /// # Errors
-/// When both are there and differ.
+/// If both are present and differ.
 pub(crate) fn fill_host_header(parts: &mut Parts) -> Result<(), Refusal> {
     let Some(authority) = parts.uri.authority() else {
         return Ok(());
@@ -112,10 +112,10 @@ pub(crate) fn fill_host_header(parts: &mut Parts) -> Result<(), Refusal> {
     }
 }
 
-/// The operation that X-Amz-Target names.
+/// Returns the KMS operation that X-Amz-Target names.
 ///
 /// # Errors
-/// When there is no target, or the service model has no such operation.
+/// If the header is missing, or the service model has no such operation.
 pub(crate) fn operation(headers: &HeaderMap) -> Result<Operation, Refusal> {
     let target = headers.get(TARGET).ok_or(Refusal::NoOperation)?;
     let name = target

@@ -1,24 +1,28 @@
-//! Who signed a request: AWS Signature Version 4 in the Authorization header, and nothing else.
+//! Verifies AWS Signature Version 4. Only signatures in the Authorization header are accepted.
 //!
-//! What is signed in the usual form is verified by [`usual`], and everything else by a library
-//! (`scratchstack-aws-signature`): both judge alike. The library's defaults do not fit this protocol, so that each step here
-//! is one of them shut out:
+//! [`fast_path`] verifies requests in the form that SDKs send. All others go to the library
+//! `scratchstack-aws-signature`. The library's defaults are too lenient for this service, and are tightened
+//! as follows:
 //!
-//! | the library | here |
-//! |---|---|
-//! | does not ask that `X-Amz-Target` is signed: a signature of DescribeKey would do for ScheduleKeyDeletion | [`verify`]: `host`, `x-amz-date` and `x-amz-target` are signed, so is `content-type` if present, so is every `x-amz-*` |
-//! | takes presigned queries | `request.rs` rejects a signature in the query, and the Authorization header is required ([`parse_auth_headers`]) |
-//! | sorts `name=value` pairs as whole strings | [`usual`] sorts by name, as the specification says |
-//! | takes the first of several headers, and the last of several parameters | [`parse_auth_headers`]: exactly one of each |
-//! | falls back to the Date header | [`parse_auth_headers`]: X-Amz-Date only |
-//! | accepts 15 minutes | [`parse_auth_headers`]: 5, by the node's clock |
-//! | in versions after 0.11.4 takes `x-amz-content-sha256: UNSIGNED-PAYLOAD` at its word | [`verify`]: that header may only hold the body's hash |
-//! | ignores session tokens | [`parse_auth_headers`]: there is one exactly with an access key of a session, and `service/sessions.rs` opens it |
-//! | tells the expected signature at trace level | trace calls of the `log` crate are compiled out (Cargo.toml) |
-//! | reads a body of any length | the body is read before, and bounded (`body.rs`) |
+//! - It does not require `X-Amz-Target` to be signed, so a signature for DescribeKey would also be valid for
+//!   ScheduleKeyDeletion. [`verify()`] requires `host`, `x-amz-date`, `x-amz-target`, every other `x-amz-*`
+//!   header and any `content-type` to be signed.
+//! - It accepts presigned URLs. `request.rs` rejects a signature in the query string, and [`auth_headers`]
+//!   requires the Authorization header.
+//! - It sorts `name=value` pairs as whole strings. [`fast_path`] sorts by name, as specified.
+//! - It uses the first of repeated headers and the last of repeated parameters. [`auth_headers`] rejects
+//!   both.
+//! - It falls back to the Date header. [`auth_headers`] accepts only X-Amz-Date.
+//! - It allows 15 minutes of clock skew. [`auth_headers`] allows 5, by the node's clock.
+//! - Versions after 0.11.4 trust `x-amz-content-sha256: UNSIGNED-PAYLOAD`. [`verify()`] requires that header
+//!   to hold the body's hash.
+//! - It ignores session tokens. [`auth_headers`] requires one exactly for temporary access keys, and
+//!   `service/sessions.rs` decrypts it.
+//! - It logs the expected signature at trace level. Cargo.toml compiles out the `log` crate's trace calls.
+//! - It reads a body of any length. `body.rs` reads the body first, within limits.
 //!
-//! What it does not know at all is [`replays`]: a signature is good for five minutes, and whoever has seen a request
-//! could send it again.
+//! The library has no replay protection, so anyone who captured a request could resend it for five minutes.
+//! [`replays`] adds that protection.
 
 mod auth_headers;
 mod fast_path;
@@ -36,21 +40,21 @@ pub(crate) use replays::ReplayGuard;
 pub(crate) use signing_keys::{KeyScope, MalformedSecret, SigningKeys};
 pub(crate) use verify::{Signed, verify};
 
-/// The service that a signature's scope names.
+/// The AWS service that a request is for, as named in its credential scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum AwsService {
-    /// AWS JSON.
+    /// KMS, over AWS JSON.
     Kms,
-    /// The query protocol.
+    /// STS, over the query protocol.
     Sts,
-    /// The same.
+    /// IAM, over the query protocol.
     Iam,
-    /// AWS JSON.
+    /// CloudTrail, over AWS JSON.
     CloudTrail,
 }
 
 impl AwsService {
-    /// As the scope spells it.
+    /// Returns the service's name in a credential scope.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Kms => "kms",
@@ -60,7 +64,7 @@ impl AwsService {
         }
     }
 
-    /// Whether it speaks AWS JSON, and XML else.
+    /// Whether the service uses AWS JSON rather than the query protocol.
     pub(crate) const fn is_json(self) -> bool {
         matches!(self, Self::Kms | Self::CloudTrail)
     }

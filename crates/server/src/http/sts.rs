@@ -1,13 +1,14 @@
-//! STS GetCallerIdentity, which tools ask before anything else. What begins sessions is in `iam/sessions.rs`.
+//! STS GetCallerIdentity, which many tools call first. The operations that start sessions are in
+//! `iam/sessions.rs`.
 
 use crate::iam::Answer;
 use crate::operations::caller_identity::CallerIdentity;
 use sha2::{Digest, Sha256};
 
-/// Its name.
+/// The operation's name.
 pub(crate) const GET_CALLER_IDENTITY: &str = "GetCallerIdentity";
 
-/// Who the caller is.
+/// Builds the response to GetCallerIdentity.
 pub(crate) fn caller_identity(caller: &CallerIdentity) -> Answer {
     let principal = &caller.principal;
     let id = caller.id.clone();
@@ -16,7 +17,8 @@ pub(crate) fn caller_identity(caller: &CallerIdentity) -> Answer {
         .with("Account", principal.account().to_string())
 }
 
-/// An id in AWS's form for a caller who is no user of IAM: `AIDA` and 17 characters that follow from the ARN.
+/// Derives an id in AWS's format for a caller that is not an IAM user: `AIDA` and 17 characters from the hash
+/// of its ARN.
 fn derived_id(arn: &str) -> String {
     const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
     let hash = Sha256::digest(arn);

@@ -1,4 +1,4 @@
-//! Access keys of users. Operators make, list and end them as well (`admin/access_keys.rs`).
+//! The access keys of users. Operators can also manage them, through `admin/access_keys.rs`.
 
 use super::editing::{AuthorizedTarget, no_such_entity};
 use super::{Answer, Iam, IamOperation};
@@ -25,7 +25,7 @@ fn render(user: &IamResource, key: &AccessKey) -> Answer {
         .with("Status", status)
 }
 
-/// The secret is in this answer and nowhere else.
+/// Creates an access key. Only this response ever contains its secret.
 pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let target = iam.user_or_caller()?;
     let new_key = NewAccessKey::new(&iam.service.keyring);
@@ -133,7 +133,7 @@ impl Iam {
         Ok(text.parse().map_err(|_| unknown())?)
     }
 
-    /// Changes an access key of the user that the request names, or of the caller.
+    /// Applies `command` to an access key of the user that the request names, or else of the caller.
     async fn change_key(&self, command: impl Fn(AccessKeyId) -> Command) -> Result<Answer, OperationError> {
         let (target, id) = (self.user_or_caller()?, self.key_id()?);
         let decide = |found: &AuthorizedTarget| {

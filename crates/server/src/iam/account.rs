@@ -1,4 +1,4 @@
-//! What an account has, and how much of it it may have.
+//! GetAccountSummary: an account's resource counts and quotas.
 
 use super::documents::{MANAGED_POLICY_CHARS_MAX, TRUST_POLICY_CHARS_MAX, inline_policy_chars_max};
 use super::{Answer, Iam, IamOperation};
@@ -12,7 +12,8 @@ use kms_domain::limits::{
 use kms_domain::vocabulary::IamKind;
 use std::collections::BTreeSet;
 
-/// The counts and quotas of what does not exist here, such as a root user. Auditing tools require them.
+/// The counts and quotas of features that do not exist here, such as a root user. Auditing tools require
+/// them.
 const NOT_OFFERED: [&str; 11] = [
     "AccountAccessKeysPresent",
     "AccountMFAEnabled",

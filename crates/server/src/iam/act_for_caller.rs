@@ -1,5 +1,7 @@
-//! ActForCaller: a service that somebody has asked for something uses keys in that caller's name. It shows the caller's own signed request,
-//! and gets credentials for as long as that request is fresh.
+//! ActForCaller, which lets a service use keys on behalf of its own caller.
+//!
+//! The service presents the request that the caller signed. It receives credentials for that caller, which
+//! expire 15 minutes after the request was signed.
 
 use super::sessions::issue;
 use super::{Answer, Form};
@@ -19,19 +21,21 @@ use kms_domain::vocabulary::{
 };
 use kms_domain::{Command, KmsError, State};
 
-/// Its name.
+/// The operation's name.
 pub(crate) const ACT_FOR_CALLER: &str = "ActForCaller";
 
-/// How long a caller's request lets a service act, in milliseconds, and how far ahead its clock may be.
+/// How long after signing a caller's request is accepted, and how far its clock may be ahead, in
+/// milliseconds.
 const FRESH_MS: u64 = 15 * 60 * 1_000;
 const AHEAD_MS: u64 = 5 * 60 * 1_000;
 
 const SOURCE_ARN_BYTES_MAX: usize = 2_048;
 
-/// Credentials with which a service acts for a caller. `WithKey` makes the service's own key of the caller's account, if it has none.
+/// Issues credentials with which a service acts for a caller. With `WithKey`, also creates the service's AWS
+/// managed key in the caller's account if it is missing.
 ///
 /// # Errors
-/// When nobody has made the caller a service, or the request that it shows proves nothing.
+/// If the calling principal is not a configured service, or the request that it presents is not valid.
 pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     service: &Service,
     call: &Call<A>,
@@ -76,9 +80,9 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
             ends: caller.ends.min(Timestamp(until)),
             ..caller
         };
-        // A block of the service ends the session, too.
+        // Blocking the service also ends the session.
         session.lasting.add_origin(state, &call.context.caller);
-        // Nobody is vouched for who is blocked or gone.
+        // Issue no credentials for a caller that is blocked or deleted.
         let as_caller = Context {
             caller: Caller::Session(session.clone().into()),
             ..call.context.clone()
@@ -106,14 +110,14 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     Ok(answer)
 }
 
-/// One refusal for whatever is wrong with it.
+/// The single error for every defect of a presented request, so that it reveals nothing about the signer.
 fn invalid_signed_request() -> OperationError {
     let text = "SignedRequest must be a request that an active caller signed for this service and region \
                 within the last 15 minutes.";
     KmsError::AccessDenied(text.into()).into()
 }
 
-/// The service that the nodes' configuration says a caller is.
+/// Returns the service name that the node's configuration assigns to `caller`.
 fn service_name_of(service: &Service, caller: &Caller, state: &State) -> Result<String, OperationError> {
     let arn = match caller {
         Caller::Session(session) if session.via.is_none() => {
@@ -133,7 +137,8 @@ fn service_name_of(service: &Service, caller: &Caller, state: &State) -> Result<
     })
 }
 
-/// Who is said to have signed: a session in that name, and the secret that the signature is to show.
+/// Returns a session for the principal that the request names as its signer, and the secret with which to
+/// verify the signature.
 fn claimed_signer(
     service: &Service,
     state: &State,
@@ -144,7 +149,7 @@ fn claimed_signer(
     if let Some(token) = request.token {
         let (session, secret) = sessions::open(&service.keyring, state, (id, token), now)
             .map_err(|_| invalid_signed_request())?;
-        // A service does not hand on what it was lent.
+        // Credentials that a service obtained with ActForCaller cannot be delegated again.
         return match session.via {
             None => Ok((session, secret)),
             Some(_) => Err(invalid_signed_request()),
@@ -175,7 +180,7 @@ fn claimed_signer(
     Ok((session, secret))
 }
 
-/// Makes `alias/aws/SERVICE` in an account that has none.
+/// Creates a service's key and its alias `alias/aws/SERVICE`, unless the account already has that alias.
 pub(crate) async fn make_service_key<A: Copy + Into<Action>>(
     service: &Service,
     call: &Call<A>,
@@ -229,7 +234,8 @@ pub(crate) async fn make_service_key<A: Copy + Into<Action>>(
     Ok(())
 }
 
-/// Everybody of the account uses the key, but only through the service; everybody may look at it, and nobody manages it.
+/// Returns the policy of a service's key. Every principal of the account may use the key through the service,
+/// IAM policies may allow reading its metadata, and no principal may manage it.
 fn service_key_policy(name: &str, region: &str, account: AccountId) -> String {
     let uses = r#""kms:Encrypt","kms:Decrypt","kms:ReEncrypt*","kms:GenerateDataKey*","kms:DescribeKey""#;
     format!(

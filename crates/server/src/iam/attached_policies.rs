@@ -9,7 +9,7 @@ use kms_domain::iam::BuiltInPolicy;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{KmsError, State};
 
-/// The managed policy with this ARN: one of the account's, or one that every account has.
+/// Finds a customer managed policy of the account, or an AWS managed policy, by its ARN.
 pub(super) fn policy_with_arn(state: &State, account: AccountId, arn: &str) -> Option<IamId> {
     if let Some(built_in) = BuiltInPolicy::with_arn(arn) {
         return built_in.id();
@@ -19,7 +19,7 @@ pub(super) fn policy_with_arn(state: &State, account: AccountId, arn: &str) -> O
     (row.arn() == arn).then_some(row.id)
 }
 
-/// The managed policy with this ARN, if a user, group or role can have it attached or as its boundary.
+/// Finds a managed policy by its ARN, and checks that it can be attached or used as a permissions boundary.
 pub(super) fn attachable(state: &State, account: AccountId, arn: &str) -> Result<IamId, OperationError> {
     match BuiltInPolicy::with_arn(arn) {
         Some(policy) if policy.path == PATH_PREFIX => Err(invalid_input(format!(

@@ -1,4 +1,4 @@
-//! GetAccountAuthorizationDetails: everything that auditors want to know of an account's users, groups, roles and policies.
+//! GetAccountAuthorizationDetails: all of an account's users, groups, roles and policies, for auditing tools.
 
 use super::attached_policies::name_and_arn;
 use super::documents::render_document;
@@ -14,7 +14,7 @@ use kms_domain::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::IamKind;
 use std::sync::Arc;
 
-/// The kinds in the order of the pages, with the names of their filter and list. Policies that every account has come last.
+/// Each `Filter` value and the response list that it selects, in page order.
 const KINDS: [(&str, &str); 5] = [
     ("User", "UserDetailList"),
     ("Group", "GroupDetailList"),
@@ -23,7 +23,7 @@ const KINDS: [(&str, &str); 5] = [
     ("AWSManagedPolicy", "Policies"),
 ];
 
-/// What a page has an entry for.
+/// A resource to be listed.
 enum Row<'s> {
     Own(&'s Arc<IamResource>),
     BuiltIn(&'static BuiltInPolicy),
@@ -112,12 +112,12 @@ fn render(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
             });
             render_policy(state, row).with("PolicyVersionList", versions.collect::<Vec<_>>())
         }
-        // Not among them.
+        // This operation does not list providers.
         IamKind::Provider => Answer::none(),
     }
 }
 
-/// The same with the policies that it has of its own, and those attached to it.
+/// Adds a resource's inline policies, under the member `inline`, and its attached policies.
 fn policies_of(state: &State, row: &IamResource, inline: &'static str, answer: Answer) -> Answer {
     let own = row.inline_policies.iter().map(|(name, document)| {
         Answer::one("PolicyName", name.as_str()).with("PolicyDocument", render_document(document))

@@ -7,7 +7,7 @@ use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 
-/// A boundary as users and roles show it.
+/// Renders the `PermissionsBoundary` member of a user or role.
 pub(super) fn render_boundary(state: &State, row: &IamResource) -> Option<Answer> {
     let (_, arn) = name_and_arn(state, &row.boundary?)?;
     let kind = Answer::one("PermissionsBoundaryType", "Policy");
@@ -15,7 +15,7 @@ pub(super) fn render_boundary(state: &State, row: &IamResource) -> Option<Answer
 }
 
 impl Iam {
-    /// Bounds a resource by the managed policy that the request names, if it does.
+    /// Sets the resource's permissions boundary, if the request names one.
     pub(super) fn apply_boundary(&self, state: &State, row: &mut IamResource) -> Result<(), OperationError> {
         if let Some(arn) = self.form.get("PermissionsBoundary") {
             row.boundary = Some(attachable(state, row.account, arn)?);

@@ -75,14 +75,14 @@ fn key_columns(iam: &Iam, key: &AccessKey) -> String {
     format!("{is_active},{},{used}", time(key.creation_date))
 }
 
-/// `2026-12-24T13:49:32+00:00`
+/// Formats a timestamp like `2026-12-24T13:49:32+00:00`.
 fn time(time: Timestamp) -> String {
     let time = jiff::Timestamp::from_millisecond(i64::try_from(time.0).unwrap_or(i64::MAX));
     let time = time.unwrap_or_default();
     time.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string()
 }
 
-/// A field as in RFC 4180. Names may contain commas, and paths may contain quotes too.
+/// Quotes a CSV field as in RFC 4180. Names may contain commas, and paths may also contain quotes.
 fn quoted(text: &str) -> String {
     match text.contains([',', '"']) {
         true => format!("\"{}\"", text.replace('"', "\"\"")),

@@ -1,4 +1,4 @@
-//! Policy documents that requests give, held to the limits of AWS IAM, which does not count white space.
+//! Validates and renders policy documents. As in AWS, the size limits do not count white space.
 
 use super::{Answer, Iam};
 use crate::errors::OperationError;
@@ -8,12 +8,12 @@ use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 use kms_policy::{Kind, counted_length};
 
-/// Characters of a managed policy.
+/// The most characters in a managed policy.
 pub(super) const MANAGED_POLICY_CHARS_MAX: usize = 6_144;
-/// Characters of a role's trust policy.
+/// The most characters in a role's trust policy.
 pub(super) const TRUST_POLICY_CHARS_MAX: usize = 2_048;
 
-/// Characters of all inline policies of one user, group or role together.
+/// The most characters in all inline policies of one user, group or role together.
 pub(super) const fn inline_policy_chars_max(kind: IamKind) -> usize {
     match kind {
         IamKind::User => 2_048,
@@ -23,7 +23,7 @@ pub(super) const fn inline_policy_chars_max(kind: IamKind) -> usize {
 }
 
 impl Iam {
-    /// An identity-based policy.
+    /// Reads and validates the identity-based policy in `PolicyDocument`.
     pub(super) fn policy_document(&self, chars_max: usize) -> Result<PolicyText, OperationError> {
         let text = self.form.required("PolicyDocument")?;
         read_policy(text, Kind::Identity)?;
@@ -31,7 +31,8 @@ impl Iam {
         Ok(text.into())
     }
 
-    /// Who may assume a role: a policy of the role, which keeps users and roles by their ids.
+    /// Reads and validates a trust policy. Returns its stored form, in which users and roles are named by
+    /// their unique ids.
     pub(super) fn trust_policy(&self, state: &State, parameter: &str) -> Result<PolicyText, OperationError> {
         let text = self.form.required(parameter)?;
         let document = read_policy(text, Kind::Trust)?;
@@ -63,12 +64,11 @@ pub(super) fn check_length(chars: usize, chars_max: usize) -> Result<(), Operati
     }
 }
 
-/// A trust policy as it is shown.
+/// Renders a stored trust policy, with unique ids converted back to ARNs.
 pub(super) fn render_trust_policy(state: &State, stored: &str) -> Answer {
     Answer::Document(principals_shown(state, stored))
 }
 
-/// A document as it is shown.
 pub(super) fn render_document(text: &str) -> Answer {
     Answer::Document(text.to_owned())
 }

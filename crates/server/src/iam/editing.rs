@@ -1,4 +1,5 @@
-//! How operations find, change and delete: the right to the resource first, then what is to become of it, then one command.
+//! The steps that IAM operations share: authorize the caller for a resource, compute its new row, and propose
+//! one command.
 
 use super::form::invalid_input;
 use super::row_size::check_growth;
@@ -14,7 +15,7 @@ use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{Command, KmsError, State};
 use std::sync::Arc;
 
-/// What a request names: a kind and a name. Of what is to be made, the path too.
+/// The resource that a request names. The path matters only for a new resource and for a managed policy.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Target<'t> {
     pub(super) kind: IamKind,
@@ -22,7 +23,7 @@ pub(super) struct Target<'t> {
     pub(super) path: &'t str,
 }
 
-/// A resource that the caller may do this to, if it is there.
+/// The caller's authorization for a resource, and the resource's row if it exists.
 pub(super) struct AuthorizedTarget {
     pub(super) allowed: Authorized,
     pub(super) row: Option<Arc<IamResource>>,
@@ -33,7 +34,7 @@ impl Iam {
         self.call.account()
     }
 
-    /// What is named by the parameter that the operations of a kind have for it.
+    /// Reads the parameter that names a resource of this kind, such as `UserName`.
     pub(super) fn target(&self, kind: IamKind) -> Result<Target<'_>, OperationError> {
         let name = match kind {
             IamKind::User => self.form.required("UserName")?,
@@ -49,13 +50,13 @@ impl Iam {
         })
     }
 
-    /// A managed policy of the account, by its ARN.
+    /// Reads `PolicyArn`, which must name a managed policy of the caller's account.
     fn policy_target(&self) -> Result<Target<'_>, OperationError> {
         let arn = self.form.required("PolicyArn")?;
         let start = format!("arn:aws:iam::{}:policy/", self.account());
         let named = arn.strip_prefix(&start).ok_or_else(|| self.foreign_policy(arn))?;
         let name = named.rsplit('/').next().unwrap_or(named);
-        // The path is what stands between, with its slashes.
+        // The path lies between `policy` and the name, and includes both slashes.
         let from = start.len() - 1;
         let path = &arn[from..arn.len() - name.len()];
         let kind = IamKind::Policy;
@@ -75,7 +76,7 @@ impl Iam {
         KmsError::AccessDenied(format!("Cannot {verb} policies outside your own account.")).into()
     }
 
-    /// The error for a missing resource. That of a policy names its ARN, and the version if one is requested.
+    /// The error for a missing resource. For a policy, it names the ARN and any requested version.
     pub(super) fn not_found(&self, target: Target<'_>) -> OperationError {
         match (
             target.kind,
@@ -98,7 +99,7 @@ impl Iam {
         self.service.look(&self.call, authorize).await
     }
 
-    /// A provider of web identities, by its ARN.
+    /// Reads `OpenIDConnectProviderArn`, which must name a provider of the caller's account.
     fn provider_target(&self) -> Result<Target<'_>, OperationError> {
         let arn = self.form.required("OpenIDConnectProviderArn")?;
         let start = format!("arn:aws:iam::{}:oidc-provider/", self.account());
@@ -107,7 +108,7 @@ impl Iam {
         Ok(Target { kind, name, path })
     }
 
-    /// Asks for the right to something, there or not.
+    /// Authorizes the call for `target`, whether or not that resource exists, and looks it up.
     pub(super) fn authorize_target(
         &self,
         authorizer: &Asked<'_, IamOperation>,
@@ -123,7 +124,7 @@ impl Iam {
         let authorizer = authorizer.with_parameters(&self.parameters);
         let allowed = authorizer.iam(account, |state| named(state).map_or_else(absent, |row| row.arn()))?;
         let row = named(allowed.state());
-        // Whoever gives it another name or path needs the right to that, too.
+        // Renaming or moving a resource also requires permission on its new ARN.
         if let Some(arn) = row.as_ref().and_then(|row| self.renamed_arn(row)) {
             authorizer.iam(account, |_| arn)?;
         }
@@ -135,7 +136,7 @@ impl Iam {
         Ok(AuthorizedTarget { allowed, row })
     }
 
-    /// What whoever makes something with tags needs the right to besides.
+    /// Returns the tagging action that a caller also needs in order to create a resource with tags.
     fn tagging_action(&self, kind: IamKind, tags: &Tags) -> Option<Action> {
         let is_new = self.call.action.name.starts_with("Create");
         let tag = match kind {
@@ -148,8 +149,10 @@ impl Iam {
         (is_new && !tags.is_empty()).then_some(Action::Iam(tag))
     }
 
-    /// Tags of users and roles are replaced and removed in any case, but conditions compare `aws:TagKeys`
-    /// exactly, so they are also evaluated with the stored spelling.
+    /// Returns `aws:TagKeys` with the stored spellings of the request's tag keys, if they differ.
+    ///
+    /// The tag keys of users and roles are replaced and removed without regard to case, but conditions
+    /// compare them exactly. The call must therefore be authorized for both spellings.
     fn stored_tag_spellings(&self, row: &IamResource) -> Option<Parameters> {
         if has_case_sensitive_tags(row.kind()) {
             return None;
@@ -174,7 +177,7 @@ impl Iam {
         })
     }
 
-    /// The ARN that a resource would have if the request gave it another name or path.
+    /// Returns the resource's new ARN, if the request changes its name or path.
     fn renamed_arn(&self, row: &IamResource) -> Option<String> {
         let name = self.form.get(match row.kind() {
             IamKind::Group => "NewGroupName",
@@ -188,7 +191,7 @@ impl Iam {
         })
     }
 
-    /// The same for what has to be there.
+    /// Like [`Self::authorize_target`], but fails if the resource does not exist.
     pub(super) fn authorize_existing(
         &self,
         authorizer: &Asked<'_, IamOperation>,
@@ -198,7 +201,7 @@ impl Iam {
         Ok((allowed, row.ok_or_else(|| self.not_found(target))?))
     }
 
-    /// Looks at something that has to be there.
+    /// Authorizes the call for an existing resource, and builds a response from its row.
     pub(super) async fn read_resource<T>(
         &self,
         target: Target<'_>,
@@ -211,7 +214,8 @@ impl Iam {
         self.service.look(&self.call, answer).await
     }
 
-    /// Writes what `decide` makes of a resource, or of its absence. Tags that the request sets are for conditions to read.
+    /// Authorizes the call and stores the row that `decide` computes from the current row, if any. `tags` are
+    /// the tags that the request sets, for conditions to evaluate.
     pub(super) async fn put(
         &self,
         target: Target<'_>,
@@ -244,7 +248,7 @@ impl Iam {
             .await
     }
 
-    /// Changes something that has to be there.
+    /// Authorizes the call and applies `edit` to an existing resource.
     pub(super) async fn edit(
         &self,
         target: Target<'_>,
@@ -258,7 +262,7 @@ impl Iam {
         .await
     }
 
-    /// A new resource, of which nothing is said yet but its name and path.
+    /// Returns the row of a new resource, with only its identity, name and path set.
     pub(super) fn new_resource(&self, state: &State, target: Target<'_>, id: IamId) -> IamResource {
         let home = state.region().map(|region| region.name.clone());
         let home = home.unwrap_or_else(|| self.call.context.region.clone());
@@ -269,13 +273,13 @@ impl Iam {
         }
     }
 
-    /// An id for a new resource.
+    /// Generates a unique id for a new resource.
     pub(super) fn new_id(&self, kind: IamKind) -> IamId {
         IamId::from_random(kind, self.service.keyring.random_bytes())
     }
 }
 
-/// The resource after a change.
+/// Returns the resource's row after a change.
 pub(super) fn changed_row(
     changed: &Changed<AuthorizedTarget>,
     target: Target<'_>,
@@ -285,7 +289,7 @@ pub(super) fn changed_row(
     row.cloned().ok_or_else(|| no_such_entity(target))
 }
 
-/// Deletes a user, group or role that has nothing of its own left.
+/// Deletes a resource, unless it still has policies or group memberships.
 pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
     let target = iam.target(kind)?;
     iam.edit(target, |_, row| {
@@ -308,7 +312,7 @@ pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
     Ok(Answer::none())
 }
 
-/// AWS's words for what is not there.
+/// The error for a missing resource, in AWS's wording.
 pub(super) fn no_such_entity(target: Target<'_>) -> OperationError {
     let Target { kind, name, path } = target;
     KmsError::NotFound(match kind {

@@ -1,4 +1,5 @@
-//! Every operation of IAM and STS under every kind of policy: all that there are, and each by its own name.
+//! Checks the authorization of every IAM and STS operation, by its own action name, under every kind of
+//! policy.
 
 use super::sessions::SIGNED;
 use super::{IamOperation, WITH_WEB_IDENTITY};
@@ -35,7 +36,7 @@ fn statement(effect: &str, action: &str) -> PolicyText {
     format!(r#"{{"Version": "2012-10-17", "Statement": {statement}}}"#).into()
 }
 
-/// How somebody calls.
+/// The kind of credentials that the caller uses.
 #[derive(Clone, Copy)]
 enum CallerKind {
     User,
@@ -43,20 +44,20 @@ enum CallerKind {
     Token,
 }
 
-/// Whose consent an operation needs.
+/// The policies that must allow an operation.
 #[derive(Clone, Copy, PartialEq)]
 enum Needs {
-    /// That of the caller's policies.
+    /// The caller's policies.
     Policies,
-    /// That of the role's trust policy, which may leave it to the caller's.
+    /// The role's trust policy, which may delegate to the caller's policies.
     Trust,
-    /// That of the role's trust policy, for a token.
+    /// The role's trust policy alone, for a web identity.
     TrustInToken,
-    /// None that a policy could give or deny.
+    /// None. No policy can allow or deny the operation.
     Nothing,
 }
 
-/// The table: every action with its name in policies.
+/// Returns every action, with its name in policies and the policies that must allow it.
 fn actions() -> Vec<(Action, String, Needs)> {
     let iam = IamOperation::ALL.iter().map(|name| {
         (
@@ -71,7 +72,7 @@ fn actions() -> Vec<(Action, String, Needs)> {
         let needs = match action.name() {
             "AssumeRole" | "TagSession" => Needs::Trust,
             "AssumeRoleWithWebIdentity" => Needs::TrustInToken,
-            // Who is a service, the nodes' configuration says.
+            // The nodes' configuration, not a policy, decides who may call ActForCaller.
             "GetCallerIdentity" | "GetSessionToken" | "ActForCaller" => Needs::Nothing,
             missing => panic!("{missing} is not in the table"),
         };
@@ -89,7 +90,7 @@ fn trust(effects: &[&str], (kind, principal): (&str, &str), action: &str) -> Pol
     format!(r#"{{"Statement": [{}]}}"#, statements.join(",")).into()
 }
 
-/// Who there is in an account. What is none says nothing.
+/// The policies in the caller's account. An empty field means that there is no such policy.
 #[derive(Default)]
 struct Account<'p> {
     of_user: &'p [PolicyText],
@@ -100,7 +101,7 @@ struct Account<'p> {
 }
 
 impl Account<'_> {
-    /// With one more role, of any account.
+    /// Builds a state with the account's identities and the `requested` role, which may be in any account.
     fn state(&self, requested: IamResource) -> State {
         let account: AccountId = OWNER.parse().unwrap();
         let row = |kind: IamKind, policies: &[PolicyText]| IamResource {
@@ -151,7 +152,7 @@ impl Account<'_> {
         State::from_rows(rows.into_iter().chain([Row::AccessKey(Arc::new(access_key))]))
     }
 
-    /// `owner` has what is asked for; if that is a role, with this trust policy.
+    /// Whether the action is allowed on a role that belongs to `owner` and has this trust policy.
     fn allows(
         &self,
         (action, needs): (Action, Needs),

@@ -1,4 +1,4 @@
-//! The parameters of a request, as the query protocol has them: `UserName`, `Tags.member.1.Key`.
+//! The parameters of a request, with the query protocol's flat names such as `Tags.member.1.Key`.
 
 use crate::errors::OperationError;
 use kms_authz::{Parameter, Parameters, read_of_iam};
@@ -9,13 +9,13 @@ use kms_domain::vocabulary::tags::Tags;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Members of a list that are looked at.
+/// The most members in a list.
 const MEMBERS_MAX: usize = 1_000;
 
-/// Characters in the description of a role or policy.
+/// The most characters in the description of a role or policy.
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
 
-/// The parameters of all operations that there are.
+/// The parameter names of all operations. Only these are written to audit records.
 const PARAMETERS: &[&str] = &[
     "AWSServiceName",
     "AccessKeyId",
@@ -84,7 +84,7 @@ const PARAMETERS: &[&str] = &[
     "WithKey",
 ];
 
-/// Those that are lists of texts, and of structures.
+/// The parameters that are lists of strings, and those that are lists of structures.
 const LISTS: &[&str] = &[
     "ActionNames",
     "ClientIDList",
@@ -98,32 +98,33 @@ const LISTS: &[&str] = &[
 ];
 const STRUCTURES: &[&str] = &["ContextEntries", "PolicyArns", "Tags"];
 
-/// What tags and policies have in such lists.
+/// The member names of the structures in `Tags` and `PolicyArns`.
 const MEMBERS: &[&str] = &["Key", "Value", "arn"];
 
 const REPEATED_TAG: &str = "Duplicate tag keys found. Please note that Tag keys are case insensitive.";
 
-/// Parameters by name.
+/// The parameters of a request, by name.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Form(BTreeMap<String, String>);
 
 impl fmt::Debug for Form {
-    /// Names alone: a value may be a token that proves somebody.
+    /// Prints only the names, because a value may be a credential.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
 impl Form {
-    /// Takes them from a body or a message.
+    /// Wraps the parameters of an HTTP form or a gRPC message.
     pub(crate) const fn new(parameters: BTreeMap<String, String>) -> Self {
         Self(parameters)
     }
 
-    /// Refuses a parameter that no operation has. SDKs do so before they send anything; other callers have to be told.
+    /// Rejects a parameter that no operation has. AWS SDKs check this before sending, but gRPC clients do
+    /// not.
     ///
     /// # Errors
-    /// With the name of the first.
+    /// Names the first unknown parameter.
     pub(crate) fn check_names(&self) -> Result<(), OperationError> {
         let unknown = self.0.keys().find(|name| !is_known(name));
         unknown.map_or(Ok(()), |name| {
@@ -132,10 +133,11 @@ impl Form {
         })
     }
 
-    /// Refuses a list of which something would not be read: a session would be without its policy, a tag would stay.
+    /// Rejects a malformed list, parts of which would otherwise be ignored. That could leave a session
+    /// without its policy, or a tag in place.
     ///
     /// # Errors
-    /// With the name of the first, and how it is written.
+    /// Names the first such list and shows the correct notation.
     pub(super) fn check_lists(&self) -> Result<(), OperationError> {
         let texts = LISTS.iter().map(|list| (*list, self.list(list).len(), ""));
         let structures = STRUCTURES
@@ -145,7 +147,7 @@ impl Form {
             let is_read = |(name, value): (&String, &String)| match name.splitn(4, '.').collect::<Vec<_>>()[..]
             {
                 [other, ..] if other != list => true,
-                // As SDKs send an empty one.
+                // SDKs send an empty list as its name with an empty value.
                 [_] => value.is_empty(),
                 [_, "member", position, ref rest @ ..] => {
                     let is_member = |name: &&str| MEMBERS.contains(name) || name.starts_with("ContextKey");
@@ -172,23 +174,24 @@ impl Form {
         Ok(())
     }
 
-    /// All of them, in order: what tells a request from another.
+    /// Returns all parameters, sorted by name. They identify a request when it is retried.
     pub(crate) fn parameters(&self) -> &BTreeMap<String, String> {
         &self.0
     }
 
-    /// Those that operations have.
+    /// Returns the parameters whose names some operation has.
     pub(crate) fn known_parameters(&self) -> impl Iterator<Item = (&str, &str)> {
         let known = self.0.iter().filter(|(name, _)| is_known(name));
         known.map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// What conditions of policies may read of it.
+    /// Returns the condition keys that `operation` derives from its parameters.
     pub(super) fn parameters_of(&self, operation: &str) -> Parameters {
         let mut parameters = Parameters::default();
         if let Some((key, name)) = read_of_iam(operation) {
             let many: Vec<String> = self.list(name).into_iter().map(str::to_owned).collect();
-            // As the operation reads it: the other form may say something else.
+            // Read the parameter exactly as the operation does. A request could carry both a scalar and a
+            // list of this name, with different values.
             let is_list = LISTS.contains(&name);
             match self.get(name).filter(|_| !is_list) {
                 Some(value) => parameters.add(key, Parameter::One(value.to_owned().into())),
@@ -199,13 +202,13 @@ impl Form {
         parameters
     }
 
-    /// A parameter that may be left out.
+    /// Returns an optional parameter.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         debug_assert!(is_known(name), "{name} is missing in the list of parameters");
         self.0.get(name).map(String::as_str)
     }
 
-    /// A parameter that a request has to have.
+    /// Returns a required parameter. An empty value counts as missing.
     pub(crate) fn required(&self, name: &str) -> Result<&str, OperationError> {
         let value = self.get(name).filter(|value| !value.is_empty());
         value.ok_or_else(|| {
@@ -219,7 +222,7 @@ impl Form {
         })
     }
 
-    /// A number within its bounds, or what stands for it.
+    /// Returns a number within the inclusive `bounds`, or `default` if the parameter is absent.
     pub(crate) fn number(&self, name: &str, bounds: (u32, u32), default: u32) -> Result<u32, OperationError> {
         let Some(text) = self.get(name) else {
             return Ok(default);
@@ -231,7 +234,7 @@ impl Form {
         })
     }
 
-    /// A parameter that has one of a few values, or is left out.
+    /// Returns an optional parameter that must have one of the `known` values.
     pub(crate) fn one_of(
         &self,
         name: &str,
@@ -246,7 +249,7 @@ impl Form {
             .ok_or_else(|| KmsError::Validation(format!("{name} must be one of {}", known.join(", "))).into())
     }
 
-    /// A boolean; false where it is left out.
+    /// Returns a boolean, which is false if the parameter is absent.
     pub(super) fn flag(&self, name: &str) -> Result<bool, OperationError> {
         let given = self
             .get(name)
@@ -254,13 +257,13 @@ impl Form {
         given.map_err(|_| KmsError::Validation(format!("{name} must be true or false")).into())
     }
 
-    /// The texts of a list.
+    /// Returns the members of a list of strings.
     pub(crate) fn list(&self, name: &str) -> Vec<&str> {
         let members = (1..=MEMBERS_MAX).map_while(|position| self.get(&format!("{name}.member.{position}")));
         members.collect()
     }
 
-    /// The members of a list of structures, each by its own members' names.
+    /// Returns the members of a list of structures.
     pub(crate) fn structures<'f>(&'f self, name: &str) -> impl Iterator<Item = Member<'f>> + use<'f> {
         let start = format!("{name}.member.");
         let form = self;
@@ -293,7 +296,7 @@ impl Form {
         }
     }
 
-    /// The tags that a request gives. Their keys differ in more than case.
+    /// Returns the request's tags. Keys that differ only in case are rejected as duplicates.
     pub(crate) fn tags(&self) -> Result<Tags, OperationError> {
         let tags = self.case_sensitive_tags()?;
         let keys: BTreeSet<String> = tags.keys().map(|key| key.to_lowercase()).collect();
@@ -303,7 +306,7 @@ impl Form {
         }
     }
 
-    /// The tags that a request gives to a policy or provider, whose keys may differ in case only.
+    /// Returns the request's tags for a policy or provider, whose keys may differ only in case.
     pub(super) fn case_sensitive_tags(&self) -> Result<Tags, OperationError> {
         let mut tags = Vec::new();
         for (position, tag) in (1..).zip(self.structures("Tags")) {
@@ -337,7 +340,8 @@ pub(super) fn invalid_input(text: impl Into<String>) -> OperationError {
     KmsError::Tag(text.into()).into()
 }
 
-/// The ValidationError for a member that violates a constraint of the service model.
+/// The ValidationError for a member that violates a constraint of the service model. Unlike the errors of KMS
+/// and STS, it does not quote the value.
 pub(super) fn violation(member: &str, constraint: &str) -> OperationError {
     KmsError::Validation(format!(
         "1 validation error detected: Value at '{member}' failed to satisfy constraint: Member must {constraint}"
@@ -375,7 +379,7 @@ fn check_tag_text(member: &str, text: &str, chars_max: usize) -> Result<(), Oper
     }
 }
 
-/// Whether a parameter is a list of texts or of structures.
+/// Whether a parameter is a list of strings or of structures.
 pub(super) fn is_list(name: &str) -> bool {
     LISTS.contains(&name) || STRUCTURES.contains(&name)
 }

@@ -25,7 +25,7 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
 
 pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     iam.read_resource(iam.target(IamKind::Group)?, |state, group| {
-        // Whoever refers to a group is a member; in the order of names, whatever the order of ids is.
+        // Every row that refers to a group is a member. The index is ordered by id, so sort by name.
         let mut members: Vec<_> = state.iam_referring_to(group.id).collect();
         members.sort_by_key(sort_key);
         let page = iam.page("Users", members.into_iter(), sort_key, |row| {
@@ -44,7 +44,8 @@ pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
     iam.rename(IamKind::Group, "NewGroupName").await
 }
 
-/// Puts a user into a group, or takes it out. The right is to the group; what changes is the user's row.
+/// Adds a user to a group, or removes it. The call is authorized for the group, but the membership is stored
+/// in the user's row.
 pub(super) async fn set_member(iam: &Iam, is_member: bool) -> Result<Answer, OperationError> {
     let (group, user) = (iam.target(IamKind::Group)?, iam.target(IamKind::User)?);
     iam.change_other(group, user, |group, row| {
@@ -71,7 +72,7 @@ pub(super) async fn list_for_user(iam: &Iam) -> Result<Answer, OperationError> {
 }
 
 impl Iam {
-    /// Changes one resource under the right to another.
+    /// Authorizes the call for the resource `named`, and modifies the resource `changed`.
     async fn change_other(
         &self,
         named: Target<'_>,

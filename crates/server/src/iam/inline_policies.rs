@@ -1,4 +1,4 @@
-//! Policies that a user, group or role has for itself.
+//! The inline policies of users, groups and roles.
 
 use super::documents::{check_length, inline_policy_chars_max, render_document};
 use super::{Answer, Iam};

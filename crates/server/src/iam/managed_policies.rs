@@ -14,7 +14,7 @@ use kms_domain::limits::POLICY_VERSIONS_MAX;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
 
-/// What is shown of the policies that every account has: they have been there for ever.
+/// The creation and update date of the AWS managed policies, which have no real one.
 pub(super) const BUILT_IN_DATE: Timestamp = Timestamp(0);
 
 pub(super) fn render(state: &State, policy: &IamResource) -> Answer {
@@ -56,7 +56,7 @@ pub(super) fn render_built_in(state: &State, account: AccountId, policy: &BuiltI
         .with("Tags", Vec::new())
 }
 
-/// How often an account has it attached, and how often for a boundary.
+/// Adds how often the account uses the policy as an attachment and as a permissions boundary.
 fn with_usage_counts(answer: Answer, state: &State, (account, id): (AccountId, IamId)) -> Answer {
     let count = |usage: Usage| {
         let referring = state.iam_referring_to(id);
@@ -71,7 +71,7 @@ fn with_usage_counts(answer: Answer, state: &State, (account, id): (AccountId, I
         .with("IsAttachable", true)
 }
 
-/// What a user, group or role has a managed policy for.
+/// How a user, group or role uses a managed policy.
 #[derive(Clone, Copy)]
 enum Usage {
     Attached,
@@ -80,7 +80,7 @@ enum Usage {
 }
 
 impl Usage {
-    /// The one that a request asks for.
+    /// Reads `PolicyUsageFilter`.
     fn requested(form: &Form) -> Result<Self, OperationError> {
         let requested = form.one_of("PolicyUsageFilter", &["PermissionsPolicy", "PermissionsBoundary"])?;
         Ok(match requested {
@@ -108,7 +108,7 @@ pub(super) fn render_version(number: u32, default: u32, date: Timestamp) -> Answ
 }
 
 impl Iam {
-    /// The policy that a request names, if every account has it and the caller may do this to it.
+    /// If `PolicyArn` names an AWS managed policy, authorizes the call and returns that policy.
     pub(super) async fn built_in(&self) -> Result<Option<&'static BuiltInPolicy>, OperationError> {
         let arn = self.form.required("PolicyArn")?;
         let Some(policy) = BuiltInPolicy::with_arn(arn) else {
@@ -121,7 +121,7 @@ impl Iam {
         Ok(Some(policy))
     }
 
-    /// Looks at the state for what it says of a policy that every account has.
+    /// Authorizes the call for an AWS managed policy, and builds a response from the state.
     async fn show_built_in(
         &self,
         answer: impl Fn(&State) -> Result<Answer, OperationError>,
@@ -186,7 +186,7 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     Ok(Answer::one("Policy", policy.await?))
 }
 
-/// The account's own, and those that every account has, unless one or the other is asked for.
+/// Lists customer managed and AWS managed policies, or only one kind if `Scope` selects it.
 pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, usage) = (iam.account(), Usage::requested(&iam.form)?);
     let scope = iam.form.one_of("Scope", &["All", "AWS", "Local"])?;
@@ -230,7 +230,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
     iam.service.look(&iam.call, list).await
 }
 
-/// Deletes a policy that nobody has attached and that has no versions but its default one.
+/// Deletes a policy. It must be unattached and have no version other than the default.
 pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
     iam.edit(iam.target(IamKind::Policy)?, |_, row| {
         if row.versions.len() > 1 {
@@ -337,7 +337,7 @@ pub(super) async fn delete_version(iam: &Iam) -> Result<Answer, OperationError> 
     Ok(Answer::none())
 }
 
-/// Whom a policy is attached to.
+/// Lists the users, groups and roles that use a policy.
 pub(super) async fn list_entities(iam: &Iam) -> Result<Answer, OperationError> {
     let (account, arn) = (iam.account(), iam.form.required("PolicyArn")?);
     let (usage, prefix) = (Usage::requested(&iam.form)?, iam.form.path_prefix()?);

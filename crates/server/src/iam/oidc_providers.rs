@@ -1,4 +1,4 @@
-//! Providers of web identities (OpenID Connect): whose tokens begin sessions of roles whose trust policies name them.
+//! OpenID Connect providers. Their tokens can assume the roles whose trust policies name them.
 
 use super::editing::no_such_entity;
 use super::tags::render_tags;
@@ -11,7 +11,7 @@ use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 
 impl Iam {
-    /// Changes what a provider is known by.
+    /// Applies `edit` to the settings of the provider that the request names.
     async fn edit_provider(&self, edit: impl Fn(&mut Provider)) -> Result<Answer, OperationError> {
         let target = self.target(IamKind::Provider)?;
         self.edit(target, |_, row| {
@@ -77,7 +77,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
     iam.service.look(&iam.call, list).await
 }
 
-/// As AWS IAM does, it does not mind when there is none.
+/// Deletes a provider. As in AWS, this succeeds if the provider does not exist.
 pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
     match super::editing::delete(iam, IamKind::Provider).await {
         Err(OperationError::Kms(KmsError::NotFound(_))) => Ok(Answer::none()),
@@ -103,7 +103,8 @@ pub(super) async fn update_thumbprints(iam: &Iam) -> Result<Answer, OperationErr
         .await
 }
 
-/// Not of AWS: keys are given by hand where nodes cannot reach the provider, and taken back by an empty set.
+/// Sets a provider's keys manually, for nodes that cannot reach it. An empty `KeySet` removes them. AWS does
+/// not have this operation.
 pub(super) async fn update_keys(iam: &Iam) -> Result<Answer, OperationError> {
     let given = iam.form.get("KeySet").unwrap_or_default();
     let key_set = match given {

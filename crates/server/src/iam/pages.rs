@@ -1,4 +1,4 @@
-//! Pages of lists: `MaxItems`, `Marker`, `IsTruncated`.
+//! Pagination with `MaxItems`, `Marker` and `IsTruncated`.
 
 use super::{Answer, Iam, IamOperation};
 use crate::errors::OperationError;
@@ -8,7 +8,7 @@ use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use std::sync::Arc;
 
-/// The usual size of a page.
+/// The default for `MaxItems`.
 const PAGE_ITEMS: u32 = 100;
 
 /// The default for listings that earlier releases returned whole, so that their callers need not page.
@@ -23,7 +23,8 @@ impl Answer {
 }
 
 impl Iam {
-    /// One page of rows, which come in the order of their places. The name of the list is the operation's, so that a marker fits no other.
+    /// Returns one page of `rows`, which must be ordered by their sort keys. The marker is bound to the
+    /// operation and the account, so it is invalid elsewhere.
     pub(super) fn page<R>(
         &self,
         member: &'static str,
@@ -35,7 +36,8 @@ impl Iam {
         Ok(Answer::one(member, entries).with_marker(marker))
     }
 
-    /// A page of entries whose order depends on the request alone. Without `MaxItems` it holds all of them.
+    /// Returns one page of entries whose order depends only on the request. Without `MaxItems`, the page
+    /// holds all of them.
     pub(super) fn page_in_order(
         &self,
         member: &'static str,
@@ -51,7 +53,7 @@ impl Iam {
         Ok(Answer::one(member, entries).with_marker(marker))
     }
 
-    /// The entries of a page, and the marker of the next one.
+    /// Returns the entries of one page, and the marker of the next page if there is one.
     pub(super) fn paginate<R, E>(
         &self,
         rows: impl Iterator<Item = R>,
@@ -91,7 +93,7 @@ impl Iam {
         Ok((entries, marker))
     }
 
-    /// A page of all resources of a kind whose path begins as the request says.
+    /// Returns one page of the resources of a kind whose path starts with `PathPrefix`.
     pub(super) async fn list_all(
         &self,
         kind: IamKind,
@@ -113,7 +115,7 @@ impl Iam {
     }
 }
 
-/// Where a resource stands among those of its kind.
+/// Returns the key that orders resources of one kind: the name in lower case, then the id.
 pub(super) fn sort_key(row: &&Arc<IamResource>) -> String {
     format!("{} {}", row.name.to_ascii_lowercase(), row.id)
 }

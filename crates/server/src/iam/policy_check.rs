@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 const HOLDER_KINDS: [IamKind; 4] = [IamKind::User, IamKind::Group, IamKind::Role, IamKind::Policy];
 
-/// Something that has policies.
+/// A resource that has policies.
 enum Holder<'s> {
     Iam(&'s Arc<IamResource>),
     Key(KeyId),

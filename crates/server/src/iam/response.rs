@@ -1,37 +1,37 @@
-//! What an operation answers: names and values, whatever API writes them.
+//! The response of an IAM or STS operation, independent of its encoding as XML or JSON.
 
 use kms_domain::vocabulary::Timestamp;
 use serde_json::{Map, Value};
 
-/// A value of an answer.
+/// A response, or a value within one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// A text, or what AWS writes as one in XML.
+    /// A string or a timestamp.
     Text(String),
-    /// A policy document: JSON in JSON, and percent-encoded text in XML.
+    /// A policy document. It is nested JSON in JSON, and percent-encoded text in XML.
     Document(String),
     /// A number or a boolean.
     Plain(String),
     /// A list.
     List(Vec<Answer>),
-    /// Names and values, in the order of the service model.
+    /// A structure: its members in the order of the service model.
     Members(Vec<(&'static str, Answer)>),
-    /// Names that are no members, and numbers.
+    /// A map from names to numbers.
     Entries(Vec<(&'static str, usize)>),
 }
 
 impl Answer {
-    /// An answer that says no more than that it is done.
+    /// Returns a response without members.
     pub(crate) const fn none() -> Self {
         Self::Members(Vec::new())
     }
 
-    /// An answer with one member.
+    /// Returns a structure with one member.
     pub(crate) fn one(name: &'static str, value: impl Into<Self>) -> Self {
         Self::none().with(name, value)
     }
 
-    /// The same with another member behind.
+    /// Appends a member.
     #[must_use]
     pub(crate) fn with(mut self, name: &'static str, value: impl Into<Self>) -> Self {
         if let Self::Members(members) = &mut self {
@@ -40,7 +40,7 @@ impl Answer {
         self
     }
 
-    /// The same with another member, if there is one.
+    /// Appends a member if `value` is present.
     #[must_use]
     pub(crate) fn with_some(self, name: &'static str, value: Option<impl Into<Self>>) -> Self {
         match value {
@@ -49,7 +49,7 @@ impl Answer {
         }
     }
 
-    /// As AWS JSON would have it.
+    /// Converts the value to JSON.
     pub(crate) fn to_json(&self) -> Value {
         match self {
             Self::Text(text) => Value::String(text.clone()),
@@ -104,7 +104,7 @@ impl From<Vec<Answer>> for Answer {
     }
 }
 
-/// `2026-12-24T13:49:32Z`
+/// Formats a timestamp like `2026-12-24T13:49:32Z`.
 impl From<Timestamp> for Answer {
     fn from(time: Timestamp) -> Self {
         let seconds = i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX);

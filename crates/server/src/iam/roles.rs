@@ -1,4 +1,4 @@
-//! Roles, and who may assume them.
+//! Roles and their trust policies.
 
 use super::boundaries::render_boundary;
 use super::documents::render_trust_policy;
@@ -13,7 +13,7 @@ use kms_domain::iam::IamResource;
 use kms_domain::identity::IdentityId;
 use kms_domain::vocabulary::IamKind;
 
-/// How long a session may last, in seconds.
+/// The range of `MaxSessionDuration`, in seconds.
 pub(super) const SESSION_SECONDS: (u32, u32) = (3_600, 43_200);
 
 pub(super) fn render(state: &State, role: &IamResource, is_listed: bool) -> Answer {

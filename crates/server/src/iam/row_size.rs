@@ -1,15 +1,18 @@
-//! How large a user, group, role, policy or provider may grow. AWS's limits count neither white space nor bytes, and one row that is too large for
-//! the image turns that off on every node of every region.
+//! Limits the stored size of a user, group, role, policy or provider.
+//!
+//! AWS's limits count characters and ignore white space, so they do not bound the bytes. One row that is too
+//! large for the state image would disable the image on every node of every region.
 
 use kms_domain::KmsError;
 use kms_domain::iam::IamResource;
 
-/// All texts of one row. The image takes rows of 90 KiB; the rest is for name, path and ids.
+/// The limit for all strings of one row together. The image accepts rows of 90 KiB, and the remainder is for
+/// the name, path and ids.
 const TEXTS_BYTES_MAX: usize = 84 * 1_024;
-/// What the encoding adds to a text.
+/// The encoding overhead of one string.
 const FRAME_BYTES: usize = 8;
 
-/// Refuses growth beyond the limit: whatever a row holds, something can be taken from it.
+/// Rejects a change that grows a row beyond the limit. A row that is already too large can always shrink.
 pub(super) fn check_growth(before: Option<&IamResource>, after: &IamResource) -> Result<(), KmsError> {
     if bytes(after) > before.map_or(0, bytes).max(TEXTS_BYTES_MAX) {
         let text = format!("Cannot exceed quota for BytesPerResource: {TEXTS_BYTES_MAX}");

@@ -29,7 +29,7 @@ fn trust_policy(principal: &str) -> String {
     )
 }
 
-/// Whether CreateServiceLinkedRole created this role. The path alone does not tell, because earlier releases
+/// Whether CreateServiceLinkedRole created this role. The path alone is not enough, because earlier releases
 /// let CreateRole use it.
 fn is_service_linked(row: &IamResource) -> bool {
     let principal = row
@@ -121,7 +121,8 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     }
 }
 
-/// Deletes the role at once. The task's id ends with the role's unique id, by which the status is found.
+/// Deletes the role immediately. The task id ends with the role's unique id, which is used to look up the
+/// status.
 pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
     let target = iam.target(IamKind::Role)?;
     let deleted = iam.edit(target, |_, row| {

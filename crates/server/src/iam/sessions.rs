@@ -1,4 +1,4 @@
-//! STS: AssumeRole, AssumeRoleWithWebIdentity and GetSessionToken, which begin sessions.
+//! The STS operations that start sessions: AssumeRole, AssumeRoleWithWebIdentity and GetSessionToken.
 
 mod parameters;
 mod request;
@@ -26,17 +26,18 @@ use kms_domain::{KmsError, State};
 use kms_policy::{Kind, counted_length};
 use parameters::{SESSION_NAME_CHARS, SOURCE_IDENTITY_CHARS, check_name, minimum_token_size};
 
-/// Characters of a session policy.
+/// The most characters in a session policy.
 const POLICY_CHARS_MAX: usize = 2_048;
-/// Seconds of a role's session that nobody has allowed to be longer, or that a session of another role has begun.
+/// The minimum and the default duration of a role session, in seconds. The default is also the limit for role
+/// chaining.
 const ROLE_SECONDS: (u32, u32) = (900, 3_600);
-/// Longest session of a role, in seconds, whatever it allows.
+/// The longest role session, in seconds, whatever the role allows.
 const ROLE_SECONDS_MAX: u32 = 43_200;
-/// Seconds of a user's session.
+/// The range of a GetSessionToken session's duration, in seconds.
 const USER_SECONDS: (u32, u32) = (900, SESSION_SECONDS_MAX);
 const USER_SECONDS_DEFAULT: u32 = 43_200;
 
-/// An operation of STS, by its name.
+/// An STS operation that starts a session.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StsOperation(pub(crate) &'static str);
 
@@ -46,21 +47,21 @@ impl From<StsOperation> for Action {
     }
 }
 
-/// The operation whose caller is proved by a token of its provider, and signs nothing.
+/// The operation whose caller is authenticated by a provider's token instead of a signature.
 pub(crate) const WITH_WEB_IDENTITY: StsOperation = StsOperation("AssumeRoleWithWebIdentity");
 
-/// The operations that begin sessions of callers who sign.
+/// The operations that start a session and require a signature.
 pub(super) const SIGNED: [&str; 3] = ["AssumeRole", "GetSessionToken", ACT_FOR_CALLER];
 
-/// The one of them that has this name.
+/// Returns the signed operation with this name.
 pub(crate) fn sts_operation(name: &str) -> Option<StsOperation> {
     SIGNED.into_iter().find(|known| *known == name).map(StsOperation)
 }
 
-/// Begins a session.
+/// Runs an STS operation that starts a session.
 ///
 /// # Errors
-/// When the caller may not, or the request is none.
+/// If a parameter is invalid or the caller is not authorized.
 pub(crate) async fn begin_session(
     service: &Service,
     call: &Call<StsOperation>,
@@ -177,8 +178,11 @@ async fn assume_role(
     service.look(call, begin).await
 }
 
-/// What a new session passes on: what is asked for, and what it gets from the one in which it is `chained`, which it cannot change. Those tags
-/// are added to its own.
+/// Returns the attributes that a new session passes on in role chaining: its transitive tag keys, source
+/// identity and origins.
+///
+/// The attributes of the calling session, `chained`, are inherited and cannot be overridden. Its transitive
+/// tags are added to `tags`.
 fn inherited_attributes(
     form: &Form,
     tags: &mut Tags,
@@ -222,7 +226,7 @@ fn inherited_attributes(
     Ok(lasting)
 }
 
-/// Credentials of the caller for a while. They are good for everything but IAM.
+/// Issues temporary credentials for the calling user. They are valid for every service except IAM.
 async fn get_session_token(
     service: &Service,
     call: &Call<StsOperation>,
@@ -303,7 +307,7 @@ fn session_policy(form: &Form) -> Result<Option<PolicyText>, OperationError> {
     Ok(Some(text.into()))
 }
 
-/// Those that a request names for a session.
+/// Resolves the managed session policies in `PolicyArns`.
 fn managed_policies(state: &State, role: &IamResource, form: &Form) -> Result<Vec<IamId>, OperationError> {
     let named = form.structures("PolicyArns").map(|named| {
         let arn = named.get("arn").unwrap_or_default();

@@ -1,4 +1,5 @@
-//! SimulatePrincipalPolicy and SimulateCustomPolicy: what policies would decide, by the code that decides; and which circumstances they ask about.
+//! SimulatePrincipalPolicy and SimulateCustomPolicy, which use the same evaluator as real requests, and the
+//! operations that list the condition keys in policies.
 
 use super::editing::{Target, no_such_entity};
 use super::form::{Member, invalid_input, violation};
@@ -13,7 +14,7 @@ use kms_domain::{KmsError, State};
 use kms_policy::{Decision, Document, Kind, Layer, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a request asks about, and under which circumstances.
+/// The inputs of a simulation: its actions, resources, context and additional policies.
 struct Simulation<'f> {
     actions: Vec<&'f str>,
     resources: Vec<&'f str>,
@@ -26,7 +27,7 @@ struct Simulation<'f> {
 }
 
 impl Iam {
-    /// The policies that a parameter lists.
+    /// Parses the identity-based policies in a list parameter.
     fn documents(&self, parameter: &str) -> Result<Vec<Document>, OperationError> {
         let texts = self.form.list(parameter).into_iter();
         Ok(texts
@@ -138,11 +139,11 @@ fn policy_source(arn: &str) -> Result<Target<'_>, OperationError> {
     })
 }
 
-/// Pairs of an action and a resource in one request.
+/// The most pairs of an action and a resource in one request.
 const EVALUATIONS_MAX: usize = 1_000;
 
 impl Iam {
-    /// Answers about the principal that the request names.
+    /// Authorizes the call for the principal in `PolicySourceArn`, and builds a response from its row.
     pub(super) async fn read_principal(
         &self,
         answer: impl Fn(&Asked<'_, IamOperation>, &State, &IamResource) -> Result<Answer, OperationError>,
@@ -179,7 +180,7 @@ pub(super) async fn simulate_principal(iam: &Iam) -> Result<Answer, OperationErr
     .await
 }
 
-/// Which condition keys the policies of somebody read, and those that the request gives.
+/// Lists the condition keys in a principal's policies and in the request's policies.
 pub(super) async fn context_keys_for_principal(iam: &Iam) -> Result<Answer, OperationError> {
     let given = iam.documents("PolicyInputList")?;
     iam.read_principal(|_, state, principal| {
@@ -275,7 +276,7 @@ fn evaluate_all(
     iam.page_in_order("EvaluationResults", results)
 }
 
-/// Missing context keys that are named in each result, which bounds the size of a response.
+/// The most missing context keys that each result names. This bounds the size of a response.
 const MISSING_KEYS_MAX: usize = 32;
 
 /// The condition keys that the simulated policies read and `ContextEntries` lacks.
@@ -306,7 +307,7 @@ fn boundary_allows(iam: &Iam, boundary: &Document, request: Simulated<'_>) -> bo
         resource_owner: None,
         ..request
     };
-    // As a caller in the resource's own account, who needs no resource policy.
+    // Simulate a caller in the resource's own account, which needs no resource policy.
     let owner = request
         .resource
         .split(':')

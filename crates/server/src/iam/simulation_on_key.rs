@@ -1,5 +1,5 @@
-//! SimulatePrincipalPolicy with a `KeyId`, which AWS does not have: what would be decided about a call on that key as it is, with its policy,
-//! grants, tags and aliases, and with this region's blocks.
+//! SimulatePrincipalPolicy with a `KeyId`, which AWS does not have. It evaluates calls on a real key, with
+//! its policy, grants, tags and aliases, and with this region's blocks.
 
 use super::{Answer, Iam};
 use crate::audit::reasons;
@@ -18,16 +18,16 @@ use kms_domain::{KmsError, Operation, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Actions of one request, and entries of its context.
+/// The most actions, and the most context entries, in one request.
 const LISTED_MAX: usize = 64;
 
-/// What stands before the name of a pair of the encryption context.
+/// The prefix of the condition keys that hold the encryption context.
 const ENCRYPTION_CONTEXT_PREFIX: &str = "kms:EncryptionContext:";
 
-/// Of a role's session.
+/// The name of the simulated session.
 const SESSION_NAME: &str = "simulated";
 
-/// Parameters that put something else in the place of what is there.
+/// Parameters that substitute hypothetical inputs for the stored ones. They cannot be combined with `KeyId`.
 const HYPOTHETICAL_PARAMETERS: [&str; 6] = [
     "CallerArn",
     "PolicyInputList",
@@ -146,7 +146,7 @@ fn action_named(name: &str) -> Result<Action, OperationError> {
         })
 }
 
-/// What the request says that conditions read, and the encryption context among it.
+/// Splits `ContextEntries` into condition keys and the encryption context.
 fn context_entries(iam: &Iam) -> Result<(Parameters, EncryptionContext), OperationError> {
     let (mut parameters, mut pairs) = (Parameters::default(), BTreeMap::new());
     for entry in iam.form.structures("ContextEntries") {
@@ -171,7 +171,8 @@ fn context_entries(iam: &Iam) -> Result<(Parameters, EncryptionContext), Operati
     Ok((parameters, EncryptionContext::new(pairs).map_err(invalid)?))
 }
 
-/// The operation whose parameters an action has.
+/// Returns the operation that defines an action's condition keys. Both ReEncrypt actions use those of
+/// Encrypt.
 const fn operation_of(action: Action) -> Operation {
     match action {
         Action::Kms(operation) => operation,
@@ -185,7 +186,7 @@ fn has_context(action: Action) -> bool {
         .any(|(key, ..)| *key == "kms:encryptionalgorithm")
 }
 
-/// What was given counts first.
+/// Adds the default values of an action's condition keys. Values from the request take precedence.
 fn with_defaults(given: &Parameters, action: Action) -> Parameters {
     let mut parameters = given.clone();
     for (key, _, default) in read_of(operation_of(action)) {
@@ -196,7 +197,8 @@ fn with_defaults(given: &Parameters, action: Action) -> Parameters {
     parameters
 }
 
-/// A user calls with an access key of its own, where it has one; everybody else in a session that begins now.
+/// Returns the caller to simulate. A user calls with an active access key, preferably one that is not
+/// blocked. A role, or a user without such a key, calls in a session that starts now.
 fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<Caller, Malformed> {
     if let Some(key) = state
         .access_keys_of_user(principal.id)

@@ -1,12 +1,12 @@
-//! What tools ask for before they read or delete a user or role, and what nobody has here: passwords, multi-factor devices, certificates,
-//! instance profiles.
+//! Empty responses for IAM features that do not exist here: passwords, MFA devices, certificates and instance
+//! profiles. Tools query them before they read or delete a user or role.
 
 use super::{Answer, Iam};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::IamKind;
 
-/// An empty list. Its filters are validated all the same.
+/// Returns an empty list, after validating the filters.
 pub(super) async fn list(iam: &Iam, member: &'static str) -> Result<Answer, OperationError> {
     iam.form.path_prefix()?;
     iam.form
@@ -15,7 +15,7 @@ pub(super) async fn list(iam: &Iam, member: &'static str) -> Result<Answer, Oper
     iam.page_in_order(member, Vec::new())
 }
 
-/// The empty list of a user or role.
+/// Returns an empty list for an existing user or role.
 pub(super) async fn list_of(
     iam: &Iam,
     (kind, member): (IamKind, &'static str),
@@ -37,7 +37,7 @@ pub(super) async fn service_specific_credentials(iam: &Iam) -> Result<Answer, Op
     }
 }
 
-/// Nobody has a password, of which to ask anything.
+/// Always fails with NoSuchEntity, because there are no passwords.
 pub(super) async fn password_policy(iam: &Iam) -> Result<Answer, OperationError> {
     iam.authorize_on_account().await?;
     let account = iam.account();
@@ -45,7 +45,7 @@ pub(super) async fn password_policy(iam: &Iam) -> Result<Answer, OperationError>
     Err(KmsError::NotFound(text).into())
 }
 
-/// Nobody has a password.
+/// Always fails with NoSuchEntity, because no user has a password.
 pub(super) async fn login_profile(iam: &Iam) -> Result<Answer, OperationError> {
     let user = iam.user_or_caller()?;
     iam.read_resource(user, |_, _| Ok(())).await?;

@@ -1,4 +1,4 @@
-//! Tags of users, roles and managed policies.
+//! The tags of users, roles, managed policies and providers.
 
 use super::{Answer, Iam};
 use crate::errors::OperationError;
@@ -8,7 +8,7 @@ use kms_domain::limits::TAGS_PER_KEY_MAX;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 
-/// Tags as they are shown, in the order of their keys.
+/// Renders a resource's tags, sorted by key.
 pub(super) fn render_tags(row: &IamResource) -> Vec<Answer> {
     row.tags.iter().map(render_tag).collect()
 }

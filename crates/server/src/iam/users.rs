@@ -1,4 +1,4 @@
-//! Users.
+//! Users, and the creation and renaming code that other resources share.
 
 use super::boundaries::render_boundary;
 use super::editing::{Target, changed_row};
@@ -25,13 +25,13 @@ pub(super) fn render(state: &State, user: &IamResource, with_tags: bool) -> Answ
     }
 }
 
-/// As members of groups are shown.
+/// Renders a user as a member of a group, without its tags.
 pub(super) fn render_member(state: &State, user: &IamResource) -> Answer {
     render(state, user, false)
 }
 
 impl Iam {
-    /// The name of what is to be made, with its path.
+    /// Reads the name and path of a resource to create.
     pub(super) fn new_target<'f>(
         &'f self,
         kind: IamKind,
@@ -42,7 +42,7 @@ impl Iam {
         Ok(Target { kind, name, path })
     }
 
-    /// Makes a resource of which there is none of this name; `fill` says what else it has.
+    /// Creates a resource, unless its name is taken. `fill` sets the fields that are specific to its kind.
     pub(super) async fn create(
         &self,
         target: Target<'_>,
@@ -67,7 +67,7 @@ impl Iam {
         Ok(render(created.state(), &*changed_row(&created, target)?))
     }
 
-    /// Gives a user or group another name or path.
+    /// Changes the name or path of a user or group.
     pub(super) async fn rename(&self, kind: IamKind, new_name: &str) -> Result<Answer, OperationError> {
         self.edit(self.target(kind)?, |_, row| {
             if let Some(name) = self.form.get(new_name) {
@@ -82,7 +82,7 @@ impl Iam {
         Ok(Answer::none())
     }
 
-    /// The user that a request names, or the caller. A role's session is no user, whatever its name.
+    /// Returns the user that the request names, or else the caller. A role session must name a user.
     pub(super) fn user_or_caller(&self) -> Result<Target<'_>, OperationError> {
         let arn = self.call.principal().arn();
         let name = match (self.form.get("UserName"), &self.call.context.caller) {

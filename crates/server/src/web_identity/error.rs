@@ -1,21 +1,22 @@
-//! Why a token proves nobody, in the codes of AWS STS.
+//! The errors for web identity tokens, with the codes of AWS STS.
 
-/// A refusal of a web identity token. Its text holds nothing of the token but the issuer's name.
+/// The reason why a web identity token is rejected. The message quotes nothing from the token except its
+/// issuer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenRefused {
-    /// It is none, is meant for somebody else, or its signature does not hold.
+    /// The token is malformed, is meant for another audience, or has a wrong signature.
     #[error("{0}")]
     Invalid(String),
-    /// Its time is over.
+    /// The token has expired.
     #[error("Token expired: current date/time must be before the expiration date/time")]
     Expired,
-    /// Its provider's keys cannot be had.
+    /// The provider's keys could not be fetched.
     #[error("{0}")]
     Provider(String),
 }
 
 impl TokenRefused {
-    /// The code that callers are told.
+    /// Returns the error code that the caller receives.
     pub const fn code(&self) -> &'static str {
         match self {
             Self::Invalid(_) => "InvalidIdentityToken",

@@ -1,7 +1,8 @@
-//! Asking a provider with which keys it signs: OpenID Connect Discovery 1.0, section 4, then its key set (RFC 7517).
+//! Fetches a provider's signing keys: first its discovery document (OpenID Connect Discovery 1.0, section 4),
+//! then its key set (RFC 7517).
 //!
-//! Whoever manages providers says which address is asked. So nodes ask only hosts that their configuration names, by TLS, and follow
-//! nobody elsewhere.
+//! An account's administrator chooses the provider's URL. To prevent server-side request forgery, a node
+//! contacts only the hosts in its configuration, only over TLS, and follows no redirects.
 
 use super::key_set::{parse_json, verification_keys};
 use crate::config::WebIdentity;
@@ -24,23 +25,23 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// Time for both questions to a provider.
+/// The time limit for both requests to a provider together.
 const FETCH_TIME: Duration = Duration::from_secs(4);
 const HTTPS_PORT: u16 = 443;
 /// Kubernetes serves its discovery document only as the first type, and its key set only as the second.
 const MEDIA_TYPES: &str = "application/json, application/jwk-set+json";
 
-/// Fetches key sets from the hosts that a node may ask.
+/// Fetches key sets from the configured hosts.
 pub(crate) struct Fetcher {
     hosts: Vec<String>,
     tls: Option<TlsConnector>,
 }
 
 impl Fetcher {
-    /// Of a node that may ask these; nobody without a configuration.
+    /// Creates a fetcher for the configured hosts. Without a configuration it contacts no host.
     ///
     /// # Errors
-    /// When the certificates of the authorities cannot be read, or there are none.
+    /// If the CA certificates cannot be read, or there are none.
     pub(crate) fn new(config: Option<&WebIdentity>) -> Result<Self, String> {
         let Some(config) = config.filter(|config| !config.hosts.is_empty()) else {
             return Ok(Self {
@@ -59,10 +60,11 @@ impl Fetcher {
         })
     }
 
-    /// The keys of the provider at this address, as JSON. The set is empty if it has withdrawn them all.
+    /// Fetches the keys of the provider at `address`, as JSON. The set is empty if the provider has withdrawn
+    /// them all.
     ///
     /// # Errors
-    /// In words, why there are none.
+    /// A message that explains why the keys could not be fetched.
     pub(super) async fn key_set(&self, address: &str) -> Result<String, String> {
         let fetch = async {
             #[derive(Deserialize)]
@@ -92,7 +94,7 @@ impl Fetcher {
         result.unwrap_or_else(|_| Err(format!("no response within {} s", FETCH_TIME.as_secs())))
     }
 
-    /// What an address answers to a GET.
+    /// Sends a GET request to `url` and returns the response body.
     async fn get(&self, url: &str) -> Result<Bytes, String> {
         let uri: Uri = url.parse().map_err(|_| format!("{url:?} is not a valid URL"))?;
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"));
@@ -114,7 +116,7 @@ impl Fetcher {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|error| failed(&error))?;
-        // It ends when the sender is dropped.
+        // The task ends when the sender is dropped.
         tokio::spawn(connection);
         let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
             .header(HOST, authority.as_str())
@@ -150,7 +152,7 @@ fn is_same_server(configured: &str, authority: &Authority) -> bool {
     })
 }
 
-/// The authorities that issue certificates to providers: those of a file, or those that the machine trusts.
+/// Loads the CAs that are trusted for providers, from `file` or else from the system's trust store.
 fn authorities(file: Option<&Path>) -> Result<RootCertStore, String> {
     let certificates: Vec<CertificateDer<'static>> = match file {
         Some(path) => crate::tls::certificates(path).map_err(|error| error.to_string())?,
@@ -179,7 +181,8 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
     outcome
 }
 
-/// Where machines are told their own credentials, no provider lives.
+/// Whether an address may be contacted. Link-local addresses are excluded, because cloud metadata services
+/// hand out the machine's credentials there.
 fn is_allowed_address(address: &SocketAddr) -> bool {
     match address.ip().to_canonical() {
         IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_unspecified(),
@@ -187,7 +190,7 @@ fn is_allowed_address(address: &SocketAddr) -> bool {
     }
 }
 
-/// An IPv6 address in a URL stands in brackets.
+/// Removes the brackets that enclose an IPv6 address in a URL.
 fn without_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }

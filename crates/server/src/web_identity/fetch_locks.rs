@@ -1,4 +1,4 @@
-//! Whose turn it is to ask a provider for its keys: one at a time, and nobody soon after another.
+//! Limits the fetches of each provider's keys to one at a time, with a minimum interval between them.
 
 use super::TokenRefused;
 use kms_domain::vocabulary::IamId;
@@ -8,21 +8,21 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
-/// A provider is asked no more often, whatever tokens name.
+/// The minimum interval between two fetches from a provider, whatever key ids the tokens name.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
-/// A provider's keys, or why there are none.
+/// A provider's key set, or the reason why it could not be fetched.
 pub(super) type FetchResult = Result<Arc<str>, TokenRefused>;
 
-/// Whoever asks a provider holds it.
+/// The lock that is held while a provider's keys are fetched.
 pub(super) type FetchGuard = OwnedMutexGuard<LastFetch>;
 
-/// When a provider was asked last, and what it told.
+/// The time and result of the last fetch from a provider.
 #[derive(Default)]
 pub(super) struct LastFetch(Option<(Instant, FetchResult)>);
 
 impl LastFetch {
-    /// What it told, if it is too early to ask again.
+    /// Returns the last result, if it is too early to fetch again.
     pub(super) fn recent(&self, now: Instant) -> Option<&FetchResult> {
         let (at, result) = self.0.as_ref()?;
         (now < *at + FETCH_INTERVAL_MIN).then_some(result)
@@ -33,23 +33,24 @@ impl LastFetch {
     }
 }
 
-/// The providers that are being asked, or have just been.
+/// The locks of the providers with a current or recent fetch.
 #[derive(Default)]
 pub(super) struct FetchLocks(Mutex<BTreeMap<IamId, Arc<tokio::sync::Mutex<LastFetch>>>>);
 
 impl FetchLocks {
-    /// Waits until nobody else asks the provider.
+    /// Waits for the provider's lock.
     pub(super) async fn wait(&self, id: IamId, now: Instant) -> FetchGuard {
         self.of(id, now).lock_owned().await
     }
 
-    /// None while somebody asks the provider, or has just done so.
+    /// Takes the provider's lock, unless a fetch is running or has just finished.
     pub(super) fn try_lock_if_due(&self, id: IamId, now: Instant) -> Option<FetchGuard> {
         let lock = self.of(id, now).try_lock_owned().ok();
         lock.filter(|lock| lock.recent(now).is_none())
     }
 
-    /// Forgets on the way what holds nobody back any more, and so every provider that was deleted.
+    /// Returns the provider's mutex. Also removes the entries without a current or recent fetch, which cleans
+    /// up after deleted providers.
     fn of(&self, id: IamId, now: Instant) -> Arc<tokio::sync::Mutex<LastFetch>> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, last| Arc::get_mut(last).is_none_or(|unused| unused.get_mut().recent(now).is_some()));

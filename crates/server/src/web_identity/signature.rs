@@ -1,4 +1,5 @@
-//! Whether a provider's key has signed a token (RFC 7515). `jsonwebtoken` checks all signatures but ES512, of which it reads not even the header.
+//! Parses a token and verifies its signature (RFC 7515). `jsonwebtoken` verifies every algorithm except
+//! ES512, for which it cannot even parse the header.
 
 use super::TokenRefused;
 use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
@@ -14,7 +15,7 @@ use zeroize::Zeroizing;
 /// The longest token, in characters, as in AWS STS.
 const TOKEN_CHARS_MAX: usize = 20_000;
 
-/// Signatures that anybody can check and only the provider can make.
+/// The accepted algorithms. All are asymmetric, so only the provider can produce a signature.
 const ALGORITHMS: [&str; 9] = [
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512",
 ];
@@ -23,7 +24,7 @@ const ALGORITHMS: [&str; 9] = [
 struct Header {
     alg: String,
     kid: Option<String>,
-    /// Extensions that must be understood; none is.
+    /// Extensions that the verifier must understand. None are supported.
     crit: Option<IgnoredAny>,
 }
 
@@ -91,7 +92,7 @@ impl UnverifiedToken {
     /// Returns the token's claims.
     ///
     /// # Errors
-    /// Unless one of these keys has signed it.
+    /// If none of these keys has signed the token.
     pub(super) fn claims_signed_by(&self, keys: &JwkSet) -> Result<&Map<String, Value>, TokenRefused> {
         if !self.names_key_in(keys) {
             return Err(TokenRefused::invalid(
@@ -118,7 +119,8 @@ impl UnverifiedToken {
         {
             return None;
         }
-        // Times and audiences are for those who know the region's time and the provider's clients.
+        // Times and audiences are checked in `token.rs`, against the node's clock and the provider's client
+        // ids.
         let mut validation = Validation::new(algorithm);
         validation.required_spec_claims.clear();
         (validation.validate_exp, validation.validate_aud) = (false, false);
@@ -128,7 +130,8 @@ impl UnverifiedToken {
             .map(drop)
     }
 
-    /// A key on this curve is for nothing else.
+    /// Verifies an ES512 signature. The key's `alg` is not checked, because P-521 is used for no other
+    /// algorithm.
     fn verify_es512(&self, key: &Jwk) -> Option<()> {
         let point = match &key.algorithm {
             AlgorithmParameters::EllipticCurve(point) if point.curve == EllipticCurve::P521 => point,
@@ -137,7 +140,7 @@ impl UnverifiedToken {
         let (signed, signature) = self.token.rsplit_once('.')?;
         let [x, y, signature] =
             [point.x.as_str(), point.y.as_str(), signature].map(|part| URL_SAFE_NO_PAD.decode(part).ok());
-        // Uncompressed, as SEC 1 writes it.
+        // The uncompressed point encoding of SEC 1.
         let public = [vec![4], x?, y?].concat();
         UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, public)
             .verify(signed.as_bytes(), &signature?)

@@ -1,4 +1,4 @@
-//! JSON Web Tokens (RFC 7519): what one claims, and whom that proves, by the region's time.
+//! Validates the claims of a JSON Web Token (RFC 7519), and derives the caller's identity from them.
 
 use super::TokenRefused;
 use super::claims::{condition_keys, session_tags};
@@ -52,7 +52,7 @@ pub(super) fn identity(
         Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
         _ => return Err(missing("aud")),
     };
-    // The client that has asked for the token goes first, as at AWS: Keycloak names it there alone.
+    // As in AWS, the authorized party (`azp`) takes precedence. Keycloak names the client only there.
     let client_id = text("azp")
         .into_iter()
         .chain(audience)
@@ -62,7 +62,7 @@ pub(super) fn identity(
         .to_owned();
     let address = provider.name.to_lowercase();
     let mut known = condition_keys(claims, &address, trust_policy);
-    // Whatever else the token is meant for, conditions see the client of this provider.
+    // Conditions see the matching client id as `aud`, and the token's original audience as `oaud`.
     if let Some(original) = known.insert(format!("{address}:aud"), Parameter::One(client_id.clone().into())) {
         known.insert(format!("{address}:oaud"), original);
     }
@@ -102,7 +102,7 @@ mod tests {
         URL_SAFE_NO_PAD.encode(json.to_string())
     }
 
-    /// A provider's key pair, and what it tells of it.
+    /// Generates a provider's key pair, and the key set that the provider publishes.
     fn key_pair(id: &str) -> (EcdsaKeyPair, String) {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
         let (x, y) = pair.public_key().as_ref()[1..].split_at(32);
@@ -238,7 +238,7 @@ mod tests {
             let refused = verify_token(&signed(&pair, "k1", &claims), &keys).unwrap_err();
             assert_eq!(refused.code(), code, "{name}");
         }
-        // Another key under the same name, and a name that the provider does not tell.
+        // A different key with the same id, and a key id that the provider does not publish.
         let (other, _) = key_pair("k1");
         assert!(verify_token(&signed(&other, "k1", &claims()), &keys).is_err());
         assert!(verify_token(&signed(&pair, "k2", &claims()), &keys).is_err());

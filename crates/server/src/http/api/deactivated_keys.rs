@@ -18,7 +18,8 @@ use std::net::SocketAddr;
 use tokio::time::Instant;
 
 impl AwsApi {
-    /// Returns `None` if the request gets no record.
+    /// Writes an audit record if the request is correctly signed with a deactivated key. Returns `None` if no
+    /// record is written.
     pub(super) async fn record_deactivated_key<B>(
         &self,
         (request_id, from, is_secure): (&str, SocketAddr, bool),

@@ -1,4 +1,4 @@
-//! AssumeRoleWithWebIdentity: the one request that nobody signs. A token of a provider says who asks.
+//! AssumeRoleWithWebIdentity, the only request without a signature. A provider's token identifies the caller.
 
 use super::{AwsApi, user_agent};
 use crate::errors::OperationError;
@@ -23,10 +23,10 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 impl AwsApi {
-    /// Answers a form without a signature.
+    /// Handles an unsigned STS request.
     ///
     /// # Errors
-    /// When it asks for something else, or its token proves nobody whom the role lets in.
+    /// If it is for another operation, the token is invalid, or the role does not trust the token's identity.
     pub(super) async fn assume_with_web_identity<B>(
         &self,
         (request_id, from): (&str, SocketAddr),
@@ -52,7 +52,7 @@ impl AwsApi {
             UnverifiedToken::parse(form.required("WebIdentityToken")?).map_err(OperationError::from)?;
         let assume = async {
             let deadline = Instant::now() + CALL_DURATION_MAX;
-            // The provider's client ids and keys may have changed while this region was away.
+            // The provider's client ids and keys may have changed while this region was down.
             self.service.await_catch_up(deadline).await?;
             let identity = self
                 .service
@@ -80,7 +80,7 @@ impl AwsApi {
     }
 }
 
-/// The account of the role, whose providers are asked.
+/// Returns the account in a role's ARN. The token must come from one of that account's providers.
 fn account_of(role: &str) -> Result<AccountId, OperationError> {
     let account = role.split(':').nth(4).and_then(|account| account.parse().ok());
     account.ok_or_else(|| {

@@ -1,9 +1,9 @@
-//! How the members of a shape travel: text, numbers and booleans as they are, blobs in base64, times as seconds since
-//! 1970 with milliseconds, lists, maps and shapes within shapes.
+//! The AWS JSON encoding of each member type. Blobs are base64, and timestamps are seconds since 1970 with
+//! milliseconds.
 //!
-//! A request's member that is `null` is absent, and one that no shape knows is ignored. In an answer an absent member
-//! is left out. That a required member is absent is said here, because past this place an absent text and an empty one
-//! are the same; every other rule belongs to the operations.
+//! In a request, `null` counts as absent and unknown members are ignored. In a response, absent members are
+//! omitted. Missing required members are reported here, because after decoding, an absent string and an empty
+//! one are the same. All other validation belongs to the operations.
 
 use super::value::{Json, Members};
 use base64::Engine;
@@ -13,17 +13,17 @@ use prost_types::Timestamp;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// Absent members that a message names; the number says how many there are.
+/// The most missing members that an error message lists. The message still gives the total.
 const ABSENT_REPORTED_MAX: usize = 10;
 
-/// Times that a member may have: the years 1 to 9999, as `google.protobuf.Timestamp` has them.
+/// The range of timestamps: the years 1 to 9999, as in `google.protobuf.Timestamp`.
 const SECONDS_MIN: f64 = -62_135_596_800.0;
 const SECONDS_MAX: f64 = 253_402_300_799.0;
 
-/// The name of a member that the service model has not: Concord's own, for gRPC only.
+/// The placeholder name of a field that AWS's service model lacks, and that only gRPC exposes.
 pub(super) const NOT_IN_THE_MODEL: &str = "-";
 
-/// A member's value has another type or form than its shape says.
+/// A member's value has the wrong type or format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WrongType(pub(super) String);
 
@@ -35,17 +35,17 @@ fn wrong_type<T>(found: &Json<'_>, expected: &str) -> Result<T, WrongType> {
     }))
 }
 
-/// A request that is being read.
+/// Tracks the current path and the missing members while a request is decoded.
 #[derive(Default)]
 pub(crate) struct Reader {
-    /// Where the reader is, as validation messages spell it: `tags.1.member.tagKey`.
+    /// The current position, in the notation of validation messages: `tags.1.member.tagKey`.
     path: String,
     absent: usize,
     messages: Vec<String>,
 }
 
 impl Reader {
-    /// Reads one member out of an object's.
+    /// Removes the member `name` from an object and decodes it.
     pub(super) fn member<M: Member>(
         &mut self,
         given: &mut Members<'_>,
@@ -94,7 +94,7 @@ impl Reader {
         }
     }
 
-    /// The validation message, if a required member was absent.
+    /// Returns the validation message, if any required member was missing.
     pub(super) fn validation_errors(&self) -> Option<String> {
         let plural = if self.absent == 1 { "" } else { "s" };
         (self.absent > 0).then(|| {
@@ -107,7 +107,7 @@ impl Reader {
     }
 }
 
-/// The members of an object that is being written.
+/// Writes the members of one JSON object.
 pub(crate) struct ObjectWriter<'o> {
     out: &'o mut Vec<u8>,
     first: bool,
@@ -123,7 +123,7 @@ impl<'o> ObjectWriter<'o> {
         self.out.push(b'}');
     }
 
-    /// Writes a member unless it is absent; an empty list counts as absent unless it is to be shown `always`.
+    /// Writes a member unless it is absent. An empty list counts as absent unless `always` is set.
     pub(super) fn member<M: Member>(&mut self, name: &str, member: &M, always: bool) {
         if name == NOT_IN_THE_MODEL || !(member.is_present() || always) {
             return;
@@ -137,32 +137,32 @@ impl<'o> ObjectWriter<'o> {
     }
 }
 
-/// A shape of the service model: its members by both names, read and written.
+/// A structure of AWS's service model, implemented by the matching protobuf message.
 pub(crate) trait Shape: Message + Sized {
-    /// Field name and member name of each member, in the order of the fields.
+    /// The protobuf field name and the AWS member name of each member, in field order.
     const MEMBERS: &'static [(&'static str, &'static str)];
 
-    /// Takes the members that it knows.
+    /// Decodes the known members and ignores the others.
     fn read_members(given: Members<'_>, reader: &mut Reader) -> Result<Self, WrongType>;
 
-    /// Writes those that are present.
+    /// Writes the members that are present.
     fn write_members(&self, writer: &mut ObjectWriter<'_>);
 }
 
 /// A member of a shape, which may be absent.
 pub(crate) trait Member: Sized {
-    /// Whether a request without it breaks the service model, whatever the shape.
+    /// Whether members of this type are required in every request that has them.
     const REQUIRED: bool = false;
 
     fn read(value: Option<Json<'_>>, reader: &mut Reader) -> Result<Self, WrongType>;
 
     fn is_present(&self) -> bool;
 
-    /// Writes the value of a member that is present or always shown.
+    /// Writes the member's value.
     fn write(&self, out: &mut Vec<u8>);
 }
 
-/// A value on its own.
+/// A type that can be decoded from and encoded as one JSON value.
 pub(crate) trait Value: Sized {
     fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType>;
 
@@ -185,7 +185,7 @@ impl<V: Value> Member for Option<V> {
     }
 }
 
-/// Members that are always meaningful in an answer and required in a request.
+/// Implements [`Member`] for types that are required in a request and always written in a response.
 macro_rules! always_meaningful {
     ($($type:ty),+) => {
         $(impl Member for $type {
@@ -208,7 +208,7 @@ macro_rules! always_meaningful {
 
 always_meaningful!(String, Vec<u8>, bool, i32);
 
-/// Members whose emptiness is their absence.
+/// Implements [`Member`] for collections, which count as absent when they are empty.
 macro_rules! absent_when_empty {
     ($(<$parameter:ident> $type:ty),+) => {
         $(impl<$parameter: Value> Member for $type {
@@ -255,7 +255,7 @@ impl Value for Vec<u8> {
     fn to_json(&self, out: &mut Vec<u8>) {
         out.push(b'"');
         let start = out.len();
-        // Written in place: a String in between would be another copy of a plaintext.
+        // Encode in place, because an intermediate String would be another copy of the plaintext.
         out.resize(start + self.len().div_ceil(3) * 4, 0);
         let written = STANDARD.encode_slice(self, &mut out[start..]);
         debug_assert_eq!(written, Ok(out.len() - start));
@@ -386,9 +386,9 @@ impl<S: Shape> Value for S {
     }
 }
 
-/// A JSON string, with quotes and escapes.
+/// Writes a JSON string, with quotes and escapes.
 pub(super) fn write_text(text: &str, out: &mut Vec<u8>) {
-    // Writing to memory does not fail, and text always has a JSON form.
+    // Serializing a string to memory cannot fail.
     let written = serde_json::to_writer(out, text);
     debug_assert!(written.is_ok());
 }

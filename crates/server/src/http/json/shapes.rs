@@ -1,4 +1,4 @@
-//! The shapes of the service model that this API has: which field of a message is which member, as proto/ declares it.
+//! Maps the fields of each protobuf message to the members of AWS's service model, as declared in proto/.
 
 use super::codec::{ObjectWriter, Reader, Shape, WrongType};
 use super::value::Members;
@@ -13,7 +13,8 @@ macro_rules! shown_always {
     };
 }
 
-/// `field: "Member"`; `always` after it makes a list required in a request, and shown even when it is empty in an answer.
+/// Implements [`Shape`] from entries of the form `field: "Member"`. A trailing `always` makes a list required
+/// in a request, and written in a response even when it is empty.
 macro_rules! shapes {
     ($($shape:ident { $($field:ident: $name:literal $($always:ident)?),* $(,)? })+) => {
         $(impl Shape for v1::$shape {
@@ -33,7 +34,7 @@ macro_rules! shapes {
             }
         })+
 
-        /// Each message with its fields and members.
+        /// Every message, with its field and member names.
         #[cfg(test)]
         pub(super) const ALL: &[(&str, &[(&str, &str)])] =
             &[$((stringify!($shape), <v1::$shape as Shape>::MEMBERS)),+];

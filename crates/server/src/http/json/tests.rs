@@ -1,4 +1,4 @@
-//! That no field is forgotten, and what a hostile body comes to.
+//! Checks that every field is mapped, and how malformed bodies are rejected.
 
 use super::shapes::ALL;
 use super::*;
@@ -7,7 +7,7 @@ use prost::Message;
 use prost_types::{DescriptorProto, FileDescriptorSet, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Field numbers from here on are Concord's own.
+/// Fields from this number on are Concord's extensions.
 const OWN_FIELDS_FROM: i32 = 1_000;
 
 fn messages() -> Vec<DescriptorProto> {
@@ -19,7 +19,7 @@ fn messages() -> Vec<DescriptorProto> {
     files.flat_map(|file| file.message_type).collect()
 }
 
-/// The service model's spelling of a field's name.
+/// Converts a field name to its spelling in the service model.
 fn pascal_case(field: &str) -> String {
     if field == "aws_account_id" {
         return "AWSAccountId".to_owned();

@@ -1,7 +1,8 @@
-//! JSON as callers send it, read whole before any shape looks at it: valid UTF-8, bounded in depth, no member twice.
+//! Parses a request body into a JSON tree. It must be valid UTF-8, of limited depth and without duplicate
+//! members.
 //!
-//! Two members of one name are refused because not every reader picks the same of them, and what was signed would mean
-//! one thing here and another in a log or a proxy.
+//! Duplicates are rejected because parsers disagree on which one counts. A signed request could otherwise
+//! mean one thing here and another in a log or a proxy.
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use std::borrow::Cow;
@@ -9,13 +10,14 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Objects and lists within each other. The deepest shape of the service model has four.
+/// The deepest allowed nesting of objects and lists. The service model needs four levels.
 const DEPTH_MAX: u32 = 32;
 
 /// The members of an object by name.
 pub(crate) type Members<'a> = BTreeMap<Cow<'a, str>, Json<'a>>;
 
-/// A JSON value. Text is borrowed from the body where it has no escapes. There is no Debug: it may hold plaintext.
+/// A JSON value. Strings without escapes are borrowed from the body. It does not implement Debug, because it
+/// may contain plaintext.
 pub(crate) enum Json<'a> {
     Null,
     Bool(bool),
@@ -27,7 +29,7 @@ pub(crate) enum Json<'a> {
 }
 
 impl Json<'_> {
-    /// What it is called in the messages of AWS's own parser.
+    /// Returns the token name that AWS's error messages use for this value.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
             Self::Null => "NULL_VALUE",
@@ -41,11 +43,11 @@ impl Json<'_> {
     }
 }
 
-/// A body that is no JSON object; the text says why, and shows nothing of the body.
+/// The reason why a body is not a valid JSON object. It never quotes the body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
-/// Reads the object that a request's body is.
+/// Parses a body that must be a JSON object.
 pub(crate) fn parse(body: &[u8]) -> Result<Members<'_>, Malformed> {
     let problem = Cell::new("The request body is not valid JSON.");
     let mut input = serde_json::Deserializer::from_slice(body);
@@ -59,12 +61,12 @@ pub(crate) fn parse(body: &[u8]) -> Result<Members<'_>, Malformed> {
     match parsed {
         Ok(Json::Object(members)) => Ok(members),
         Ok(_) => Err(Malformed("The request body is not a JSON object.")),
-        // serde's own texts echo what they did not expect.
+        // Do not use serde's message, because it quotes the input.
         Err(_) => Err(Malformed(problem.get())),
     }
 }
 
-/// Reads one value that may have so many levels below it.
+/// Deserializes a value with at most `levels` levels of nesting.
 #[derive(Clone, Copy)]
 struct DepthLimited<'p> {
     levels: u32,
@@ -112,7 +114,7 @@ impl<'de> Visitor<'de> for DepthLimited<'_> {
         Ok(Json::Integer(value))
     }
 
-    /// Beyond 64 bits with a sign a number fits no member; how large it is does not matter then.
+    /// No member can hold an integer beyond `i64`, so losing its precision is harmless.
     #[allow(clippy::cast_precision_loss)]
     fn visit_u64<E: Error>(self, value: u64) -> Result<Json<'de>, E> {
         Ok(i64::try_from(value).map_or(Json::Float(value as f64), Json::Integer))
@@ -152,7 +154,7 @@ impl<'de> Visitor<'de> for DepthLimited<'_> {
     }
 }
 
-/// Reads a member's name.
+/// Deserializes a member's name.
 struct Name;
 
 impl<'de> DeserializeSeed<'de> for Name {

@@ -1,4 +1,4 @@
-//! What a connection may do, and for how long.
+//! Tests of the listener's limits, timeouts and shutdown.
 
 use super::super::connection::HandledRequest;
 use super::*;
@@ -16,11 +16,11 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// Longer than anything here takes, and shorter than a default.
+/// Longer than any step of these tests, and shorter than the default timeouts.
 const SOON: Duration = Duration::from_secs(5);
 const POST: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 2\r\n\r\nhi";
 
-/// Sends the body back, once it may.
+/// Echoes the request body, after `may_answer` is notified if it is set.
 struct Echo {
     arrived: Arc<Notify>,
     may_answer: Option<Arc<Notify>>,
@@ -40,7 +40,7 @@ impl RequestHandler for Echo {
     }
 }
 
-/// A listener that serves, until `stop` is cancelled.
+/// A running listener, which stops when `stop` is cancelled.
 struct Serving {
     address: SocketAddr,
     stop: CancellationToken,
@@ -74,7 +74,7 @@ fn quick() -> Limits {
     }
 }
 
-/// Reads until the answer is whole; its text.
+/// Reads one complete response and returns it as text.
 async fn read_response(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let mut read = Vec::new();
     while !read.ends_with(b"\r\n\r\nhi") {
@@ -97,10 +97,10 @@ async fn post(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     assert!(text.starts_with("HTTP/1.1 200 OK\r\n"), "{text}");
 }
 
-/// Whether the other side ends the connection soon, whatever it says before.
+/// Whether the server closes the connection within [`SOON`], whatever it sends first.
 async fn is_ended(stream: &mut (impl AsyncRead + Unpin)) -> bool {
     let mut received = Vec::new();
-    // A reset is an end, too.
+    // A reset also counts as closed.
     timeout(SOON, stream.read_to_end(&mut received)).await.is_ok()
 }
 
@@ -156,7 +156,7 @@ async fn headers_beyond_the_limit_are_refused() {
         "POST / HTTP/1.1\r\nhost: a\r\nx-long: {}\r\n\r\n",
         "x".repeat(64 << 10)
     );
-    // The other side may end it before all is written.
+    // The server may close the connection before everything is written.
     let _ = stream.write_all(head.as_bytes()).await;
     let mut received = Vec::new();
     let _ = timeout(SOON, stream.read_to_end(&mut received)).await.unwrap();
@@ -178,7 +178,7 @@ async fn connection_limit_evicts_only_unauthenticated_clients() {
     let serving = serve(&limits, None, None).await;
     let mut authenticated = TcpStream::connect(serving.address).await.unwrap();
     post(&mut authenticated).await;
-    // As many as there are places for newcomers.
+    // Fill both slots for unauthenticated connections.
     let mut oldest = TcpStream::connect(serving.address).await.unwrap();
     let mut old = TcpStream::connect(serving.address).await.unwrap();
     let mut newest = TcpStream::connect(serving.address).await.unwrap();

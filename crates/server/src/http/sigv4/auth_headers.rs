@@ -1,5 +1,7 @@
-//! What the headers claim: who signed, when, for where. Their form, number, age and scope are checked before anything is
-//! looked up or read, so that a stranger costs little.
+//! Parses a request's authentication headers: the access key, the time and the credential scope.
+//!
+//! Their format, age and scope are checked before the body or the state is read, so that invalid requests are
+//! cheap to reject.
 
 use super::AwsService;
 use crate::http::refusal::Refusal;
@@ -8,7 +10,7 @@ use http::HeaderMap;
 use http::header::{AUTHORIZATION, HOST};
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 
-/// How far the caller's clock and the node's may differ.
+/// The largest allowed difference between the caller's clock and the node's.
 pub(super) const SKEW_MAX_MS: u64 = 5 * 60 * 1_000;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -17,7 +19,7 @@ const DATE_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const X_AMZ_DATE: &str = "x-amz-date";
 const SECURITY_TOKEN: &str = "x-amz-security-token";
 
-/// Headers that mean something here; two of one could mean two things.
+/// Headers that affect how a request is handled, and would be ambiguous if they were repeated.
 const AT_MOST_ONCE: [&str; 8] = [
     "host",
     "content-type",
@@ -29,39 +31,40 @@ const AT_MOST_ONCE: [&str; 8] = [
     crate::service::call::REQUEST_ID_HEADER,
 ];
 
-/// Longest text of a caller's that a message echoes, in characters.
+/// The most characters of a caller's text that an error message repeats.
 const ECHO_CHARS_MAX: usize = 64;
 
-/// A claim that is well-formed, fresh, and for this region and service.
+/// Authentication headers that are well-formed, recent and scoped to the expected region and service. The
+/// signature has not been verified yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AuthHeaders {
-    /// The access key that is said to have signed.
+    /// The access key named in the credential.
     pub(crate) access_key: AccessKeyId,
-    /// What tells of the session whose access key that is.
+    /// The session token, which is present exactly for temporary access keys.
     pub(crate) session_token: Option<String>,
-    /// For which service.
+    /// The service in the credential scope.
     pub(crate) service: AwsService,
-    /// X-Amz-Date.
+    /// The time in X-Amz-Date.
     pub(crate) signed_at: DateTime<Utc>,
-    /// The headers that are said to be signed: their names, with semicolons between.
+    /// The names of the signed headers, separated by semicolons.
     pub(super) signed_headers: String,
     /// The signature, as 64 hex digits.
     pub(crate) signature: String,
 }
 
 impl AuthHeaders {
-    /// X-Amz-Date in milliseconds; a claim's is never before 1970.
+    /// Returns X-Amz-Date in milliseconds since 1970. The skew check has excluded earlier dates.
     pub(super) fn signed_at_ms(&self) -> u64 {
         u64::try_from(self.signed_at.timestamp_millis()).unwrap_or_default()
     }
 }
 
-/// The region that a request's headers say they are signed for. Nothing is known yet of whether they are.
+/// Returns the region in the credential scope, without validating anything.
 pub(crate) fn scope_region(headers: &HeaderMap) -> Option<&str> {
     scope(headers)?.nth(2)
 }
 
-/// The service that they say they are signed for.
+/// Returns the service in the credential scope, without validating anything.
 pub(crate) fn scope_service(headers: &HeaderMap) -> Option<&str> {
     scope(headers)?.nth(3)
 }
@@ -72,10 +75,11 @@ fn scope(headers: &HeaderMap) -> Option<std::str::Split<'_, char>> {
     Some(credential.split('/'))
 }
 
-/// Reads the claim of a request's headers.
+/// Parses and validates the authentication headers.
 ///
 /// # Errors
-/// What is missing, repeated, malformed, too old, too new, or for another region or service.
+/// If a header is missing, repeated or malformed, the date is too old or too new, or the scope names another
+/// region or service.
 pub(crate) fn parse_auth_headers(
     headers: &HeaderMap,
     service: AwsService,
@@ -90,7 +94,7 @@ pub(crate) fn parse_auth_headers(
             .map_err(|_| incomplete("The 'Authorization' header is not ASCII."))?,
         (Some(_), Some(_)) => return Err(repeated("authorization")),
     };
-    // Looked for only where any header is repeated at all.
+    // Search for repeated names only if some header is repeated.
     if headers.len() != headers.keys_len()
         && let Some(name) = AT_MOST_ONCE
             .iter()
@@ -109,7 +113,7 @@ pub(crate) fn parse_auth_headers(
     let session_token = headers
         .get(SECURITY_TOKEN)
         .map(|token| token.to_str().unwrap_or_default());
-    // Access keys of sessions come with a token, and no others do.
+    // Temporary access keys require a token, and other keys must not have one.
     if access_key.is_temporary() != session_token.is_some() {
         return Err(Refusal::UnknownClient);
     }
@@ -143,7 +147,8 @@ struct Parameters<'a> {
 }
 
 impl<'a> Parameters<'a> {
-    /// Takes exactly one Credential, SignedHeaders and Signature, in any order; what the signed headers are is the library's.
+    /// Requires exactly one Credential, SignedHeaders and Signature, in any order. The list of signed headers
+    /// is checked during verification.
     fn read(authorization: &'a str) -> Result<Self, Refusal> {
         let (algorithm, rest) = authorization.split_once(' ').unwrap_or((authorization, ""));
         if algorithm != ALGORITHM {
@@ -194,7 +199,7 @@ fn missing(parameter: &str) -> Refusal {
     incomplete(format!("Authorization header requires '{parameter}' parameter."))
 }
 
-/// The text of X-Amz-Date.
+/// Returns the value of X-Amz-Date.
 fn signed_date(headers: &HeaderMap) -> Result<&str, Refusal> {
     match headers.get(X_AMZ_DATE) {
         Some(value) => Ok(value.to_str().unwrap_or_default()),
@@ -204,7 +209,7 @@ fn signed_date(headers: &HeaderMap) -> Result<&str, Refusal> {
     }
 }
 
-/// The time that a date in ISO 8601's basic format tells, of exactly the form `20261127T081530Z`.
+/// Parses a time in ISO 8601 basic format, in exactly the form `20261127T081530Z`.
 fn instant(date: &str) -> Result<DateTime<Utc>, Refusal> {
     let read = || {
         let (day, time) = date.strip_suffix('Z')?.split_once('T')?;
@@ -222,7 +227,7 @@ fn instant(date: &str) -> Result<DateTime<Utc>, Refusal> {
     })
 }
 
-/// Two decimal digits for each of the numbers that a text is.
+/// Parses exactly `N` two-digit decimal numbers.
 fn pairs<const N: usize>(text: &str) -> Option<[u32; N]> {
     let (pairs, rest) = text.as_bytes().as_chunks::<2>();
     let pairs: &[[u8; 2]; N] = pairs.try_into().ok()?;
@@ -257,7 +262,7 @@ fn check_clock_skew(signed_at: DateTime<Utc>, now: Timestamp) -> Result<(), Refu
     Err(Refusal::Mismatch(text))
 }
 
-/// A time of the node's clock, held within what the library can express.
+/// Converts a time of the node's clock, clamped to the range that the library can represent.
 pub(super) fn at_ms(unix_ms: u64) -> DateTime<Utc> {
     /// The end of the year 9999.
     const MS_MAX: i64 = 253_402_300_799_000;
@@ -265,7 +270,8 @@ pub(super) fn at_ms(unix_ms: u64) -> DateTime<Utc> {
     DateTime::from_timestamp_millis(held).unwrap_or_default()
 }
 
-/// `AKIA.../20261127/us-east-1/kms/aws4_request`
+/// Checks the scope of a credential such as `AKIA.../20261127/us-east-1/kms/aws4_request`, and returns its
+/// access key.
 fn access_key_in_scope(
     credential: &str,
     service: AwsService,
@@ -306,7 +312,7 @@ fn access_key_in_scope(
             echo(date),
         ));
     }
-    // An id of another form is no key of this service; what was wrong with it is nobody's business.
+    // A malformed id gets the same error as an unknown key, so that the response reveals nothing more.
     access_key.parse().map_err(|_| Refusal::UnknownClient)
 }
 

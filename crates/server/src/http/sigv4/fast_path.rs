@@ -1,5 +1,7 @@
-//! Requests in the form in which every SDK sends them, verified in one pass over their bytes. Only a signature that is right
-//! counts here: whatever this does not vouch for is the library's to judge, which finds the words for a refusal, too.
+//! Verifies requests in the form that SDKs send, in one pass over their bytes.
+//!
+//! This path can only accept a request. Anything else goes to the library, which also produces the error
+//! messages.
 
 use super::verify::Expected;
 use super::{AuthHeaders, query_string};
@@ -9,10 +11,10 @@ use http::request::Parts;
 use scratchstack_aws_signature::{KSigningKey, SignedHeaderRequirements};
 use std::fmt::Write;
 
-/// About what the signed part of a request takes, in bytes.
+/// The typical size of a canonical request, used as its buffer's capacity.
 const CANONICAL_BYTES_USUAL: usize = 1 << 10;
 
-/// Whether the claim's signature is that of this request. `body_sha256` is its body's hash as lower-case hex.
+/// Whether the signature is correct for this request. `body_sha256` is the body's hash in lower-case hex.
 pub(super) fn signature_matches(
     parts: &Parts,
     body_sha256: &str,
@@ -38,7 +40,8 @@ pub(super) fn signature_matches(
     })
 }
 
-/// The canonical request, if nothing in it needs to be brought into canonical form and all is signed that must be.
+/// Builds the canonical request. Returns `None` if the path or a header needs normalizing, or a required
+/// header is not signed.
 fn canonical(
     parts: &Parts,
     body_sha256: &str,
@@ -66,7 +69,7 @@ fn canonical(
     Some(canonical)
 }
 
-/// Whether all headers are among the signed ones, which are in order, that must be.
+/// Whether `signed`, which must be sorted, includes every header that has to be signed.
 fn covers(signed: &[&str], required: &impl SignedHeaderRequirements, headers: &HeaderMap) -> bool {
     let is_signed = |name: &str| signed.binary_search(&name).is_ok();
     let must_be_signed = |name: &str| {
@@ -79,7 +82,7 @@ fn covers(signed: &[&str], required: &impl SignedHeaderRequirements, headers: &H
         && present.all(|name| !must_be_signed(name) || is_signed(name))
 }
 
-/// Lower-case hex of the SHA-256 of some bytes.
+/// Returns the SHA-256 hash of `bytes` in lower-case hex.
 pub(super) fn sha256_hex(bytes: &[u8]) -> String {
     let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes);
     base16ct::lower::encode_string(digest.as_ref())

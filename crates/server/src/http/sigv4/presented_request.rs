@@ -1,8 +1,9 @@
-//! A request that a caller has signed for another service, as that service shows it: the proof that it acts for that caller.
+//! Verifies a request that a caller signed for another service. The service presents it to ActForCaller as
+//! proof that it acts for that caller.
 //!
-//! It is the head of an HTTP/1.1 request: `PUT /bucket/object`, then its headers, one a line. What is signed is what AWS documents for
-//! S3 (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>): the path as it was sent, and the body by the
-//! hash that the caller gives of it.
+//! The input is the head of an HTTP/1.1 request: a line such as `PUT /bucket/object`, then one header per
+//! line. The signature follows S3's rules: the path is signed as sent, and the body by the hash that the
+//! caller declares. See <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>.
 
 use super::fast_path::{sha256_hex, signature_bytes};
 use super::query_string;
@@ -25,10 +26,10 @@ const AT_MOST_ONCE: [&str; 5] = [
     BODY_HASH,
 ];
 
-/// Headers that are looked at; more have no meaning for any service.
+/// The most headers that a request may have. No service needs more.
 const HEADERS_MAX: usize = 200;
 
-/// A request's head, in parts. Whether the signature holds is not known yet.
+/// The parsed head of a request, before its signature has been verified.
 pub(crate) struct PresentedRequest<'a> {
     method: &'a str,
     target: &'a str,
@@ -36,19 +37,19 @@ pub(crate) struct PresentedRequest<'a> {
     headers: BTreeMap<String, Vec<&'a str>>,
     signed_headers: &'a str,
     signature: &'a str,
-    /// The access key that is said to have signed.
+    /// The access key named in the credential.
     pub(crate) access_key: AccessKeyId,
-    /// The token of its session, if it is one of a session.
+    /// The session token, if the access key is temporary.
     pub(crate) token: Option<&'a str>,
-    /// For which region and service.
+    /// The region and service in the credential scope.
     pub(crate) region: &'a str,
     pub(crate) service: &'a str,
-    /// When.
+    /// The time in X-Amz-Date.
     pub(crate) signed_at: DateTime<Utc>,
 }
 
 impl<'a> PresentedRequest<'a> {
-    /// Reads a request's head; `None` if it is none that is signed in its headers.
+    /// Parses the head of a request. Returns `None` if it is malformed or has no SigV4 Authorization header.
     pub(crate) fn read(text: &'a str) -> Option<Self> {
         let mut lines = text.lines();
         let mut request_line = lines.next()?.split(' ');
@@ -96,7 +97,7 @@ impl<'a> PresentedRequest<'a> {
         })
     }
 
-    /// Whether this secret has signed it.
+    /// Whether the request was signed with `secret`.
     pub(crate) fn is_signed_with(&self, secret: &SecretBytes) -> bool {
         let check = || {
             let secret = std::str::from_utf8(secret.expose()).ok()?;
@@ -120,7 +121,7 @@ impl<'a> PresentedRequest<'a> {
         Some(format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{canonical}"))
     }
 
-    /// What the signature covers: where and when at least, and what the body is.
+    /// Builds the canonical request. Returns `None` unless the host, the date and the body's hash are signed.
     fn canonical(&self, path: &str, query: &str) -> Option<String> {
         let names: Vec<&str> = self.signed_headers.split(';').collect();
         let is_complete = ["host", "x-amz-date", BODY_HASH]
@@ -149,7 +150,7 @@ impl<'a> PresentedRequest<'a> {
 mod tests {
     use super::*;
 
-    /// GET Object of AWS's documentation of Signature Version 4 for S3.
+    /// The GET Object example from AWS's documentation of Signature Version 4 for S3.
     const EXAMPLE: &str = "GET /test.txt HTTP/1.1\nHost: examplebucket.s3.amazonaws.com\nRange: bytes=0-9\n\
         x-amz-content-sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\n\
         x-amz-date: 20130524T000000Z\n\

@@ -1,12 +1,12 @@
-//! Signatures of changes that were carried out: a captured EnableKey must not follow a DisableKey.
+//! Replay protection for changes. For example, a captured EnableKey must not undo a later DisableKey.
 //!
-//! The same signature with the same request id is a retry, which the log answers as it did the first time. Otherwise a
-//! signature may come again only within two seconds of its first arrival: identical calls within one second have
-//! identical signatures, and clients do make them, some with clocks that are late.
+//! A repeated signature with the same request id is a retry, and gets the original response from the log.
+//! With another id or none, a signature is accepted only within two seconds of its first arrival. That window
+//! is needed because identical calls within one second have identical signatures. It starts at arrival
+//! because some clients' clocks are slow.
 //!
-//! Each node remembers what came through it, until the signature has expired: a request captured on the way to one node
-//! and sent to another within five minutes is found only by its request id, which not every SDK signs. After a restart
-//! nothing is remembered.
+//! Each node remembers only the signatures that it received, until they expire, and forgets them on restart.
+//! A replay to another node is detected only by its request id, which not every SDK signs.
 
 use super::auth_headers::{AuthHeaders, SKEW_MAX_MS};
 use crate::http::refusal::Refusal;
@@ -15,21 +15,24 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-/// How long after its first arrival a signature may be that of another call.
+/// How long after its first arrival another call may use the same signature.
 const SAME_CALL_MS_MAX: u64 = 2_000;
 
-/// Signatures remembered at a time, of some 100 bytes each. When there is no more room, the account that has most of it loses
-/// its oldest, and with it the right to send anything as old: that nothing forgotten can be replayed counts more than callers
-/// with late clocks, and no account pays for another.
+/// The most signatures that are remembered, at about 100 bytes each.
+///
+/// At the limit, the account with the most entries loses its oldest one, and its signatures of that date or
+/// earlier are rejected from then on. Preventing replays matters more than serving callers with slow clocks,
+/// and one account's load does not affect the others.
 const ENTRIES_MAX: usize = 500_000;
 
-/// Expired signatures are looked for so often, in all accounts.
+/// The interval between sweeps for expired signatures.
 const SWEEP_EVERY_MS: u64 = 1_000;
 
-/// A half of a SHA-256 hash: of a signature or of a request id. Nobody gains by finding two of their own that are alike.
+/// The first half of the SHA-256 hash of a signature or request id. That is enough, because a caller gains
+/// nothing from a collision between its own values.
 type ShortHash = [u8; 16];
 
-/// What is remembered of one node's calls.
+/// The signatures of the changes that this node has received.
 pub(crate) struct ReplayGuard {
     memory: Mutex<Memory>,
     entries_max: usize,
@@ -44,9 +47,9 @@ struct Memory {
 
 #[derive(Default)]
 struct AccountSignatures {
-    /// By date and signature: when it came first, and with which request id.
+    /// Maps the signing time and signature to the time of first arrival and the request id.
     seen: BTreeMap<(u64, ShortHash), (Timestamp, Option<ShortHash>)>,
-    /// Signatures up to this date may have been forgotten before they expired.
+    /// Signatures up to this time may have been evicted before they expired.
     forgotten_to_ms: Option<u64>,
 }
 
@@ -64,10 +67,10 @@ impl ReplayGuard {
         }
     }
 
-    /// Lets a change of an account's through once, and its retries.
+    /// Admits a change and its retries.
     ///
     /// # Errors
-    /// When the signature was that of another call.
+    /// If another call already used the signature, or it is as old as an evicted one.
     pub(crate) fn admit(
         &self,
         auth: &AuthHeaders,
@@ -119,7 +122,7 @@ impl Memory {
 }
 
 impl AccountSignatures {
-    /// Whether the signature is one that was not seen before.
+    /// Admits a signature, and returns whether it is new.
     fn admit(
         &mut self,
         auth: &AuthHeaders,

@@ -1,7 +1,7 @@
-//! Derived signing keys, kept so that a secret is opened once a day and not for each request.
+//! Caches derived signing keys, so that a secret is not decrypted for every request.
 //!
-//! Only they are kept, never a secret: one is good for one day, region and service. A kept key proves nothing by
-//! itself: which access key is at which revision, and whether it is active, is read from the state for every request.
+//! The cache never holds a secret, only keys that are valid for one day, region and service. A cached key
+//! grants nothing: the access key's revision and status are read from the state for every request.
 
 use super::AwsService;
 use chrono::NaiveDate;
@@ -12,12 +12,12 @@ use scratchstack_aws_signature::{KSecretKey, KSigningKey};
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Signing keys kept at a time.
+/// The most signing keys in the cache.
 const ENTRIES_MAX: u64 = 10_000;
-/// How long one is kept at most, used or not.
+/// How long a key stays in the cache, whether or not it is used.
 const AGE_MAX: Duration = Duration::from_secs(3_600);
 
-/// What a signing key was derived for. A changed access key has another revision, so that it never meets an old entry.
+/// The cache key. Changing an access key raises its revision, so stale entries are never used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct KeyScope {
     pub(crate) access_key: AccessKeyId,
@@ -32,12 +32,12 @@ pub(crate) struct SigningKeys {
     cache: Cache<KeyScope, KSigningKey>,
 }
 
-/// A secret that is not 40 ASCII characters: its row is damaged.
+/// A stored secret is not 40 ASCII characters, which means that its row is damaged.
 #[derive(Debug)]
 pub(crate) struct MalformedSecret;
 
 impl SigningKeys {
-    /// An empty cache for a region.
+    /// Creates an empty cache for signatures scoped to `region`.
     pub(crate) fn new(region: RegionName) -> Self {
         Self {
             region,
@@ -48,7 +48,7 @@ impl SigningKeys {
         }
     }
 
-    /// The kept signing key, or one derived from the secret that `open` gives.
+    /// Returns the cached signing key, or derives one from the secret that `open` decrypts.
     pub(crate) fn get_or_derive<E: From<MalformedSecret>>(
         &self,
         scope: KeyScope,

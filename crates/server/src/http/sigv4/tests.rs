@@ -1,4 +1,4 @@
-//! AWS's own vectors, and every way in which a request is not the one that was signed.
+//! An independent SigV4 signer, and other helpers for the signature tests.
 
 mod aws_vectors;
 mod both_verifiers;
@@ -50,7 +50,7 @@ fn test_secret() -> Result<SecretBytes, OperationError> {
     Ok(SecretBytes::copy_of(SECRET.as_bytes()))
 }
 
-/// A request that is signed here, by another implementation than the one that verifies.
+/// A request to sign. The signer shares no code with the verifier.
 #[derive(Clone)]
 struct Signing {
     secret: &'static str,
@@ -69,7 +69,7 @@ struct Signing {
 
 const KMS_BODY: &str = r#"{"KeyId":"alias/a"}"#;
 
-/// A DescribeKey as an SDK signs it.
+/// A DescribeKey request as an SDK signs it.
 fn describe_key() -> Signing {
     Signing {
         secret: SECRET,
@@ -119,7 +119,8 @@ impl Signing {
         self
     }
 
-    /// Signs as <https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html> says.
+    /// Computes the Authorization header as described in
+    /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html>.
     fn authorization(&self) -> String {
         let payload = self
             .payload
@@ -176,7 +177,7 @@ impl Signing {
     }
 }
 
-/// A request as it arrives.
+/// A signed request as the server receives it.
 struct ReceivedRequest {
     parts: Parts,
     body: Bytes,
@@ -219,7 +220,7 @@ impl ReceivedRequest {
     }
 }
 
-/// What the refusal is, in short, with its text.
+/// Returns "accepted", or the error's code and message.
 fn summary(result: Result<(), Refusal>) -> String {
     match result {
         Ok(()) => "accepted".to_owned(),

@@ -1,4 +1,4 @@
-//! Whether the signature is that of this request under this key.
+//! Verifies a request's signature with a signing key.
 
 use super::auth_headers::{AuthHeaders, at_ms};
 use super::{AwsService, fast_path};
@@ -18,7 +18,7 @@ use tower::BoxError;
 
 const CONTENT_SHA256: &str = "x-amz-content-sha256";
 
-/// What must be signed over AWS JSON: what the request is (its target), where it goes and when it was made.
+/// The headers that an AWS JSON request must sign: its operation, its host and its date.
 static SIGNED_FOR_KMS: LazyLock<VecSignedHeaderRequirements> = LazyLock::new(|| {
     VecSignedHeaderRequirements::new(
         &["host", "x-amz-date", "x-amz-target"],
@@ -27,21 +27,22 @@ static SIGNED_FOR_KMS: LazyLock<VecSignedHeaderRequirements> = LazyLock::new(|| 
     )
 });
 
-/// The query protocol names its operation in the body, which is always signed.
+/// The headers that a query request must sign. Its operation is in the body or the query string, which are
+/// always signed.
 static SIGNED_FOR_QUERY: LazyLock<VecSignedHeaderRequirements> = LazyLock::new(|| {
     VecSignedHeaderRequirements::new(&["host", "x-amz-date"], &["content-type"], &["x-amz-"])
 });
 
-/// A request whose signature holds.
+/// A request whose signature has been verified.
 pub(crate) struct Signed {
     pub(crate) parts: Parts,
     pub(crate) body: Bytes,
 }
 
-/// Verifies the signature that `parse_auth_headers` was read from, in constant time.
+/// Verifies the signature in `auth`, comparing it in constant time.
 ///
 /// # Errors
-/// When it does not hold, does not cover what it must, or the body's declared hash is another.
+/// If the signature is wrong or omits a required header, or the declared hash does not match the body.
 pub(crate) async fn verify(
     parts: Parts,
     body: Bytes,
@@ -68,7 +69,7 @@ pub(super) struct Expected<'a> {
 }
 
 impl<'a> Expected<'a> {
-    /// Of a request to one of this region's services.
+    /// Returns the expectations for a request to `service` in `region`.
     pub(super) fn of(service: AwsService, region: &'a RegionName, now: Timestamp) -> Self {
         Self {
             region: region.as_str(),
@@ -82,14 +83,14 @@ impl<'a> Expected<'a> {
     }
 }
 
-/// The library, as this service uses it.
+/// Verifies a signature with the library.
 pub(super) async fn verify_as(
     parts: Parts,
     body: Bytes,
     expected: &Expected<'_>,
     key: KSigningKey,
 ) -> Result<Signed, Refusal> {
-    // By itself, since the library's function takes it for one that is called once.
+    // Defined outside the call below, where the compiler would infer that the closure is only `FnOnce`.
     let signing_key = move |_: GetSigningKeyRequest| {
         std::future::ready(
             GetSigningKeyResponse::builder()
@@ -119,7 +120,8 @@ pub(super) async fn verify_as(
     }
 }
 
-/// The library's texts name headers and scopes of the caller's, and are AWS's own.
+/// Converts the library's error. Its messages copy AWS's and quote only the caller's own headers and scope,
+/// so they are passed on.
 fn refusal(error: &BoxError) -> Refusal {
     match error.downcast_ref::<SignatureError>() {
         Some(SignatureError::SignatureDoesNotMatch(text)) => {
@@ -139,8 +141,8 @@ fn refusal(error: &BoxError) -> Refusal {
     }
 }
 
-/// The hash of a body that a caller declares is the hash of this body. `UNSIGNED-PAYLOAD` and the streaming forms are S3's:
-/// here they would leave the parameters of the call unsigned.
+/// Checks that a declared body hash matches the body. S3's `UNSIGNED-PAYLOAD` and streaming values are
+/// rejected, because they would leave the call's parameters unsigned.
 fn check_payload_hash(headers: &HeaderMap, body_sha256: &str) -> Result<(), Refusal> {
     match headers.get(CONTENT_SHA256) {
         None => Ok(()),

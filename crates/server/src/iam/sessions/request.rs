@@ -33,8 +33,8 @@ impl SessionRequest {
 }
 
 impl Tell for SessionRequest {
-    fn tell(&self) -> Option<Box<RawValue>> {
-        let parameters = self.form.tell();
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        let parameters = self.form.audit_json();
         let Some((name, tags)) = &self.caller_tags else {
             return parameters;
         };
@@ -68,7 +68,7 @@ mod tests {
                 .into(),
         );
         let request = SessionRequest::new("AssumeRoleWithWebIdentity", form, &caller);
-        request.tell().unwrap().get().to_owned()
+        request.audit_json().unwrap().get().to_owned()
     }
 
     #[test]

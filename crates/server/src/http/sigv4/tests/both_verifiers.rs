@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Whether a request is recognized without the library, and whether the library takes it.
+/// Returns whether the fast path accepts a request, and whether the library does.
 async fn verify_both_ways(signing: &Signing, alter: fn(&mut ReceivedRequest)) -> (bool, bool) {
     let mut request = signing.sign();
     alter(&mut request);

@@ -6,7 +6,7 @@ use super::*;
 async fn sdk_signatures_are_accepted_in_both_protocols() {
     assert_eq!(summary(describe_key().sign().verified().await), "accepted");
     assert_eq!(summary(get_caller_identity().sign().verified().await), "accepted");
-    // As the JavaScript SDK signs: every header, the body's hash among them.
+    // The JavaScript SDK signs every header, including the body's hash.
     let mut all = describe_key();
     all.set("x-amz-content-sha256", &hex(&Sha256::digest(KMS_BODY)));
     all.set("amz-sdk-invocation-id", "8e6ba9c9-5b0d-4b23-b0a3-7d7c7a0c2b11");
@@ -262,7 +262,7 @@ fn signature_mismatch_has_a_code_for_each_protocol() {
     assert_eq!(mismatch.in_xml().code, "SignatureDoesNotMatch");
 }
 
-/// The library tells the signature it expected at trace level; with this, no such call is compiled in.
+/// The library logs the expected signature at trace level, so such calls must not be compiled in.
 #[test]
 fn trace_calls_of_the_log_crate_are_compiled_out() {
     assert!(log::STATIC_MAX_LEVEL <= log::LevelFilter::Debug);
