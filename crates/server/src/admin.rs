@@ -1,5 +1,6 @@
-//! The operators' service: forming a region, its members, its trust in other regions, and how all of it is doing.
-//! One file a call or a pair of calls; what a node cannot know is left out of the answer, never guessed.
+//! The admin gRPC service: bootstrap, membership, pairing, the council, recovery, identities and status.
+//!
+//! Each file implements one call or a few related calls. A response omits values that the node does not know.
 
 mod access_keys;
 mod accounts;
@@ -48,13 +49,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-/// Longest wait for what moves data: a learner that catches up, a snapshot.
+/// The timeout for calls that move data, such as bootstrapping a region or writing a snapshot.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Longest call: the longest wait in it, and time to say that it was in vain.
+/// The deadline of an admin call: the longest timeout within it, plus time to report that timeout.
 const CALL_DURATION_MAX: Duration = Duration::from_secs(130);
 
-/// Asked for every few seconds, and not worth a line in the log each time.
+/// Tools poll this call every few seconds, so its successes are not logged.
 const UNLOGGED_CALL: &str = "RegionStatus";
 
 /// The parts of the node that operator calls use.
@@ -79,7 +80,7 @@ impl std::ops::Deref for AdminParts {
     }
 }
 
-/// `concord.kms.admin.v1.Admin` over one node.
+/// Implements `concord.kms.admin.v1.Admin` on one node.
 pub struct AdminService {
     parts: Arc<AdminParts>,
 }
@@ -91,7 +92,7 @@ impl AdminService {
         }
     }
 
-    /// Carries out one call, and logs who asked for it and what became of it.
+    /// Authorizes, audits and runs one call, and logs the operator and the outcome.
     async fn run<Q, R, F>(
         &self,
         name: &'static str,
@@ -131,7 +132,7 @@ impl AdminService {
         operator: &Peer<Operator>,
         request: &Request<Q>,
     ) -> Result<Call<OperatorCall>, OperationError> {
-        // Operators belong to no account; account 000000000000 is nobody's.
+        // Operators belong to no account, so their ARN uses the reserved account 000000000000.
         let principal = format!(
             "arn:aws:iam::{}:operator/{}",
             AccountId::FIRST,
@@ -158,7 +159,7 @@ impl AdminService {
 
 macro_rules! calls {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        /// Whether a call can change something.
+        /// Returns whether the named admin call can change state.
         pub(crate) fn is_change(name: &str) -> bool {
             match name {
                 $(stringify!($name) => stringify!($kind) == "change",)+

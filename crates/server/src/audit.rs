@@ -1,15 +1,15 @@
-//! The node's audit trail: what became of each call is on the disk before its caller hears of it.
+//! The node's audit trail. The outcome of each call is durable before the response is sent.
 //!
-//! The trail itself is the crate `kms-trail`. Here is what only the server knows:
+//! The `kms-trail` crate stores the trail. This module connects it to the server:
 //!
-//! | what | where |
+//! | Subject | Files |
 //! |---|---|
-//! | a call as its record tells it | `recording.rs`, `identity.rs`, `told.rs`, `words.rs` |
-//! | signing the trail, and what other nodes and regions have seen of theirs | `checkpoints.rs` |
-//! | looking up and reading, on all nodes of the region | `looking_up.rs`, `peers.rs` |
-//! | the size limits of a record | `size.rs` |
-//! | what the service does to keys automatically | `automatic.rs` |
-//! | the trails of former nodes | `copying.rs`, `restoring.rs` |
+//! | Building the record of a call | `recording.rs`, `identity.rs`, `payload.rs`, `decisions.rs` |
+//! | Signing the trail, and witnessing other trails | `checkpoints.rs` |
+//! | Searching and reading across the region's nodes | `search.rs`, `peers.rs` |
+//! | Size limits of a record | `size.rs` |
+//! | Automatic key events | `automatic.rs` |
+//! | Trails of former nodes | `copying.rs`, `restore.rs` |
 
 mod automatic;
 mod checkpoints;
@@ -45,19 +45,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-/// Bytes of a segment, unless all together may be few.
+/// The size of a segment, unless the trail's size limit requires smaller ones.
 const SEGMENT_BYTES: u64 = 32 << 20;
 
-/// Segments that the trail may have at least.
+/// The minimum number of segments that must fit within the trail's size limit.
 const SEGMENTS_MIN: u64 = 8;
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
-/// What it means for the trail that the disk is full.
-const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its reserved space, and the node will \
-                       refuse all requests when that runs out";
+/// The message logged when the trail starts to use its reserved space.
+const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its reserved space, and \
+                                 the node will refuse all requests when that runs out";
 
-/// The trail, and what its records are made of.
+/// This node's audit trail, and everything needed to build, sign and search its records.
 pub(crate) struct Audit {
     trail: Trail,
     archive: Archive,
@@ -76,11 +76,12 @@ pub(crate) struct Audit {
     region: String,
     heads: Mutex<Heads>,
     peers: Peers,
-    /// The request id of calls that the bench makes without a record. Only builds for it have one, and only in development.
+    /// Calls with this request id are not recorded, so that benchmarks can measure the cost of auditing. It
+    /// is set only with the `unrecorded` feature and in development mode.
     unrecorded: Option<String>,
 }
 
-/// Lines are written with the room that is kept aside for them.
+/// Writes the trail's files, using the reserved space when the disk is full.
 #[derive(Debug)]
 struct TrailDisk(Arc<KeptRoom>);
 
@@ -95,7 +96,7 @@ impl Disk for TrailDisk {
 }
 
 impl Audit {
-    /// Opens the node's trail. Reads its newest files.
+    /// Opens or creates the node's trail. Blocks while it reads the newest files.
     pub(crate) fn open(
         config: &Config,
         disk: Arc<DataFolder>,
@@ -158,12 +159,12 @@ impl Audit {
         })
     }
 
-    /// How the trail stands.
+    /// Returns the trail's size, head and current problem.
     pub(crate) fn standing(&self) -> Standing {
         self.trail.standing()
     }
 
-    /// How its disk stands.
+    /// Returns the free and reserved space on the trail's disk.
     pub(crate) fn space(&self) -> DiskSpace {
         self.reserve.space()
     }
@@ -182,7 +183,7 @@ impl Audit {
         members.iter().any(|member| member.node_id == node)
     }
 
-    /// Why no call can be answered, if it is so.
+    /// Returns the reason why the trail cannot be written, if any. The node refuses calls in that case.
     pub(crate) fn problem(&self) -> Option<String> {
         let problem = self.trail.problem()?;
         Some(format!("the audit trail cannot be written: {problem}"))
@@ -194,7 +195,7 @@ fn folder_of(config: &Config) -> PathBuf {
     configured.unwrap_or_else(|| config.data_dir.join("audit"))
 }
 
-/// Half of it is the trail's, unless the configuration says otherwise.
+/// Returns the size of the file system that holds `folder`, or `u64::MAX` if it is unknown.
 fn file_system_bytes(folder: &Path) -> u64 {
     let found = nix::sys::statvfs::statvfs(folder);
     found.map_or(u64::MAX, |found| {
@@ -202,7 +203,7 @@ fn file_system_bytes(folder: &Path) -> u64 {
     })
 }
 
-/// On Linux nice(2) concerns the calling thread alone.
+/// Lowers the priority of the trail's maintenance thread. On Linux, nice(2) affects only the calling thread.
 fn lower_thread_priority() {
     if let Err(error) = rustix::process::nice(15) {
         tracing::debug!(%error, "cannot lower the priority of audit trail maintenance");

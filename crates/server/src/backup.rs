@@ -1,5 +1,5 @@
-//! Backups of the region: making them, for an operator or into a folder from time to time; looking into one; and beginning the region
-//! anew from one, or from what is left of it. What the file consists of is `kms-backup`'s.
+//! Creates backups on demand and on a schedule, verifies them, and restores a region from a backup or from a
+//! surviving node's disk. The `kms-backup` crate defines the file format.
 
 mod contents;
 mod create;

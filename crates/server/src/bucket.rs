@@ -1,15 +1,15 @@
-//! A token bucket: so many at once, and so many more a second.
+//! A token bucket for rate limiting.
 
 use tokio::time::Instant;
 
-/// What is left to somebody.
+/// The tokens available to one client, as of `since`.
 #[derive(Debug)]
 pub(crate) struct Bucket {
     tokens: f64,
     since: Instant,
 }
 
-/// How much a bucket holds, and how fast it fills.
+/// A bucket's capacity and refill rate.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rate {
     pub(crate) burst: f64,
@@ -24,7 +24,7 @@ impl Bucket {
         }
     }
 
-    /// Takes one out; `false` if there is none.
+    /// Consumes one token. Returns `false` if none is available.
     pub(crate) fn take(&mut self, rate: Rate, now: Instant) -> bool {
         let regained = now.saturating_duration_since(self.since).as_secs_f64() * rate.per_second;
         self.tokens = (self.tokens + regained).min(rate.burst);

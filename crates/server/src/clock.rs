@@ -1,25 +1,28 @@
-//! The one place that reads the wall clock for what enters the log or the answers. A node whose clock is wrong dates by
-//! the region's time: the middle of its nodes' clocks.
+//! The source of wall-clock time for log entries and responses.
+//!
+//! If the node's clock is skewed, it uses the region's time instead, which is the median of the nodes'
+//! clocks.
 
 use kms_domain::vocabulary::Timestamp;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A clock that is off by less than this counts as right: it is better than what the region's other nodes can tell over
-/// a network.
+/// The offset from the region's time at which a clock counts as skewed. Below it, the local clock is more
+/// precise than readings taken over the network.
 pub const CLOCK_OFFSET_MS_MAX: u64 = 1_000;
 
-/// How long the region's time goes on by this node's monotonic clock alone, which may drift: then it counts as unknown.
+/// How long the region's time is extrapolated from one reading. After that it counts as unknown, because the
+/// monotonic clock may drift.
 const ANCHOR_LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// What the region's time was, and when.
+/// A reading of the region's time, and the monotonic instant at which it was taken.
 #[derive(Debug, Clone, Copy)]
 struct Anchor {
     region: Timestamp,
     at: Instant,
 }
 
-/// The node's clock, held against the region's.
+/// The node's wall clock, checked against the region's time.
 #[derive(Debug, Clone, Default)]
 pub struct Clock {
     anchor: Arc<RwLock<Option<Anchor>>>,
@@ -28,8 +31,8 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The node's clock. In builds with the `faults` feature it can be moved; default builds have no code
-    /// for that.
+    /// Creates the clock. With the `faults` feature, tests can offset it through a file in `data_dir`. Other
+    /// builds ignore `data_dir`.
     pub fn new(data_dir: &std::path::Path) -> Self {
         #[cfg(feature = "faults")]
         {
@@ -46,7 +49,7 @@ impl Clock {
         }
     }
 
-    /// The present time: this node's clock, unless it is off by [`CLOCK_OFFSET_MS_MAX`] or more; then the region's.
+    /// Returns the local time, or the region's time if the two differ by [`CLOCK_OFFSET_MS_MAX`] or more.
     pub fn now(&self) -> Timestamp {
         let own = self.own();
         match self.region() {
@@ -55,7 +58,7 @@ impl Clock {
         }
     }
 
-    /// What this node's own clock says, for those who compare clocks. A clock before 1970 reads as 1970.
+    /// Returns the uncorrected local time, for comparing clocks. A time before 1970 becomes 1970.
     pub fn own(&self) -> Timestamp {
         let since_epoch = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -67,20 +70,21 @@ impl Clock {
         Timestamp(unix_ms)
     }
 
-    /// Milliseconds by which this node's clock is ahead of the region's; negative if it is behind. `None` while the
-    /// region's time is not known.
+    /// Returns how many milliseconds the local clock is ahead of the region's time (negative if behind), or
+    /// `None` if the region's time is unknown.
     pub fn offset_ms(&self) -> Option<i64> {
         let region = self.region()?;
         let own = i128::from(self.own().0);
         i64::try_from(own - i128::from(region.0)).ok()
     }
 
-    /// Takes over what the region's time was at `at`.
+    /// Records that the region's time was `region` at the instant `at`.
     pub(crate) fn set_region_time(&self, region: Timestamp, at: Instant) {
         *self.anchor.write().unwrap_or_else(PoisonError::into_inner) = Some(Anchor { region, at });
     }
 
-    /// The region's time now. It goes on by the monotonic clock, so that a wall clock that jumps takes nothing along.
+    /// Returns the region's time, if known. It is extrapolated with the monotonic clock, so a jump of the
+    /// wall clock does not affect it.
     pub(crate) fn region(&self) -> Option<Timestamp> {
         let anchor = (*self.anchor.read().unwrap_or_else(PoisonError::into_inner))?;
         let since = anchor.at.elapsed();
@@ -91,8 +95,8 @@ impl Clock {
 
 #[cfg(feature = "faults")]
 mod fault {
-    //! A clock that tests can move: by the variable `CONCORD_FAULT_CLOCK_OFFSET_MS`, or at any time by the file
-    //! `fault-clock-offset-ms` in the data folder, which wins and is read at each use.
+    //! A clock offset for tests. It comes from the file `fault-clock-offset-ms` in the data folder, which is
+    //! read on every use, or otherwise from the variable `CONCORD_FAULT_CLOCK_OFFSET_MS`.
 
     use std::path::{Path, PathBuf};
 
@@ -127,7 +131,8 @@ mod fault {
 mod tests {
     use super::*;
 
-    /// The workspace's tests may be built with all features; what must hold is that the feature decides.
+    /// The tests may be built with or without `faults`, so this checks the behaviour that the build should
+    /// have.
     #[test]
     fn clock_offset_applies_only_with_the_faults_feature() {
         let folder = tempfile::tempdir().unwrap();

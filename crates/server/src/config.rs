@@ -1,5 +1,7 @@
-//! The node's settings: one TOML file, read once at start. Unknown settings are refused, so that a misspelt one is
-//! never silently ignored. Every setting is described in `cluster-configs/`.
+//! The node's configuration: one TOML file, read once at start-up.
+//!
+//! Unknown settings are rejected, so that a misspelled one is never silently ignored.
+//! `docs/reference/configuration.md` describes every setting.
 
 mod files;
 mod limits;
@@ -19,7 +21,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-/// Why a configuration cannot be used. The text names the file and the setting.
+/// The reason why a configuration cannot be used. The message names the file and the setting.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -27,25 +29,25 @@ pub enum ConfigError {
     Read {
         /// The configuration file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Not TOML, an unknown or missing setting, or one of the wrong type.
+    /// The file is not valid TOML, or a setting is unknown, missing or of the wrong type.
     #[error("{path}: {source}")]
     Parse {
         /// The configuration file.
         path: PathBuf,
-        /// Line, column and setting.
+        /// The parser's error, with the line and column.
         source: Box<toml::de::Error>,
     },
-    /// A setting that is well-formed but cannot be right.
+    /// A setting has an invalid value.
     #[error("{path}: {setting}: {problem}")]
     Invalid {
         /// The configuration file.
         path: PathBuf,
         /// The setting, such as `raft.advertise`.
         setting: &'static str,
-        /// What is wrong with it.
+        /// The problem with its value.
         problem: String,
     },
 }
@@ -54,27 +56,27 @@ pub enum ConfigError {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Names the whole installation; part of every identity.
+    /// The name of the whole installation. It is part of every certificate identity.
     pub cluster: String,
     /// The region this node belongs to.
     #[serde(deserialize_with = "parsed")]
     pub region: RegionName,
-    /// The node's id in its region: from 1 up, never used again after the node was removed.
+    /// The node's id within its region, starting at 1. The id of a removed node is never reused.
     pub node_id: NodeId,
-    /// How strict start-up is.
+    /// Development or production mode.
     pub mode: Mode,
-    /// Everything durable lives below this folder.
+    /// The folder that holds the node's persistent data.
     pub data_dir: PathBuf,
-    /// What is logged, and how.
+    /// The log format and levels.
     #[serde(default)]
     pub log: Log,
-    /// Who holds the root key.
+    /// Where the root key is stored.
     pub seal: Seal,
-    /// The listener for callers of the public API.
+    /// The listener for the gRPC API.
     pub client: Listener,
-    /// The listener for AWS clients; there is none if absent.
+    /// The listener for the AWS-compatible API. It is disabled if absent.
     pub http: Option<HttpListener>,
-    /// The listener for operators.
+    /// The listener for the admin API.
     pub admin: Listener,
     /// The listener for the other nodes of the region.
     pub raft: Listener,
@@ -82,52 +84,54 @@ pub struct Config {
     pub replication: ReplicationListener,
     /// The listener for Prometheus.
     pub metrics: Metrics,
-    /// Times and sizes of the Raft group.
+    /// Raft timeouts and sizes.
     #[serde(default)]
     pub consensus: Consensus,
-    /// Bounds on what the node accepts and keeps.
+    /// Limits on connections, requests and caches.
     #[serde(default)]
     pub limits: Limits,
-    /// Bounds on how often accounts and callers call; there are none if absent.
+    /// Request rate limits. There are none by default.
     #[serde(default)]
     pub rates: Rates,
-    /// Where the audit trail is, and how much of it is kept.
+    /// The audit trail's location and retention.
     #[serde(default)]
     pub audit: AuditTrail,
-    /// Backups from time to time; there are none if absent.
+    /// Scheduled backups. They are disabled if absent.
     pub backup: Option<Backup>,
-    /// Services that may act for those who have asked them for something, each by its name: the ARN of its user or role.
+    /// The services that may act on behalf of their callers. Maps each service's name to the ARN of its user
+    /// or role.
     #[serde(default)]
     pub services: BTreeMap<String, String>,
-    /// Providers of web identities whom this node asks for their keys; nobody if absent.
+    /// The web identity providers whose signing keys this node may fetch. If absent, it fetches none.
     pub web_identity: Option<WebIdentity>,
 }
 
-/// Calls a second that one node answers. Without a number there is no bound.
+/// Rate limits for one node, in requests per second. An absent value means no limit.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Rates {
-    /// Uses of keys, by all callers of an account together.
+    /// The limit on operations that use a key, for all callers of an account together.
     pub uses_per_account: Option<u32>,
-    /// Uses of keys, by one caller.
+    /// The limit on operations that use a key, for one caller.
     pub uses_per_caller: Option<u32>,
-    /// Everything else, by all callers of an account together.
+    /// The limit on all other operations, for all callers of an account together.
     pub others_per_account: Option<u32>,
-    /// Everything else, by one caller.
+    /// The limit on all other operations, for one caller.
     pub others_per_caller: Option<u32>,
 }
 
-/// Where the audit trail is, and how much of it is kept.
+/// The audit trail's location and retention.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditTrail {
-    /// `audit` in the data folder if absent.
+    /// The trail's folder. The default is `audit` in the data folder.
     pub folder: Option<PathBuf>,
-    /// How long lines are kept, in days.
+    /// How long records are kept, in days.
     pub keep_days: u32,
-    /// What it may take on the disk, in MiB; half of the disk if absent. The oldest lines go first.
+    /// The trail's maximum size, in MiB. The default is half of the disk. The oldest records are deleted
+    /// first.
     pub size_max_mib: Option<u64>,
-    /// Room that is kept aside for it, in MiB.
+    /// The disk space reserved for the trail, in MiB.
     pub reserve_mib: u64,
 }
 
@@ -142,26 +146,27 @@ impl Default for AuditTrail {
     }
 }
 
-/// Providers of web identities whom a node asks for their keys.
+/// The web identity providers whose signing keys a node may fetch.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WebIdentity {
-    /// Their hosts, each with its port unless that is 443, and the hosts where their key sets are.
+    /// The hosts of the providers and of their key sets. Include the port unless it is 443.
     pub hosts: Vec<String>,
-    /// Certificates in PEM of the authorities that issue to them; those that the machine trusts if absent.
+    /// A PEM file of the CAs that issue the hosts' certificates. The default is the system's trust store.
     pub ca: Option<PathBuf>,
 }
 
-/// Backups that the region makes by itself.
+/// The settings for scheduled backups.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Backup {
-    /// Where they go. The node that leads writes them, so all nodes need it, or one folder that all see.
+    /// The destination folder. The current leader writes the backups, so every node needs this folder, either
+    /// local or shared.
     pub folder: PathBuf,
-    /// How old the newest one gets, in hours.
+    /// The time between backups, in hours.
     #[serde(default = "Backup::every_h")]
     pub every_h: u32,
-    /// How many are kept.
+    /// The number of backups to keep.
     #[serde(default = "Backup::keep")]
     pub keep: usize,
     /// Whether a missing folder is created, with a warning. Otherwise backups fail until it exists.
@@ -183,21 +188,21 @@ impl Backup {
     }
 }
 
-/// How strict start-up is.
+/// How strictly the node enforces its security requirements at start-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Warns where production refuses; listens on loopback only.
+    /// Warns about conditions that production mode rejects, and listens on loopback addresses only.
     Development,
     /// Refuses to start without locked memory, with a development CA, or with a development root key.
     Production,
 }
 
-/// What is logged, and how.
+/// The log format and levels.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
-    /// Layout of a line.
+    /// The format of each line.
     pub format: LogFormat,
     /// Levels by target, in the syntax of `tracing_subscriber::EnvFilter`, such as `info,kms_raft=debug`.
     pub filter: String,
@@ -212,23 +217,23 @@ impl Default for Log {
     }
 }
 
-/// Layout of a log line.
+/// The format of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// Who holds the root key.
+/// Where the root key is stored.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(tag = "provider", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Seal {
     /// A file that only the server's user can read (mode 0600).
     File {
-        /// The root key file, made by `kmsd seal init`.
+        /// The root key file, created by `kmsd seal init`.
         path: PathBuf,
     },
 }
@@ -242,37 +247,41 @@ impl Seal {
     }
 }
 
-/// A TLS listener: its address, what it shows, and whom it admits. The raft listener's certificate is shown when this
-/// node dials others, too; where they reach it they are told by `region bootstrap` and `region add-node`.
+/// A mutual TLS listener: its address, its certificate and the CAs of its clients.
+///
+/// The Raft listener's certificate is also the node's client certificate. Other nodes learn the Raft address
+/// from `region bootstrap` and `region add-node`, not from this file.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listener {
     /// Address and port to listen on.
     pub listen: SocketAddr,
-    /// Certificate chain in PEM, the server's own first.
+    /// The certificate chain in PEM, with the server's certificate first.
     pub certificate: PathBuf,
     /// Private key in PEM, PKCS#8 or SEC1, mode 0600.
     pub key: PathBuf,
-    /// Certificates in PEM of the CAs that issue to those who may connect.
+    /// A PEM file of the CAs that issue the clients' certificates.
     pub ca: PathBuf,
-    /// Revocation lists in PEM of these CAs.
+    /// A PEM file of these CAs' revocation lists.
     pub crl: Option<PathBuf>,
 }
 
-/// The listener for AWS clients, who sign their requests and show no certificate.
+/// The listener for the AWS-compatible API. Its clients sign their requests instead of presenting a
+/// certificate.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HttpListener {
     /// Address and port to listen on.
     pub listen: SocketAddr,
-    /// Certificate chain in PEM, the server's own first; plain HTTP without it.
+    /// The certificate chain in PEM, with the server's certificate first. Without it the listener uses plain
+    /// HTTP.
     pub certificate: Option<PathBuf>,
-    /// Private key in PEM, PKCS#8 or SEC1, mode 0600; exactly with a certificate.
+    /// The private key in PEM, PKCS#8 or SEC1, mode 0600. Set it if and only if `certificate` is set.
     pub key: Option<PathBuf>,
-    /// Allows plain HTTP beyond loopback, where something else protects the way.
+    /// Allows plain HTTP on a non-loopback address. Use it only if something else encrypts the traffic.
     #[serde(default)]
     pub plain_beyond_loopback: bool,
-    /// Hands requests on that are signed for a paired region and show no plaintext.
+    /// Whether to forward requests that are signed for a paired region, if they expose no plaintext.
     #[serde(default = "yes")]
     pub hand_on: bool,
 }
@@ -282,7 +291,7 @@ fn yes() -> bool {
 }
 
 impl HttpListener {
-    /// The certificate and its key, unless the listener is plain.
+    /// Returns the certificate and key files, or `None` for plain HTTP.
     pub fn tls_files(&self) -> Option<TlsFiles> {
         let (certificate, key) = self.certificate.clone().zip(self.key.clone())?;
         Some(TlsFiles {
@@ -303,22 +312,22 @@ pub struct ReplicationListener {
     pub listen: SocketAddr,
     /// Where other regions reach this node: `https://host:port`.
     pub advertise: String,
-    /// Where other regions reach all nodes of this region, this one included; told to an operator who pairs regions.
-    /// This node alone if empty.
+    /// The endpoints of all nodes of this region, including this one. Pairing passes them to the other
+    /// region. If empty, only `advertise` is used.
     #[serde(default)]
     pub region_endpoints: Vec<String>,
-    /// Certificate chain in PEM, the node's own first.
+    /// The certificate chain in PEM, with the node's certificate first.
     pub certificate: PathBuf,
     /// Private key in PEM, PKCS#8 or SEC1, mode 0600.
     pub key: PathBuf,
-    /// Certificates in PEM of the CAs of all regions.
+    /// A PEM file of the CAs of all regions.
     pub ca: PathBuf,
-    /// Revocation lists in PEM of these CAs.
+    /// A PEM file of these CAs' revocation lists.
     pub crl: Option<PathBuf>,
 }
 
 impl ReplicationListener {
-    /// The same without the advertised addresses.
+    /// Returns these settings without the advertised addresses.
     pub fn listener(&self) -> Listener {
         Listener {
             listen: self.listen,
@@ -329,7 +338,7 @@ impl ReplicationListener {
         }
     }
 
-    /// Where other regions reach this region, each as `host:port`.
+    /// Returns the region's replication endpoints, each as `host:port`.
     pub fn region_authorities(&self) -> Vec<String> {
         let endpoints = match self.region_endpoints.is_empty() {
             true => std::slice::from_ref(&self.advertise),
@@ -351,11 +360,10 @@ pub struct Metrics {
 }
 
 impl Config {
-    /// Reads and checks a configuration file. Relative paths in it are taken from its own folder.
+    /// Reads and validates a configuration file. Relative paths are resolved against the file's folder.
     ///
     /// # Errors
-    /// When the file cannot be read, has a setting that is unknown, missing or of the wrong type, or one that
-    /// cannot be right.
+    /// Fails if the file cannot be read, or if a setting is unknown, missing, of the wrong type or invalid.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = kms_text::read(path).map_err(|source| ConfigError::Read {
             path: path.to_owned(),
@@ -379,7 +387,8 @@ impl Config {
     /// The host name in the server certificates of the client and admin listeners.
     pub const SERVICE_DNS_NAME: &str = "localhost";
 
-    /// The certificate files of a listener that other nodes dial, and with whose certificate they are dialled.
+    /// Returns the TLS files of a node-to-node listener, with the SPIFFE URI that its certificate must
+    /// contain. The node also uses this certificate as a client.
     pub fn node_tls_files(&self, listener: &Listener) -> TlsFiles {
         let Self {
             cluster,
@@ -429,13 +438,13 @@ impl Config {
             &mut replication.ca,
         ];
         for path in paths.into_iter().chain(optional) {
-            // An absolute path replaces the folder.
+            // `join` leaves an absolute path unchanged.
             *path = folder.join(&*path);
         }
     }
 }
 
-/// Takes a string and parses it into the domain's type.
+/// Deserializes a string and parses it with `FromStr`.
 fn parsed<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,

@@ -1,9 +1,10 @@
-//! The newest feature level that this program knows: what it may write once every node of its region knows it, too.
+//! The highest feature level that this binary supports. A region can use a level once all its nodes support
+//! it.
 
 use std::path::Path;
 
-/// The level, which in builds with the `faults` feature a file `fault-feature-level` in the data folder changes: a test
-/// plays a later version with it. Default builds have no code for that.
+/// Returns the highest supported level. With the `faults` feature, a file `fault-feature-level` in the data
+/// folder overrides it, so that tests can imitate another version.
 pub fn known(data_dir: &Path) -> u32 {
     #[cfg(feature = "faults")]
     if let Ok(text) = std::fs::read_to_string(data_dir.join("fault-feature-level"))

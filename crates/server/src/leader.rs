@@ -1,7 +1,8 @@
-//! What a leader does beside answering: it moves log time, rotates keys that are due, renews the region's HPKE key, and
-//! raises the feature level. Everything here is found by looking at the state once a second, so nothing is lost when the
-//! lead moves or an effect is dropped. Evictions and audit records of automatic events, which every node
-//! carries out, are here too.
+//! The leader's periodic duties: advancing log time, rotating keys, renewing the region's HPKE key and
+//! raising the feature level.
+//!
+//! The leader finds this work by polling the state once a second, so none is lost when leadership changes or
+//! an effect is dropped. This module also has `apply_effects`, which runs on every node.
 
 mod effects;
 mod feature_level;
@@ -21,19 +22,19 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-/// How often the leader looks.
+/// How often the leader checks for work.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Longest wait for one of the leader's own commands.
+/// The timeout for one of the leader's own proposals.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The running duties.
+/// A handle to the task that runs the duties.
 pub(crate) struct Duties {
     stop: CancellationToken,
 }
 
 impl Duties {
-    /// Ends them.
+    /// Cancels the task.
     pub(crate) fn stop(&self) {
         self.stop.cancel();
     }
@@ -72,8 +73,8 @@ async fn run_duties(leader: Leader) {
     }
 }
 
-/// Proposes one of the service's own commands while this node leads. They are idempotent, so an unknown outcome needs
-/// nothing but another look.
+/// Proposes a command if this node is still the leader. These commands are idempotent, so after an unknown
+/// outcome the next poll can safely propose them again.
 async fn propose(leader: &Leader, guard: Guard, command: Command) {
     let proposal = Proposal {
         time: leader.clock.now(),

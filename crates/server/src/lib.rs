@@ -1,7 +1,9 @@
-//! The server: authenticate, parse, decide, call, answer. Adapters, composition and everything that touches the
-//! world around a node; the rules of key management live in `kms-domain`.
+//! The Concord KMS server, built as the `kmsd` binary.
 //!
-//! The binary is `kmsd`. Secrets reach this crate only inside the types of `kms-crypto`; nothing here logs them.
+//! This crate authenticates, parses and authorizes requests, runs the operations, and assembles a node from
+//! the other crates. The rules of key management are in `kms-domain`.
+//!
+//! Secrets reach this crate only inside `kms-crypto` types, and are never logged.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -1,5 +1,5 @@
-//! Structured logs on standard output. What is logged never holds key material, plaintext, ciphertext or credentials:
-//! no type that carries them can be formatted.
+//! Structured logging to standard output. Logs never contain key material, plaintext, ciphertext or
+//! credentials, because the types that hold them cannot be formatted.
 
 mod lines;
 mod repetitions;
@@ -16,13 +16,14 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 static LINES: Lines = Lines::new();
 
-/// The filter of the configuration cannot be read, or logging was started twice.
+/// Logging could not be started, usually because the configured filter is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("log.filter: {0}")]
 pub struct LoggingError(String);
 
-/// The Raft core tells of every internal step at `info`, and of each failed call several times at `warn`, where `kms-raft`
-/// names the member and the reason; unless it is asked for by name, only its errors are shown.
+/// Limits openraft to errors unless the filter mentions it. openraft logs every internal step at `info`, and
+/// each failed call several times at `warn`. `kms-raft` already logs those failures with the member and the
+/// reason.
 fn with_quiet_openraft(filter: &str) -> String {
     match filter.contains("openraft") {
         true => filter.to_owned(),
@@ -30,10 +31,11 @@ fn with_quiet_openraft(filter: &str) -> String {
     }
 }
 
-/// Starts logging for the rest of the process's life. Nobody who logs waits for a reader: [`flush`] does.
+/// Starts logging for the rest of the process. Logging never blocks on the output, so call [`flush`] before
+/// exiting.
 ///
 /// # Errors
-/// When the filter is malformed, logging has begun already, or no thread can be started.
+/// Fails if the filter is invalid, logging has already started, or a thread cannot be spawned.
 pub fn start(log: &Log) -> Result<(), LoggingError> {
     let filter =
         EnvFilter::try_new(with_quiet_openraft(&log.filter)).map_err(|e| LoggingError(e.to_string()))?;
@@ -59,17 +61,17 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Logging
     thread.map(drop).map_err(|e| LoggingError(e.to_string()))
 }
 
-/// Waits until all lines are written, for a moment at most: to be called before the process ends.
+/// Waits up to two seconds for the queued lines to be written. Call this before the process exits.
 pub fn flush() {
     LINES.flush_all();
 }
 
-/// How many lines of the log have been lost since the process began.
+/// Returns the number of log lines dropped since the process started.
 pub fn lines_lost() -> u64 {
     LINES.lost()
 }
 
-/// Standard error, where panics go otherwise, may have a reader that stalls, too.
+/// Sends a panic to the log. The default hook writes to standard error, which blocks if its reader stalls.
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let backtrace = Backtrace::capture();
     let captured = backtrace.status() == BacktraceStatus::Captured;

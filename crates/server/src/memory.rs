@@ -1,7 +1,7 @@
 //! Keeps secrets out of swap, core files and debuggers. Must run before any secret is loaded.
 
 use crate::config::Mode;
-// By its name alone it makes the allocator give locked memory back.
+// Linking this crate is enough to make the allocator return locked memory to the system.
 use kms_memory as _;
 use nix::errno::Errno;
 use nix::sys::mman::{MlockAllFlags, mlockall};
@@ -9,8 +9,8 @@ use nix::sys::prctl::set_dumpable;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::sysinfo::sysinfo;
 
-/// Address space that a busy node takes beside the memory that it uses: stacks of threads, what the allocators reserve. All
-/// of it counts as locked.
+/// The address space that a busy node maps beyond the memory that it uses, for thread stacks and allocator
+/// arenas. All of it counts towards RLIMIT_MEMLOCK.
 const RESERVED_BYTES_MAX: u64 = 8 << 30;
 
 /// The operating system did not let the process protect its memory.
@@ -24,10 +24,11 @@ pub struct MemoryError {
     source: nix::Error,
 }
 
-/// Locks all present and future memory, forbids core files, and closes the process to other processes of its user.
+/// Locks all current and future memory, disables core dumps, and prevents other processes of the same user
+/// from reading this one's memory.
 ///
 /// # Errors
-/// In production mode, when any of them is refused. Development mode warns and goes on.
+/// In production mode, fails if any step fails. Development mode logs a warning and continues.
 pub fn protect(mode: Mode) -> Result<(), MemoryError> {
     let steps = [
         ("disable core dumps", setrlimit(Resource::RLIMIT_CORE, 0, 0)),
@@ -40,19 +41,23 @@ pub fn protect(mode: Mode) -> Result<(), MemoryError> {
         if mode == Mode::Production {
             return Err(error);
         }
-        tracing::warn!(error = %source, "cannot {what}; secrets may reach swap or core dumps (development mode)");
+        tracing::warn!(
+            error = %source,
+            "cannot {what}; secrets may reach swap or core dumps (development mode)"
+        );
     }
     Ok(())
 }
 
-/// Locks all memory, unless a busy node would reach the limit: threads and allocations would fail then, long after the start.
+/// Locks all memory, unless RLIMIT_MEMLOCK is low enough for a busy node to reach it. Allocations and new
+/// threads would then fail long after start-up.
 fn lock() -> nix::Result<()> {
-    // On fault: pages are locked once they are touched. Locking untouched thread stacks and allocator arenas would
-    // cost memory and protect nothing, since they hold nothing yet.
+    // MCL_ONFAULT locks pages when they are first touched. Locking untouched thread stacks and allocator
+    // arenas would cost memory and protect nothing.
     let on_fault = MlockAllFlags::from_bits_retain(nix::libc::MCL_ONFAULT);
     let all = MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE | on_fault;
-    // The limit binds nobody with CAP_IPC_LOCK, which a user namespace may show and not have: with a limit of 0 only the
-    // kernel's own answer counts.
+    // CAP_IPC_LOCK exempts a process from the limit, but in a user namespace the capability can be listed
+    // without being effective. Test it directly by locking with a limit of 0.
     let (limit, limit_max) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
     setrlimit(Resource::RLIMIT_MEMLOCK, 0, limit_max)?;
     let unlimited = mlockall(all);
@@ -64,7 +69,7 @@ fn lock() -> nix::Result<()> {
     }
 }
 
-/// Whether a node may use all of the machine's memory before it reaches a limit.
+/// Returns whether the node can use all of the machine's memory without reaching the limit.
 const fn is_limit_sufficient(limit_bytes: u64, machine_bytes: u64) -> bool {
     limit_bytes >= machine_bytes.saturating_add(RESERVED_BYTES_MAX)
 }

@@ -1,4 +1,4 @@
-//! One node, put together: what is started in which order, what the parts share, and how it all ends.
+//! Assembles and runs one node: start-up order, listeners, background tasks and shutdown.
 
 mod error;
 mod health;
@@ -34,49 +34,50 @@ use kms_storage::DataFolder;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The listeners' certificates.
+/// The TLS certificates of each listener.
 #[derive(Clone)]
 pub struct ListenerTls {
-    /// Callers.
+    /// For the gRPC API that applications call.
     pub client: Arc<ReloadingTls>,
-    /// AWS clients, unless there is no listener for them or it is plain.
+    /// For the AWS-compatible API. `None` if that listener is disabled or uses plain HTTP.
     pub http: Option<Arc<ReloadingTls>>,
-    /// Operators.
+    /// For the admin API.
     pub admin: Arc<ReloadingTls>,
-    /// Nodes of this region.
+    /// For connections between the nodes of this region.
     pub raft: Arc<ReloadingTls>,
-    /// Nodes of other regions.
+    /// For connections to and from other regions.
     pub replication: Arc<ReloadingTls>,
 }
 
-/// What the parts of a running node share.
+/// All parts of a running node. Only start-up and shutdown use this type: they pass each component the parts
+/// that it needs.
 pub struct Running {
-    /// The settings.
+    /// The node's configuration.
     pub config: Config,
-    /// The Raft group's member that this process is.
+    /// This node's member of the region's Raft group.
     pub raft: kms_raft::Node,
-    /// Shipping to other regions.
+    /// The driver that replicates to other regions.
     pub replication: kms_replication::Handle,
     /// The open data folder.
     pub disk: Arc<DataFolder>,
-    /// The region's keys.
+    /// The root key, and access to the region's keys that it protects.
     pub keyring: Arc<Keyring>,
-    /// Opened key material.
+    /// The cache of unwrapped key material.
     pub cache: Arc<MaterialCache>,
-    /// When keys were last used, as far as the region does not know yet.
+    /// Key uses that are not yet recorded in the log.
     pub usage: Arc<KeyUsages>,
-    /// Uses of access keys and roles that are not recorded everywhere yet.
+    /// Uses of access keys and roles that are not yet recorded in every region.
     pub(crate) pending_uses: Arc<PendingUses>,
     /// The wall clock.
     pub clock: Clock,
-    /// What became of all calls.
+    /// This node's audit trail.
     pub(crate) audit: Arc<Audit>,
-    /// Whether the node serves, and why not.
+    /// Whether the node is serving, or the reason why it is not.
     pub readiness: Readiness,
-    /// Certificates.
+    /// The listeners' certificates.
     pub tls: ListenerTls,
-    /// Asks providers of web identities.
+    /// Fetches the signing keys of web identity providers.
     pub(crate) issuers: Arc<Fetcher>,
-    /// When the process began to serve.
+    /// When the node started.
     pub started_at: Instant,
 }

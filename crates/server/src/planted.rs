@@ -1,5 +1,7 @@
-//! Faults that tests plant into a node by the variable `CONCORD_FAULT_PLANTED`, to see that each would be found. Only builds with the
-//! `faults` feature have this file. Those of the protocol between regions are in `kms_domain::planted`.
+//! Faults that tests inject into a node through the variable `CONCORD_FAULT_PLANTED`, to verify that the
+//! checks detect them. Compiled only with the `faults` feature.
+//!
+//! Faults in the multi-Region protocol are in `kms_domain::planted`.
 
 use kms_raft::View;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -7,15 +9,15 @@ use std::time::{Duration, Instant};
 
 static FAULT: LazyLock<String> = LazyLock::new(|| std::env::var("CONCORD_FAULT_PLANTED").unwrap_or_default());
 
-/// How long a stale read is served.
+/// How long a stale view is reused.
 const STALE_FOR: Duration = Duration::from_millis(100);
 
-/// `skipped-sync`: what was written is called durable.
+/// Returns whether the `skipped-sync` fault is active, which acknowledges writes without syncing them.
 pub(crate) fn skips_syncs() -> bool {
     *FAULT == "skipped-sync"
 }
 
-/// `stale-read`: calls are decided on what was read a moment ago.
+/// Returns `fresh`, or with the `stale-read` fault a view from up to `STALE_FOR` ago.
 pub(crate) fn read(fresh: Arc<View>) -> Arc<View> {
     static CACHED: Mutex<Option<(Instant, Arc<View>)>> = Mutex::new(None);
     if *FAULT != "stale-read" {

@@ -1,5 +1,5 @@
-//! The root key file: making it once, and loading it at start. What is in it is `kms_crypto::seal`'s; its mode, its
-//! place and when it may be made are ours.
+//! Creates and loads the root key file. `kms_crypto::seal` defines its contents. This module checks its
+//! permissions, and decides when it may be created.
 
 use crate::config::{Config, Mode};
 use kms_crypto::seal::{FileSeal, ROOT_FILE_BYTES, SealProvider};
@@ -13,13 +13,13 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Stands before the root key in a file that was made for development; production refuses such a file.
+/// The prefix of a root key file that was created in development mode. Production mode rejects such a file.
 const DEVELOPMENT_MARK: &[u8] = b"CONCORD KMS DEVELOPMENT ROOT KEY\n";
 
 /// How much of a root key file is read. A valid file is much shorter.
 const READ_BYTES_MAX: usize = 1_024;
 
-/// Why a root key was not made or not loaded. The text never holds key bytes.
+/// The reason why a root key was not created or loaded. The messages never contain key bytes.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
     /// The file cannot be read or written.
@@ -27,16 +27,17 @@ pub enum SealError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// There is a file already. A root key is never overwritten: everything of the region is wrapped by it.
+    /// The file already exists. A root key is never overwritten, because all of the region's data depends on
+    /// it.
     #[error("root key file {0} exists; it is never overwritten")]
     Exists(PathBuf),
-    /// The data folder is not empty: what it holds was sealed under another root key.
+    /// The data folder is not empty, and its contents are protected by another root key.
     #[error("data folder {0} is not empty: a new root key could not decrypt its contents")]
     DataExists(PathBuf),
-    /// Others may read or write the file.
+    /// The file is accessible to other users.
     #[error("root key file {path} has mode {mode:04o}; it must be 0600 or stricter")]
     OpenMode {
         /// The file.
@@ -44,10 +45,10 @@ pub enum SealError {
         /// Its permission bits.
         mode: u32,
     },
-    /// The root key was made for development.
+    /// The root key was created in development mode.
     #[error("root key file {0} was created for development; production mode refuses it")]
     Development(PathBuf),
-    /// The bytes are no root key.
+    /// The file does not contain a valid root key.
     #[error(
         "root key file {path}: {source}. A root key file is binary: copy it unchanged from another node of \
          the region, without an editor, a shell variable or base64"
@@ -55,15 +56,15 @@ pub enum SealError {
     Unusable {
         /// The file.
         path: PathBuf,
-        /// What is wrong with them.
+        /// The problem with its contents.
         source: CryptoError,
     },
 }
 
-/// Makes the root key that `config` names, for a node that has no data yet.
+/// Creates the configured root key file, for a node that has no data yet.
 ///
 /// # Errors
-/// When there is a root key file or data already, or the file cannot be written durably.
+/// Fails if the file exists, the data folder is not empty, or the file cannot be written durably.
 pub fn init(config: &Config) -> Result<RootKeyId, SealError> {
     let holds_data = std::fs::read_dir(&config.data_dir).is_ok_and(|mut entries| entries.next().is_some());
     if holds_data {
@@ -72,10 +73,10 @@ pub fn init(config: &Config) -> Result<RootKeyId, SealError> {
     init_file(config.seal.path(), config.mode)
 }
 
-/// Makes a root key file, mode 0600, durable when this returns.
+/// Creates a root key file with mode 0600. The file is durable when this returns.
 ///
 /// # Errors
-/// When the file exists or cannot be written.
+/// Fails if the file exists or cannot be written.
 pub fn init_file(path: &Path, mode: Mode) -> Result<RootKeyId, SealError> {
     let rng = &mut UnwrapErr(SysRng);
     let root = RootKey::generate(rng);
@@ -93,10 +94,11 @@ pub fn init_file(path: &Path, mode: Mode) -> Result<RootKeyId, SealError> {
     Ok(root.id())
 }
 
-/// Loads the root key that `config` names. The process's memory must be protected already.
+/// Loads the configured root key. The process's memory must already be protected.
 ///
 /// # Errors
-/// When the file is missing, open to others, damaged, or made for development while the mode is production.
+/// Fails if the file is missing, damaged or accessible to other users, or if production mode finds a
+/// development key.
 pub fn load(config: &Config) -> Result<RootKey, SealError> {
     let path = config.seal.path();
     let io = |source| SealError::Io {
@@ -140,14 +142,14 @@ fn read_up_to(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
     Ok(filled)
 }
 
-/// The name appears with the whole file behind it: half a root key would be copied to nodes as if it were one.
+/// Creates the file atomically, so that a partly written root key can never be copied to other nodes.
 fn write_new(path: &Path, mode: Mode, sealed: &SecretBytes) -> io::Result<()> {
     let folder = path
         .parent()
         .filter(|p| !p.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     let temporary = path.with_extension(format!("new-{}", std::process::id()));
-    // Left by a process that died here, if any.
+    // Remove any file left by an earlier process that crashed here.
     drop(std::fs::remove_file(&temporary));
     let written =
         write_and_sync(&temporary, mode, sealed).and_then(|()| std::fs::hard_link(&temporary, path));
@@ -170,7 +172,7 @@ fn write_and_sync(path: &Path, mode: Mode, sealed: &SecretBytes) -> io::Result<(
     file.sync_all()
 }
 
-/// The root key as storage asks for it: to wrap the node's storage keys.
+/// Adapts the root key to the storage layer's trait, for wrapping the node's storage keys.
 pub struct StorageRoot<'a>(pub &'a RootKey);
 
 impl kms_storage::RootKey for StorageRoot<'_> {

@@ -13,7 +13,8 @@ use kms_proto::admin::v1;
 use prost::Message;
 
 impl Operating {
-    /// Makes an access key for the user of this name. One who is not there yet is made, too, and administers the account.
+    /// Creates an access key for the named user. A user that does not exist yet is created as an
+    /// administrator of the account.
     pub(super) async fn create_access_key(
         &self,
         request: v1::CreateAccessKeyRequest,
@@ -43,7 +44,7 @@ impl Operating {
 }
 
 impl Operating {
-    /// Lists access keys of all regions.
+    /// Lists access keys, whatever their home region.
     pub(super) async fn list_access_keys(
         &self,
         request: v1::ListAccessKeysRequest,
@@ -69,7 +70,7 @@ impl Operating {
         })
     }
 
-    /// Disables an access key or enables it again.
+    /// Enables or disables an access key.
     pub(super) async fn set_access_key_status(
         &self,
         request: v1::SetAccessKeyStatusRequest,
@@ -83,7 +84,6 @@ impl Operating {
         })
     }
 
-    /// Deletes an access key.
     pub(super) async fn delete_access_key(
         &self,
         request: v1::DeleteAccessKeyRequest,
@@ -96,7 +96,7 @@ impl Operating {
         })
     }
 
-    /// The access key after the command.
+    /// Applies `command` and returns the updated access key.
     async fn changed_access_key(
         &self,
         parameters: &impl Message,

@@ -10,7 +10,7 @@ use kms_proto::admin::v1;
 use prost::Message;
 
 impl Operating {
-    /// Makes an account in this region.
+    /// Creates an account with this region as its home.
     pub(super) async fn create_account(
         &self,
         request: v1::CreateAccountRequest,
@@ -24,7 +24,7 @@ impl Operating {
         })
     }
 
-    /// Lists accounts of all regions.
+    /// Lists accounts, whatever their home region.
     pub(super) async fn list_accounts(
         &self,
         request: v1::ListAccountsRequest,
@@ -45,7 +45,7 @@ impl Operating {
         })
     }
 
-    /// Disables an account or enables it again.
+    /// Enables or disables an account.
     pub(super) async fn set_account_status(
         &self,
         request: v1::SetAccountStatusRequest,
@@ -59,7 +59,6 @@ impl Operating {
         })
     }
 
-    /// Deletes an account.
     pub(super) async fn delete_account(
         &self,
         request: v1::DeleteAccountRequest,
@@ -72,7 +71,7 @@ impl Operating {
         })
     }
 
-    /// The account after the command.
+    /// Applies `command` and returns the updated account.
     async fn changed_account(
         &self,
         parameters: &impl Message,

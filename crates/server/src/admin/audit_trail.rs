@@ -1,4 +1,4 @@
-//! The operators' calls on the audit trails of the region's nodes.
+//! Admin calls that search, read and copy the audit trails of the region's nodes.
 
 use super::operating::Operating;
 use crate::audit::Position;
@@ -7,14 +7,14 @@ use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
 use kms_proto::admin::v1;
 
-/// What markers of this listing are bound to.
+/// The listing name that pagination markers are bound to.
 const LISTING: &str = "SearchAuditTrail";
 
-/// Events in an answer.
+/// The default and maximum number of events in a page.
 const EVENTS_DEFAULT: u32 = 100;
 const EVENTS_MAX: u32 = 1_000;
 
-/// The longest reason for acknowledging a loss.
+/// The maximum length of the reason for acknowledging a lost trail.
 const REASON_BYTES_MAX: usize = 1_024;
 
 impl Operating {
@@ -50,7 +50,7 @@ impl Operating {
         Ok(v1::AcknowledgeAuditTrailLossResponse {})
     }
 
-    /// What became of calls, newest first.
+    /// Returns a page of matching audit events from all nodes, newest first.
     pub(super) async fn search_audit_trail(
         &self,
         request: v1::SearchAuditTrailRequest,
@@ -86,7 +86,7 @@ impl Operating {
         })
     }
 
-    /// Lines of one node's trail as they are.
+    /// Returns the raw lines of one node's trail.
     pub(super) async fn read_audit_trail(
         &self,
         request: v1::ReadAuditTrailRequest,

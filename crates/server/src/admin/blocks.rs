@@ -1,4 +1,5 @@
-//! BlockIdentity, UnblockIdentity, ListBlocks: what a region takes away by itself, at once.
+//! BlockIdentity, UnblockIdentity, ListBlocks: the region's deny list. A block takes effect in this region
+//! immediately, whatever the identity's home region says.
 
 use super::fold::time;
 use super::operating::Operating;
@@ -15,7 +16,7 @@ use std::time::Duration;
 const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Operating {
-    /// Blocks somebody in this region.
+    /// Blocks an account, access key, user or role in this region.
     pub(super) async fn block_identity(
         &self,
         request: v1::BlockIdentityRequest,
@@ -50,7 +51,7 @@ impl Operating {
         })
     }
 
-    /// Ends a block.
+    /// Removes a block.
     pub(super) async fn unblock_identity(
         &self,
         request: v1::UnblockIdentityRequest,
@@ -69,7 +70,6 @@ impl Operating {
         Ok(v1::UnblockIdentityResponse {})
     }
 
-    /// Lists all blocks.
     pub(super) async fn list_blocks(
         &self,
         _: v1::ListBlocksRequest,
@@ -87,7 +87,7 @@ impl Operating {
     }
 }
 
-/// Whom an operator names: an account's id, an access key's, or the ARN or unique id of a user or role.
+/// Resolves an account id, an access key id, or the ARN or unique id of a user or role.
 fn resolve_identity(state: &State, who: &str) -> Result<IdentityId, OperationError> {
     let user_or_role = || {
         principal_named(state, who)

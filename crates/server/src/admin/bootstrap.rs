@@ -1,4 +1,4 @@
-//! Bootstrap: makes a region out of nodes that belong to none.
+//! Bootstrap: creates a region from nodes that do not belong to one yet.
 
 use super::TRANSFER_TIMEOUT;
 use super::membership::new_node;
@@ -9,11 +9,12 @@ use kms_proto::admin::v1;
 use kms_raft::NewNode;
 use tokio::time::Instant;
 
-/// Voters of a new region.
+/// The maximum number of voters in a new region.
 const MEMBERS_MAX: usize = 7;
 
 impl Operating {
-    /// Forms the Raft group of the listed nodes and makes the region's keys. A broken-off bootstrap can be repeated.
+    /// Forms a Raft group from the listed nodes and generates the region's keys. An interrupted bootstrap can
+    /// be repeated.
     pub(super) async fn bootstrap(
         &self,
         request: v1::BootstrapRequest,

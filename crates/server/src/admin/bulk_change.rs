@@ -1,4 +1,4 @@
-//! What an operator does to many keys at once: to all that allow it, in steps, with a reason for each that does not.
+//! Applies an operator's change to many keys in batches, and reports why each skipped key was ineligible.
 
 use super::identities::parse_field;
 use super::operating::Operating;
@@ -11,18 +11,20 @@ use kms_proto::admin::v1;
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// Refusals that are told.
+/// The most skipped keys that one response lists.
 const REFUSALS_MAX: usize = 1_000;
 
-/// The keys of a request: the one that it names, or all others that it is about.
+/// The keys that a request applies to: the one that it names, or otherwise all relevant keys.
 pub(super) struct KeySelection<'s> {
     keys: Vec<&'s Arc<Key>>,
     is_single: bool,
 }
 
 impl<'s> KeySelection<'s> {
+    /// Selects the key `named`, or the result of `others` if no key is named.
+    ///
     /// # Errors
-    /// When it names a key that is none, or is not there.
+    /// Fails if the name is malformed or the key does not exist.
     pub(super) fn of(
         state: &'s State,
         named: Option<&str>,
@@ -40,8 +42,8 @@ impl<'s> KeySelection<'s> {
 }
 
 impl Operating {
-    /// Proposes commands for all keys that pass the check, and answers how many those are and why the others did not. One that was named
-    /// and does not pass is an error.
+    /// Proposes `command` for the keys that pass `check`, in batches. Returns the number of those keys, and
+    /// the reasons why the others failed. If the request named one key, a failed check is an error.
     pub(super) async fn change_many<R: Display>(
         &self,
         selection: KeySelection<'_>,

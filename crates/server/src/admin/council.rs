@@ -1,4 +1,4 @@
-//! The council: which regions decide together, and how operators change that.
+//! Admin calls that form the council, change its membership and describe it.
 
 use std::time::Duration;
 
@@ -14,11 +14,12 @@ use kms_proto::admin::v1;
 use kms_replication::CouncilError;
 use tokio::time::Instant;
 
-/// Longest wait for the votes of other regions.
+/// The timeout for collecting the votes of other regions.
 pub(super) const VOTING_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Operating {
-    /// Forms the council.
+    /// Forms the council from this region and all paired regions. Does nothing if the council already has
+    /// exactly these members.
     pub(super) async fn form_council(
         &self,
         request: v1::FormCouncilRequest,
@@ -44,7 +45,7 @@ impl Operating {
         Ok(v1::FormCouncilResponse { council })
     }
 
-    /// Admits a region.
+    /// Adds a paired region to the council.
     pub(super) async fn admit_to_council(
         &self,
         request: v1::AdmitToCouncilRequest,
@@ -74,7 +75,7 @@ impl Operating {
         Ok(v1::AdmitToCouncilResponse { council })
     }
 
-    /// Dismisses a region.
+    /// Removes a region from the council. With break-glass, this also removes every lost region.
     pub(super) async fn dismiss_from_council(
         &self,
         request: v1::DismissFromCouncilRequest,
@@ -106,7 +107,8 @@ impl Operating {
         }
         self.decide_by(&request.reason, &glass, |state| {
             let members = current_members(state)?;
-            // Without a majority all that are lost go at once: none of them could vote for the next.
+            // Without a majority, dismiss all lost regions at once: they could not vote on the next
+            // dismissal.
             let is_dismissed = |member: &CouncilMember| {
                 let is_lost = matches!(glass, BreakGlass::Approved(_)) && state.is_away(&member.region);
                 member.region == region || is_lost
@@ -129,7 +131,7 @@ impl Operating {
         })
     }
 
-    /// Answers what this region knows of the council.
+    /// Describes the council as this region knows it.
     pub(super) async fn get_council(
         &self,
         _: v1::GetCouncilRequest,
@@ -138,7 +140,8 @@ impl Operating {
         Ok(v1::GetCouncilResponse { council })
     }
 
-    /// Has the council decide that its members are those that `members` makes of the state, if it makes any.
+    /// Proposes the membership that `members` computes from the state, for a majority vote. Proposes nothing
+    /// if `members` returns `None`.
     async fn decide(
         &self,
         reason: &str,
@@ -147,7 +150,7 @@ impl Operating {
         self.decide_by(reason, &BreakGlass::NotRequested, members).await
     }
 
-    /// The same, or two operators decide it.
+    /// Like `decide`, but an approved `glass` lets two operators decide in place of a majority.
     async fn decide_by(
         &self,
         reason: &str,
@@ -270,7 +273,7 @@ pub(super) fn own_name(state: &State) -> Result<&RegionName, CouncilError> {
     }
 }
 
-/// A region as it is now, if this one is paired with it.
+/// Returns the member entry for the current incarnation of this region or of a paired region.
 pub(super) fn member(state: &State, region: &RegionName) -> Result<CouncilMember, CouncilError> {
     let own = state.region().filter(|own| own.name == *region);
     let own = own.map(|own| (own.incarnation, own.signing_public));
@@ -291,7 +294,7 @@ pub(super) fn member(state: &State, region: &RegionName) -> Result<CouncilMember
     }
 }
 
-/// The council, if this region is a member.
+/// Returns the council's members. Fails if there is no council or this region is not a member.
 pub(super) fn current_members(state: &State) -> Result<&[CouncilMember], CouncilError> {
     match state.council() {
         [] => refuse(

@@ -1,4 +1,4 @@
-//! CreateBackup: the pieces of one file, as fast as the operator takes them.
+//! CreateBackup: streams a backup file to the operator, at the pace at which the client reads it.
 
 use super::operating::{Operating, QUORUM_TIMEOUT};
 use crate::backup::BackupCreator;
@@ -9,11 +9,11 @@ use std::pin::Pin;
 use tokio::time::Instant;
 use tonic::Status;
 
-/// What the operator's connection takes.
+/// The response stream.
 pub(super) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::BackupPiece, Status>> + Send>>;
 
 impl Operating {
-    /// Begins a backup of all that has been acknowledged.
+    /// Starts a backup that contains every acknowledged change.
     pub(super) async fn create_backup(&self, _: v1::CreateBackupRequest) -> Result<Pieces, OperationError> {
         let creator = BackupCreator::new(&self.raft, &self.keyring, &self.clock);
         let pieces = creator.begin(Instant::now() + QUORUM_TIMEOUT).await?;

@@ -1,4 +1,4 @@
-//! DescribeReplication: how multi-Region keys stand towards each peer region.
+//! DescribeReplication: the replication status of multi-Region keys for each peer region.
 
 use super::fold::{epoch, time};
 use super::operating::Operating;
@@ -27,7 +27,8 @@ impl Operating {
         }
         let wanted = request.key_id.as_deref().map(parse_key_id).transpose()?;
         let after = request.marker.as_deref().map(KeyName::from_str).transpose();
-        // Operators see every account, so a marker hides nothing: it is the last entry's name.
+        // The marker is the plain name of the last key. It needs no protection, because operators may see
+        // every account.
         let after = after.map_err(|_| KmsError::InvalidMarker)?;
         let view = self.view().await?;
         let state = &view.state;
@@ -143,7 +144,8 @@ fn peer_key(
     }
 }
 
-/// A failure to ship, which only the leader knows; a refusal by the peer is in the state and says more.
+/// Adds the last delivery failure, which only the leader knows. A rejection by the peer is stored in the
+/// state and is more informative, so it takes precedence.
 fn with_failure(
     replication: &Handle,
     name: &KeyName,
@@ -160,7 +162,7 @@ fn with_failure(
     description
 }
 
-/// Where the key is on its way to the peer.
+/// Returns the key's replication phase for this peer.
 fn phase(key: &KeyReplication, peer: &PeerReplication) -> &'static str {
     let handed_over = key.handover.as_ref().is_some_and(|h| h.target == peer.region);
     match peer {
@@ -179,7 +181,7 @@ fn phase(key: &KeyReplication, peer: &PeerReplication) -> &'static str {
 
 fn describe_peer(replication: &Handle, state: &State, peer: &PeerRegion) -> v1::PeerReplication {
     let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
-    // Only the leader ships, so only it knows more than the state says.
+    // Only the leader sends shipments, so other nodes have no delivery status.
     let shipping = replication.peer(&peer.name);
     let failure = shipping.as_ref().and_then(|status| status.last_failure.as_ref());
     v1::PeerReplication {

@@ -1,24 +1,23 @@
-//! The shapes that several answers share.
+//! Conversions to and from the protobuf types that several admin calls share.
 
 use kms_domain::vocabulary::{Epoch, Timestamp};
 use kms_proto::admin::v1;
 use kms_raft::NodeStatus;
 
-/// Seconds and nanoseconds, as protobuf has them.
+/// Converts a timestamp to protobuf's seconds and nanoseconds.
 pub(super) fn time(at: Timestamp) -> prost_types::Timestamp {
     let seconds = i64::try_from(at.0 / 1_000).unwrap_or(i64::MAX);
     let nanos = i32::try_from(at.0 % 1_000).unwrap_or_default() * 1_000_000;
     prost_types::Timestamp { seconds, nanos }
 }
 
-/// The reverse of [`time`]; times before 1970 read as 1970.
+/// The inverse of [`time`]. Times before 1970 become 1970.
 pub(super) fn timestamp(at: &prost_types::Timestamp) -> Timestamp {
     let seconds = u64::try_from(at.seconds).unwrap_or_default();
     let millis = u64::try_from(at.nanos / 1_000_000).unwrap_or_default();
     Timestamp(seconds.saturating_mul(1_000).saturating_add(millis))
 }
 
-/// An epoch as operators see it.
 pub(super) fn epoch(epoch: &Epoch) -> v1::Epoch {
     v1::Epoch {
         counter: epoch.counter,
@@ -27,7 +26,7 @@ pub(super) fn epoch(epoch: &Epoch) -> v1::Epoch {
     }
 }
 
-/// The members as the answering node knows them.
+/// Lists the Raft members as this node knows them.
 pub(super) fn members(status: &NodeStatus) -> Vec<v1::Member> {
     status
         .members

@@ -1,4 +1,4 @@
-//! What the calls on accounts and access keys share: one shape to show, one kind of page.
+//! Helpers for the calls on accounts and access keys: field parsing, conversion to protobuf, and pagination.
 
 use super::fold::time;
 use crate::errors::OperationError;
@@ -12,7 +12,7 @@ use std::str::FromStr;
 const PAGE_DEFAULT: i32 = 100;
 const PAGE_MAX: i32 = 1_000;
 
-/// Parses a member of a request.
+/// Parses a request field. The validation error names the field.
 pub(super) fn parse_field<T: FromStr<Err = Malformed>>(
     member: &str,
     text: &str,
@@ -21,14 +21,14 @@ pub(super) fn parse_field<T: FromStr<Err = Malformed>>(
         .map_err(|malformed| KmsError::Validation(format!("{member}: {malformed}")).into())
 }
 
-/// An account as it is shown, from a state that holds it.
+/// Looks up an account and converts it to protobuf.
 pub(super) fn describe_account(state: &State, id: AccountId) -> Result<v1::Account, OperationError> {
     let identity = IdentityId::Account(id);
     let row = state.account(id).ok_or(KmsError::IdentityNotFound(identity))?;
     Ok(account(state, row))
 }
 
-/// An access key as it is shown, from a state that holds it.
+/// Looks up an access key and converts it to protobuf.
 pub(super) fn describe_access_key(state: &State, id: AccessKeyId) -> Result<v1::AccessKey, OperationError> {
     let identity = IdentityId::AccessKey(id);
     let row = state
@@ -37,7 +37,7 @@ pub(super) fn describe_access_key(state: &State, id: AccessKeyId) -> Result<v1::
     Ok(access_key(state, row))
 }
 
-/// An account as it is shown.
+/// Converts an account to protobuf.
 pub(super) fn account(state: &State, row: &Account) -> v1::Account {
     let status = match row.status {
         AccountStatus::Active => "Active",
@@ -55,7 +55,7 @@ pub(super) fn account(state: &State, row: &Account) -> v1::Account {
     }
 }
 
-/// An access key as it is shown.
+/// Converts an access key to protobuf, without its secret.
 pub(super) fn access_key(state: &State, row: &AccessKey) -> v1::AccessKey {
     let status = match row.status {
         AccessKeyStatus::Active => "Active",
@@ -85,15 +85,15 @@ fn unacknowledged_by(state: &State, id: IdentityId) -> Vec<v1::UnacknowledgedReg
         .collect()
 }
 
-/// One page of rows that come in the order of their ids.
+/// One page of a listing that is ordered by id.
 pub(super) struct Page<T> {
     pub(super) entries: Vec<T>,
     pub(super) next_marker: Option<String>,
 }
 
 impl<T> Page<T> {
-    /// The rows behind `marker`, at most `limit` of them. Operators see everything, so a marker hides nothing: it is the
-    /// id of the last entry.
+    /// Returns at most `limit` rows after `marker`. The marker is the plain id of the last entry. It needs no
+    /// protection, because operators may see every row.
     pub(super) fn of<R, I>(
         rows: impl Iterator<Item = R>,
         id_of: impl Fn(&R) -> I,

@@ -1,4 +1,5 @@
-//! What operators do to one key over its owner's head, each time with a reason that is put on record.
+//! Admin calls that change a key without its owner's permission. Each requires a reason, which is written to
+//! the audit trail.
 
 use super::identities::parse_field;
 use super::operating::Operating;
@@ -14,7 +15,8 @@ use kms_proto::admin::v1;
 use prost::Message;
 
 impl Operating {
-    /// The way back after a key policy has shut everybody out: the key gets the default policy, by which its account decides. Grants on it stay.
+    /// Resets a key to the default policy, which delegates to the account's IAM policies. This recovers a key
+    /// whose policy locks everyone out. The key's grants are kept.
     pub(super) async fn reset_key_policy(
         &self,
         request: v1::ResetKeyPolicyRequest,
@@ -27,18 +29,29 @@ impl Operating {
         };
         self.override_key(&request, &request.key_arn, &request.reason, command)
             .await?;
-        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "reset a key's policy to the default");
+        tracing::warn!(
+            operator = self.operator(),
+            key = %request.key_arn,
+            reason = request.reason.trim(),
+            "reset a key's policy to the default"
+        );
         Ok(v1::ResetKeyPolicyResponse {})
     }
 
-    /// The way back where another region was wrong in saying that a key from a backup had been destroyed since.
+    /// Lets the owner cancel the deletion of a restored key that another region wrongly reported as deleted
+    /// since the backup.
     pub(super) async fn reprieve_key(
         &self,
         request: v1::ReprieveKeyRequest,
     ) -> Result<v1::ReprieveKeyResponse, OperationError> {
         self.override_key(&request, &request.key_arn, &request.reason, Command::ReprieveKey)
             .await?;
-        tracing::warn!(operator = self.operator(), key = %request.key_arn, reason = request.reason.trim(), "allowed a key's owner to cancel its deletion");
+        tracing::warn!(
+            operator = self.operator(),
+            key = %request.key_arn,
+            reason = request.reason.trim(),
+            "allowed a key's owner to cancel its deletion"
+        );
         Ok(v1::ReprieveKeyResponse {})
     }
 

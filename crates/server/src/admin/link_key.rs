@@ -1,4 +1,5 @@
-//! Linking this region's copy of a multi-Region key, and ending that.
+//! LinkKey: sets whether this region's copy of a multi-Region key follows the primary's aliases, policy, tags
+//! and enabled state.
 
 use super::identities::parse_field;
 use super::operating::Operating;
@@ -11,7 +12,7 @@ use kms_domain::key::KeyName;
 use kms_proto::admin::v1;
 
 impl Operating {
-    /// Links the copy, or unlinks it.
+    /// Links or unlinks the copy.
     pub(super) async fn link_key(
         &self,
         request: v1::LinkKeyRequest,

@@ -1,4 +1,4 @@
-//! ListWrappingKeys: the keys that wrap key material at rest, never their bytes.
+//! ListWrappingKeys: metadata of the keys that wrap key material at rest.
 
 use super::operating::Operating;
 use crate::errors::OperationError;
@@ -8,7 +8,7 @@ use kms_proto::admin::v1;
 use std::collections::BTreeMap;
 
 impl Operating {
-    /// Lists the region's wrapping keys with how much each of them wraps.
+    /// Lists the region's wrapping keys, with the number of secrets that each one wraps.
     pub(super) async fn list_wrapping_keys(
         &self,
         _: v1::ListWrappingKeysRequest,

@@ -1,4 +1,5 @@
-//! AddNode, RemoveNode, SetNodeAddress and TransferLeader. The leader does them; another node says who leads.
+//! AddNode, RemoveNode, SetNodeAddress and TransferLeader. Only the leader runs them. Other nodes return an
+//! error that names the leader.
 
 use std::time::Duration;
 
@@ -10,11 +11,12 @@ use kms_proto::admin::v1;
 use kms_raft::{MembershipError, NewNode, Node, NodeId, StoreId};
 use tokio::time::Instant;
 
-/// Longest wait for a change of the members. Shorter than kmsctl waits, so that an operator hears how far a new node is.
+/// The timeout for a membership change. It is shorter than kmsctl's, so that the operator receives the error
+/// that shows a new node's progress.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
 
 impl Operating {
-    /// Adds a node and returns when it is a voter that has applied the change which made it one.
+    /// Adds a node, and returns once it is a voter and has applied that membership change.
     pub(super) async fn add_node(
         &self,
         request: v1::AddNodeRequest,
@@ -26,7 +28,7 @@ impl Operating {
         Ok(v1::AddNodeResponse { members })
     }
 
-    /// Tells the region where a member is from now on.
+    /// Changes a member's Raft address.
     pub(super) async fn set_node_address(
         &self,
         request: v1::SetNodeAddressRequest,
@@ -44,7 +46,7 @@ fn required_node(node: Option<v1::NodeAddress>) -> Result<NewNode, OperationErro
     new_node(&node)
 }
 
-/// A node as an operator names it.
+/// Converts a node address from a request.
 pub(super) fn new_node(node: &v1::NodeAddress) -> Result<NewNode, OperationError> {
     Ok(NewNode {
         node_id: node.node_id,
@@ -54,7 +56,8 @@ pub(super) fn new_node(node: &v1::NodeAddress) -> Result<NewNode, OperationError
 }
 
 impl Operating {
-    /// Removes a node for good. A leader that is asked to remove itself hands over first, and the operator asks again.
+    /// Removes a node permanently. If it is the leader, it first transfers leadership, and the operator must
+    /// repeat the call.
     pub(super) async fn remove_node(
         &self,
         request: v1::RemoveNodeRequest,
@@ -65,7 +68,7 @@ impl Operating {
         Ok(v1::RemoveNodeResponse { members })
     }
 
-    /// Makes another voter the leader.
+    /// Transfers leadership to the given voter, or by default to the most up-to-date one.
     pub(super) async fn transfer_leader(
         &self,
         request: v1::TransferLeaderRequest,
@@ -84,7 +87,7 @@ impl Operating {
     }
 }
 
-/// The other voter that holds most of the log among those that answer.
+/// Returns the reachable voter, other than this node, that has the longest log.
 fn most_up_to_date_voter(raft: &Node) -> Result<NodeId, OperationError> {
     let status = raft.status();
     if !raft.is_leader() {

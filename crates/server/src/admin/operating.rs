@@ -1,4 +1,4 @@
-//! An operator's call under way: what it may do, and how it changes the region.
+//! The context of one admin call: authorization, linearizable reads and proposals.
 
 use super::AdminParts;
 use crate::errors::OperationError;
@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longest wait for what needs a quorum.
+/// The timeout for a step that needs a quorum.
 pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A call of the operators' API, by its name.
+/// The name of an admin call, used as the action to authorize.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct OperatorCall(pub(super) &'static str);
 
@@ -27,15 +27,16 @@ impl From<OperatorCall> for Action {
     }
 }
 
-/// The node, in the hands of an operator who may run its region. All calls of operators are done with one.
+/// An authorized admin call in progress. Every admin handler is a method of this type, which dereferences to
+/// `AdminParts`.
 pub(super) struct Operating {
     parts: Arc<AdminParts>,
     call: Arc<Call<OperatorCall>>,
 }
 
 impl Operating {
-    /// The node, if the caller may operate it. Operators' rights rest on no row, so that they have them before there is a
-    /// region, and where no quorum can be had.
+    /// Authorizes the call. An operator's permission does not depend on the replicated state, so this also
+    /// works before bootstrap and without a quorum.
     pub(super) fn begin(
         parts: Arc<AdminParts>,
         call: Arc<Call<OperatorCall>>,
@@ -44,18 +45,19 @@ impl Operating {
         Ok(Self { parts, call })
     }
 
-    /// The operator's name, as the certificate says it.
+    /// Returns the operator's name from the client certificate.
     pub(super) fn operator(&self) -> &str {
         let arn = self.call.principal().arn();
         arn.split_once('/').map_or(arn, |(_, name)| name)
     }
 
-    /// A linearizable view of the region.
+    /// Returns a linearizable view of the region's state.
     pub(super) async fn view(&self) -> Result<Arc<View>, OperationError> {
         Ok(self.raft.read(Instant::now() + QUORUM_TIMEOUT).await?)
     }
 
-    /// Proposes what `decide` makes of the state, once for one request id, and again while the state changes underneath.
+    /// Proposes the command that `decide` builds from the current state, and decides again if its guard is
+    /// stale. Repeating a request with the same request id and parameters applies it only once.
     pub(super) async fn change(
         &self,
         parameters: &impl Message,
@@ -70,7 +72,8 @@ impl Operating {
         carry_out(&self.raft, &change, |authorizer| authorizer.region(), decide).await
     }
 
-    /// One of many steps of a call, which is never the repetition of another, and may be taken again.
+    /// Like [`Operating::change`], for one of several proposals in a call. Steps are not deduplicated by the
+    /// caller's request id, so each must be safe to repeat.
     pub(super) async fn step(
         &self,
         decide: impl Fn(&Authorized) -> Result<Decided, OperationError>,
@@ -84,7 +87,7 @@ impl Operating {
         carry_out(&self.raft, &change, |authorizer| authorizer.region(), decide).await
     }
 
-    /// [`Operating::change`] by a command that rests on nothing in the state.
+    /// Like [`Operating::change`], for a command that does not depend on the state.
     pub(super) async fn command(
         &self,
         parameters: &impl Message,

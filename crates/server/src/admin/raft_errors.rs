@@ -1,4 +1,4 @@
-//! What the Raft layer's refusals of operators' calls are to the operator.
+//! Converts the Raft layer's membership and bootstrap errors to API errors.
 
 use crate::errors::OperationError;
 use kms_domain::KmsError;
@@ -13,7 +13,7 @@ impl From<MembershipError> for OperationError {
             MembershipError::NotLeader { leader: None } => Self::Unavailable(
                 "only the leader can do this, and no leader is known: try again shortly".to_owned(),
             ),
-            // Another node may be asked with better success.
+            // Another node may succeed, so let the client retry.
             MembershipError::Unconfirmed(text) => Self::Unavailable(text),
             MembershipError::Refused(text) => KmsError::Validation(text).into(),
             MembershipError::Unreachable(text) => Self::Timeout(text),

@@ -1,4 +1,4 @@
-//! RaiseFeatureLevel: from then on the region writes what earlier versions do not read.
+//! RaiseFeatureLevel: lets the region write data that earlier versions cannot read.
 
 use super::operating::Operating;
 use crate::errors::OperationError;
@@ -9,7 +9,7 @@ use kms_raft::{MemberLevel, NodeId};
 use std::collections::BTreeMap;
 
 impl Operating {
-    /// Raises the region's level to one that every member knows.
+    /// Raises the region's feature level to one that every member supports.
     pub(super) async fn raise_feature_level(
         &self,
         request: v1::RaiseFeatureLevelRequest,
@@ -26,7 +26,8 @@ impl Operating {
     }
 }
 
-/// The wanted level, or else the newest that every member knows.
+/// Returns the `requested` level, or by default the highest that every member supports. Fails if a member
+/// does not support the requested level.
 fn common_level(members: &BTreeMap<NodeId, MemberLevel>, requested: Option<u32>) -> Result<u32, String> {
     let oldest = members.iter().min_by_key(|(_, member)| member.feature_level);
     let (node_id, oldest) = oldest.ok_or("the region has not been bootstrapped")?;

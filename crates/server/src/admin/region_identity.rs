@@ -1,4 +1,4 @@
-//! GetRegionIdentity: what other regions have to know of this one to trust it.
+//! GetRegionIdentity: the public identity that other regions pin when they pair with this one.
 
 use super::fold::time;
 use super::operating::Operating;
@@ -12,7 +12,7 @@ use kms_proto::admin::v1;
 /// X-Wing (0x647A), HKDF-SHA256 (1), AES-256-GCM (2), by the IANA registry of RFC 9180.
 const HPKE_SUITE: u64 = 0x647A << 32 | 0x0001 << 16 | 0x0002;
 
-/// The parts of a sealing key that rows and identities have in common.
+/// The fields of an HPKE public key ("sealing key" in the API), from either this region's row or a peer's.
 pub(super) struct SealingKeyParts<'a> {
     pub(super) id: HpkeKeyId,
     pub(super) public: &'a [u8],
@@ -21,7 +21,7 @@ pub(super) struct SealingKeyParts<'a> {
 }
 
 impl Operating {
-    /// This region's identity and where its replication listeners are.
+    /// Returns this region's identity and replication endpoints.
     pub(super) async fn get_region_identity(
         &self,
         _: v1::GetRegionIdentityRequest,
@@ -62,7 +62,7 @@ fn identity(tls: &ReloadingTls, state: &State) -> Result<v1::RegionIdentity, Ope
     })
 }
 
-/// A sealing key as operators see and carry it.
+/// Converts an HPKE public key to protobuf.
 pub(super) fn sealing_key(parts: &SealingKeyParts<'_>) -> v1::SealingKey {
     let (not_before, not_after) = SignedHpkeKey::validity_until(parts.valid_until);
     v1::SealingKey {
@@ -76,7 +76,7 @@ pub(super) fn sealing_key(parts: &SealingKeyParts<'_>) -> v1::SealingKey {
     }
 }
 
-/// Whether a sealing key is of the suite that this version seals with.
+/// Returns whether this version supports the HPKE cipher suite.
 pub(super) const fn is_known_suite(suite: u64) -> bool {
     suite == HPKE_SUITE
 }

@@ -1,5 +1,7 @@
-//! PairRegion, UnpairRegion, ListRegionPairs: whom this region trusts. What is pinned was carried here by an operator.
-//! Of it only the HPKE key is ever renewed over the wire, by one that the pinned signing key vouches for.
+//! PairRegion, UnpairRegion, ListRegionPairs: the regions that this region trusts.
+//!
+//! An operator supplies each pinned identity. Only its HPKE key is renewed over the network, and only with a
+//! key that the pinned signing key has signed.
 
 use super::fold::{time, timestamp};
 use super::operating::Operating;
@@ -12,11 +14,11 @@ use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
 use kms_replication::{Greeting, Handle};
 
-/// Replication endpoints in one request.
+/// The maximum number of replication endpoints in a request.
 const ENDPOINTS_MAX: usize = 16;
 
 impl Operating {
-    /// Pins another region's identity, or renews what is pinned.
+    /// Pins another region's identity, or replaces the pinned one.
     pub(super) async fn pair_region(
         &self,
         request: v1::PairRegionRequest,
@@ -66,7 +68,7 @@ impl Operating {
     }
 }
 
-/// Parses an identity and checks what its own signing key vouches for.
+/// Parses a region's identity and verifies the signature on its HPKE key.
 fn peer_region(
     cluster: &str,
     now: Timestamp,
@@ -114,7 +116,8 @@ fn peer_region(
     })
 }
 
-/// The region's own signature over its sealing key, so that a mistyped or exchanged key is found before it is pinned.
+/// Verifies the region's signature on its HPKE key, so that a corrupted or substituted key is never pinned.
+/// Returns the key's expiry time.
 fn verify_sealing_key(
     cluster: &str,
     now: Timestamp,

@@ -1,4 +1,4 @@
-//! TriggerSnapshot: on the node that is asked.
+//! TriggerSnapshot: writes a Raft snapshot on the node that receives the call.
 
 use super::TRANSFER_TIMEOUT;
 use super::operating::Operating;
@@ -7,7 +7,7 @@ use kms_proto::admin::v1;
 use tokio::time::Instant;
 
 impl Operating {
-    /// Makes a snapshot and answers what it holds.
+    /// Writes a snapshot, and returns its log index and size.
     pub(super) async fn trigger_snapshot(
         &self,
         _: v1::TriggerSnapshotRequest,

@@ -1,5 +1,7 @@
-//! The region signs each node's trail every few seconds, and nodes and regions write down how far those of others went. So an end that
-//! is cut off shows, and nobody can write a trail anew who has not all machines.
+//! Signs the trail every few seconds with the region's key, and records the heads of other nodes' trails.
+//!
+//! Because other nodes and regions record each trail's head, truncation is detectable, and rewriting a trail
+//! requires control of all their machines.
 
 use super::Audit;
 use kms_domain::vocabulary::RegionName;
@@ -10,29 +12,29 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-/// How long a line waits for the region's signature.
+/// The time between two checkpoints.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often, and how many times, a starting node tries its first signature. After a restore, the former
-/// nodes' trails cannot be verified without it.
+/// The retry interval and the number of attempts for the first checkpoint after start-up. After a restore,
+/// the former nodes' trails cannot be verified without it.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 const FIRST_ATTEMPTS: usize = 20;
 
-/// What another region is told, in bytes.
+/// The maximum size of the heads reported to another region.
 const REPORT_BYTES_MAX: usize = 8 << 10;
 
-/// Trails of other regions that are remembered.
+/// The maximum number of other trails that are tracked.
 const OTHERS_MAX: usize = 1_000;
 
-/// How far trails go, by region and node.
+/// The heads (last lines) of this node's trails and of the trails that it witnesses.
 #[derive(Default)]
 pub(super) struct Heads {
-    /// This node's, as it was signed last.
+    /// The last signed head of this node's trail.
     own: Option<Head>,
-    /// The same for its chain of changes.
+    /// The last signed head of this node's chain of changes.
     changes: Option<Head>,
     known: BTreeMap<(String, u64), Head>,
-    /// What stands in this node's trail of them.
+    /// The heads from `known` that a checkpoint in this node's trail already records.
     written: BTreeMap<(String, u64), Head>,
 }
 
@@ -44,7 +46,7 @@ impl Heads {
         }
     }
 
-    /// Those that have grown since they were written down.
+    /// Returns the known heads that have changed since a checkpoint last recorded them.
     fn unrecorded(&self) -> Vec<Head> {
         let is_new = |(id, head): &(&(String, u64), &Head)| self.written.get(*id) != Some(*head);
         self.known
@@ -56,7 +58,7 @@ impl Heads {
 }
 
 impl Audit {
-    /// Signs the trail until the node ends.
+    /// Writes checkpoints periodically until the node stops. Also deletes expired copies of trails.
     pub(crate) async fn sign_periodically(self: Arc<Self>) {
         for _ in 0..FIRST_ATTEMPTS {
             self.sign().await;
@@ -75,7 +77,7 @@ impl Audit {
         }
     }
 
-    /// Signs what is new in the trail, and writes down what is new in others.
+    /// Writes a checkpoint if this trail has grown or another trail's head has changed.
     pub(crate) async fn sign(&self) {
         let _signing = self.signing.lock().await;
         if let Some(changes) = self.trail.changes()
@@ -146,14 +148,14 @@ impl Audit {
         trail.note(&Note::Checkpoint(Box::new(checkpoint))).await.ok()
     }
 
-    /// How far this node's trail is signed, as JSON.
+    /// Returns the last signed head of this node's trail as JSON, or an empty string if there is none.
     pub(super) fn signed_head(&self) -> String {
         let head = self.heads().own.clone();
         head.and_then(|head| serde_json::to_string(&head).ok())
             .unwrap_or_default()
     }
 
-    /// Asks the region's other nodes how far theirs are.
+    /// Fetches the signed heads of the other members' trails.
     async fn refresh_member_heads(&self) {
         for (node, head) in self.heads_of_others().await {
             let head = serde_json::from_str(&head).ok();

@@ -18,21 +18,21 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a request waits for a copy to make progress.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a complete copy waits for the node's removal, after which it fetches the last lines.
+/// How long a complete copy waits for the node to be removed. After the removal it fetches the last lines.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long a removed node gets to record the calls that were under way.
+/// The time that a removed node is given to record the calls that were in flight.
 const LAST_CALLS_DELAY: Duration = Duration::from_millis(500);
 
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Failed reads in a row after which a trail counts as unreadable.
+/// The number of consecutive failed reads after which a trail counts as unreadable.
 const READ_ATTEMPTS: usize = 3;
 
-/// Lines that go into one file of a copy, in bytes.
+/// The amount of lines, in bytes, that is collected for one file of a copy.
 const SEGMENT_BYTES: usize = 8 << 20;
 
-/// The copies that are running on this node, by the node that they read.
+/// The copies in progress on this node, by source node id.
 pub(super) type Copies = BTreeMap<u64, watch::Receiver<Progress>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl From<io::Error> for Progress {
     }
 }
 
-/// Starts copying a node's trails to this node unless that is under way, and reports the progress.
+/// Starts copying a node's trails to this node, unless that is already in progress, and reports the progress.
 pub(super) async fn copy_here(audit: &Arc<Audit>, node: u64) -> CopyAuditTrailResponse {
     let mut progress = {
         let mut copies = audit.copies();
@@ -88,7 +88,7 @@ async fn run(audit: Arc<Audit>, node: u64, client: Client, progress: watch::Send
     let copying = follow_until_removed(&audit, node, &client, &progress);
     let end = copying.await.err().unwrap_or(Progress::Finished);
     if matches!(end, Progress::Unwritable(_)) && audit.is_member(node) {
-        // The node keeps its trail, and a partial copy would only occupy the space that is lacking.
+        // The source still has its trail, and a partial copy would only waste scarce disk space.
         for trail in [changes_of(node), node] {
             if let Err(error) = block_in_place(|| audit.archive.remove(trail)) {
                 tracing::warn!(node, %error, "cannot delete the partial copy of an audit trail");
@@ -120,7 +120,7 @@ async fn follow_until_removed(
         sleep(PAUSE).await;
     }
     progress.send_replace(Progress::Copying);
-    // First without a pause, because an operator may stop the node at any moment now.
+    // Fetch once immediately, because an operator may now stop the node at any moment.
     let mut last_lines = catch_up().await;
     if last_lines.is_ok() {
         sleep(LAST_CALLS_DELAY).await;
@@ -187,10 +187,10 @@ impl Audit {
         }
     }
 
-    /// Records and signs that an operator accepts the loss of a former node's trail.
+    /// Writes a signed note that an operator accepts the loss of a former node's trail.
     ///
     /// # Errors
-    /// When the node is still a member, or the note cannot be written.
+    /// Fails if the node is still a member, or the note cannot be written.
     pub(crate) async fn acknowledge_loss(
         &self,
         node: u64,

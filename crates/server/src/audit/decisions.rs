@@ -1,10 +1,13 @@
-//! Why a call was allowed or refused, for an auditor.
+//! Explains authorization decisions for audit records and policy simulations.
+//!
+//! These texts are stored in audit records, and `Event::was_allowed` recognizes a denial by the prefix
+//! "refused".
 
 use kms_authz::{Caller, Decision, Reason};
 use kms_domain::State;
 use kms_policy::{Layer, Statement};
 
-/// The reasons of a decision about a caller.
+/// Returns one sentence for each reason of the decision.
 pub(crate) fn reasons<'a>(
     decision: &'a Decision,
     caller: &'a Caller,
@@ -55,7 +58,7 @@ fn describe_policy_reason(reason: &kms_policy::Reason) -> String {
     }
 }
 
-/// Counted as people count.
+/// Names a statement and its policy, numbering both from 1.
 fn describe_statement(statement: &Statement) -> String {
     let policy = match statement.layer {
         Layer::Resource => "the resource's policy".to_owned(),

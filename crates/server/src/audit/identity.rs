@@ -1,4 +1,4 @@
-//! Who asked, as AWS CloudTrail tells it.
+//! Builds the `userIdentity` element of a record, in AWS CloudTrail's format.
 
 use jiff::Timestamp;
 use kms_authz::{Caller, Session};
@@ -6,7 +6,7 @@ use kms_domain::State;
 use kms_domain::vocabulary::IamKind;
 use kms_trail::{Identity, SessionAttributes, SessionContext, SessionIssuer};
 
-/// Who asked, with what the region knows of it.
+/// Describes the caller, adding the ids and names that the state has for it.
 pub(super) fn identity_of<'a>(caller: &'a Caller, state: &State) -> Identity<'a> {
     let principal = caller.principal();
     let arn = principal.arn();

@@ -1,4 +1,4 @@
-//! What records tell of requests and answers: everything but secrets, bytes and tokens.
+//! Converts requests and responses to the JSON in audit records, omitting secrets, binary data and tokens.
 
 use crate::iam::{Answer, Form};
 use crate::operations::caller_identity::CallerIdentity;
@@ -8,10 +8,10 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
 
-/// Parts of a parameter's name that are looked at: `Tags.member.1.Key` has four.
+/// The most dot-separated parts that a parameter name is split into. `Tags.member.1.Key` has four.
 const PARTS_MAX: usize = 8;
 
-/// The parameters and members that prove somebody, or let somebody in.
+/// The parameters and response members that are credentials, and must never be recorded.
 const SECRET: [&str; 4] = [
     "SignedRequest",
     "WebIdentityToken",
@@ -19,7 +19,7 @@ const SECRET: [&str; 4] = [
     "SessionToken",
 ];
 
-/// The parameters of IAM and STS that are numbers or booleans. A form has them as text.
+/// The IAM and STS parameters that are numbers or booleans. A form carries them as text.
 const NOT_TEXT: [&str; 6] = [
     "DurationSeconds",
     "MaxItems",
@@ -29,20 +29,20 @@ const NOT_TEXT: [&str; 6] = [
     "WithKey",
 ];
 
-/// Something that a record tells of.
+/// A request or response that can be written to an audit record with its secrets removed.
 pub(crate) trait Tell {
-    /// Its JSON, without secrets; nothing if nothing is left.
+    /// Returns the JSON without secrets, or `None` if nothing is left.
     fn audit_json(&self) -> Option<Box<RawValue>>;
 }
 
-/// The messages of proto/ know what is secret in them.
+/// The generated `Serialize` implementations of protobuf messages already omit the secret fields.
 impl<M: Message + Serialize> Tell for M {
     fn audit_json(&self) -> Option<Box<RawValue>> {
         non_empty_json(self)
     }
 }
 
-/// Something of which records tell nothing.
+/// Wraps a value that is left out of the audit record.
 pub(crate) struct Untold<T>(pub(crate) T);
 
 impl<T> Tell for Untold<T> {
@@ -115,7 +115,8 @@ pub(super) fn with_defaults(operation: &str, parameters: Option<Box<RawValue>>) 
     non_empty_json(&members)
 }
 
-/// Returns an answer with CloudTrail's names and without secrets. Policy documents are percent-encoded.
+/// Converts a response to CloudTrail's member names and removes its secrets. Policy documents are
+/// percent-encoded.
 fn renamed(answer: &Answer) -> Value {
     match answer {
         Answer::Members(members) => {
@@ -136,7 +137,7 @@ fn lower_first(name: &str) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-/// The parameters of a form as what they mean: members, and lists in the order of their numbers.
+/// A form's flat parameters rebuilt as a tree of objects and lists. Lists are ordered by member number.
 enum FormValue {
     Plain(Value),
     Members(BTreeMap<String, FormValue>),

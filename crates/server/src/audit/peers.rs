@@ -1,4 +1,4 @@
-//! What the nodes of a region ask each other of their trails.
+//! The client and server of the internal RPCs with which nodes search, read and copy each other's trails.
 
 use super::Audit;
 use super::copying::copy_here;
@@ -17,13 +17,13 @@ use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-/// How long a node may take to look into its trail. Callers are told within 5 s.
+/// The timeout for a request to another node. It leaves time to respond to the caller within 5 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Lines that are read at once, in bytes.
+/// One read stops adding lines when it reaches this size.
 const READ_BYTES: usize = 1 << 20;
 
-/// The longest answer: as many lines as are asked for, of which few are long.
+/// The size limit of a response. It fits a full page, provided that few of its lines are long.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 pub(super) type Client = TrailInternalClient<Channel>;
@@ -44,7 +44,7 @@ impl Peers {
 }
 
 impl Audit {
-    /// The region's other nodes, and how to ask them.
+    /// Returns a client for each other member, or the reason why none can be created.
     fn others(&self) -> Vec<(u64, Result<Client, String>)> {
         let status = self.node.status();
         let mut channels = self.peers.channels.lock().unwrap_or_else(PoisonError::into_inner);
@@ -77,7 +77,7 @@ impl Audit {
         others.collect()
     }
 
-    /// How far the others' trails are signed; nothing of those that do not answer.
+    /// Returns the signed heads of the other members' trails, skipping members that do not respond.
     pub(super) async fn heads_of_others(&self) -> Vec<(u64, String)> {
         let queries = self.others().into_iter().map(|(node, client)| async move {
             let response =
@@ -113,10 +113,10 @@ impl Audit {
         join_all(queries).await
     }
 
-    /// Lines of a node's trail as they are, or of another trail that the node keeps.
+    /// Reads raw lines from a node's own trail, or from another `trail` that the node stores.
     ///
     /// # Errors
-    /// Why they cannot be had, in words.
+    /// Returns a description of the failure.
     pub(crate) async fn read(
         &self,
         node: u64,
@@ -183,10 +183,10 @@ pub(super) async fn read_from(
 }
 
 impl Audit {
-    /// Has `holder` copy the trails of `node`, and reports the progress.
+    /// Requests that `holder` copy the trails of `node`, and reports the progress.
     ///
     /// # Errors
-    /// Why the holder did not respond.
+    /// Returns the reason why the holder did not respond.
     pub(crate) async fn copy_trail(
         self: &Arc<Self>,
         node: u64,
@@ -214,7 +214,7 @@ async fn with_timeout<T>(
     }
 }
 
-/// Answers the region's other nodes.
+/// Serves trail requests from the other members of the region.
 pub(crate) struct TrailService {
     audit: Arc<Audit>,
 }
@@ -224,7 +224,7 @@ impl TrailService {
         TrailInternalServer::new(Self { audit })
     }
 
-    /// A removed node keeps its certificate for a while.
+    /// Rejects callers that are not members. A removed node still has a valid certificate.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = request.extensions().get::<CallingNode>();
         let is_member = caller.is_some_and(|caller| self.audit.is_member(caller.node_id));

@@ -1,4 +1,5 @@
-//! One call on its way into the trail: its intent before a change is made, and its outcome before the caller hears of it.
+//! Records one call in the audit trail: an intent before a change is proposed, and the outcome before the
+//! response is sent.
 
 use super::identity::identity_of;
 use super::payload::{Tell, with_defaults};
@@ -22,11 +23,12 @@ use uuid::{Builder, Uuid};
 /// The `eventSource` of calls to KMS.
 pub(super) const KMS_SOURCE: &str = "kms.amazonaws.com";
 
-/// How operators see how the node stands, also when nothing can be written. It shows nothing of keys, and tools ask for it every few
-/// seconds.
+/// The only action that is not audited. Operators need the status when the trail cannot be written, tools
+/// poll it every few seconds, and it reveals nothing about keys.
 const UNRECORDED: Action = Action::Operate("RegionStatus");
 
-/// A call that goes on record. Whatever ends it, a change whose intent is on the disk gets an outcome there.
+/// The audit record of a call in progress. Once an intent is written, an outcome always follows, even if the
+/// call is cancelled.
 pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     audit: &'a Audit,
     call: &'a Call<A>,
@@ -35,15 +37,16 @@ pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     parameters: Option<Box<RawValue>>,
     /// The key that the alias in a change's parameters pointed to before the change.
     aliased: Option<KeyName>,
-    /// Whether it is a change that has an intent and no outcome yet.
+    /// Whether the call is a change that has an intent and no outcome yet.
     awaits_outcome: bool,
 }
 
 impl Audit {
-    /// Begins to put a call on record, if it gets one. That a change is about to be made is on the disk when this returns.
+    /// Starts recording a call. For a change, the intent is durable when this returns. Returns `None` for a
+    /// call that is not audited.
     ///
     /// # Errors
-    /// When it is not.
+    /// Fails if the intent cannot be written.
     pub(crate) async fn begin<'a, A: Copy + Into<Action>>(
         &'a self,
         call: &'a Call<A>,
@@ -71,7 +74,8 @@ impl Audit {
                 ..recording.event(&view.state, None)
             };
             let entry = Entry::new(&event, Record::Intent(recording.event_id.clone()));
-            // Before it is waited for: a caller who leaves meanwhile does not take the intent back.
+            // Set this before the await: if the call is cancelled there, the intent is still written and
+            // needs an outcome.
             recording.awaits_outcome = true;
             if let Err(error) = self.trail.write(entry).await {
                 recording.awaits_outcome = false;
@@ -83,7 +87,8 @@ impl Audit {
 }
 
 impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
-    /// Puts on record what became of the call. Its caller is told of an error instead of an answer: when the record is not on the disk.
+    /// Writes the call's outcome. If that fails, the caller must receive the returned error instead of the
+    /// response.
     pub(crate) fn end(
         mut self,
         outcome: Result<&dyn Tell, &OperationError>,
@@ -123,14 +128,14 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         }
     }
 
-    /// Returns the key that the first of these parameters names.
+    /// Resolves the key named by the first of `members` that is present in the request parameters.
     fn key_named(&self, members: &[&str], state: &State) -> Option<KeyName> {
         let parameters: Value = serde_json::from_str(self.parameters.as_ref()?.get()).ok()?;
         let named = members.iter().find_map(|member| parameters[*member].as_str())?;
         let account = self.call.account();
         let resolved = || Some(state.resolve(account, &named.parse().ok()?).ok()?.name());
         let key: KeyName = named.parse().ok().or_else(resolved)?;
-        // A stranger reads its own records, and learns from them nothing of what is there.
+        // Callers can read their own records, which must not reveal whether another account's key exists.
         (key.account == account || matches!(self.call.context.caller, Caller::Operator(_))).then_some(key)
     }
 
@@ -170,7 +175,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             .filter_map(|resource| resource_of(resource, region))
             .collect();
         resources.dedup();
-        // An intent comes before any decision, and operators are let in for the whole region.
+        // Fall back to the parameters: an intent is written before authorization, and operators are
+        // authorized for the whole region rather than for a key.
         if resources.is_empty() && is_change(self.action) {
             let named = self.key_named(&["keyId", "targetKeyId", "keyArn", "key"], state);
             resources.extend(named.map(|key| key_resource(key, region.as_str())));
@@ -208,7 +214,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
 }
 
 impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
-    /// The caller has gone away, or the call has failed in a way that nobody has foreseen: the change may have been made.
+    /// Writes an "interrupted" outcome if the call was cancelled or panicked. The change may still have been
+    /// applied.
     fn drop(&mut self) {
         if self.awaits_outcome {
             let message = "The caller left before the call had an outcome.";
@@ -227,13 +234,13 @@ fn outcome_entry(mut event: Event<'_>, record: Record) -> Entry {
     Entry::new(&event, record)
 }
 
-/// Whether a call can change something.
+/// Returns whether the action can change state.
 fn is_change(action: Action) -> bool {
     match action {
         Action::Kms(operation) => http::is_change(operation),
         Action::Iam(name) => iam::IamOperation::named(name).is_some_and(|operation| operation.is_change),
         Action::Operate(name) => admin::is_change(name),
-        // It may make a key.
+        // Acting for a caller may create a key.
         Action::Sts(name) => name == iam::ACT_FOR_CALLER,
         Action::ReEncryptFrom | Action::ReEncryptTo | Action::GetCallerIdentity | Action::LookupEvents => {
             false
@@ -305,7 +312,7 @@ fn resource_of(
     })
 }
 
-/// A UUID of version 7, which begins with its time: so an event is found by its id.
+/// Generates a version 7 UUID. It starts with the timestamp, which lets a search find the event from its id.
 fn event_id(ms: u64) -> String {
     let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
     Builder::from_unix_timestamp_millis(ms, &random)

@@ -1,5 +1,5 @@
-//! Begins the trail of a restored node. It names the former members, so that `verify` reports their trails as
-//! lost, and takes over the trails that a surviving disk has.
+//! Starts the audit trail of a restored node. The new trail lists the former members, so that `verify`
+//! reports their trails as lost, and imports any trails found on a surviving disk.
 
 use super::folder_of;
 use crate::config::Config;

@@ -1,4 +1,5 @@
-//! What became of calls, on all nodes of the region: newest first, each once, whatever is written meanwhile.
+//! Searches the audit trails of all nodes in the region. Pages list events newest first, without gaps or
+//! duplicates, even while new records are written.
 
 use super::Audit;
 use super::automatic::SERVICE;
@@ -9,22 +10,23 @@ use kms_trail::{Event, Term, Wanted, node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-/// How often a page is filled up after repeated events were dropped from it.
+/// The most search rounds for one page. Later rounds refill the page after duplicates were dropped.
 const ROUNDS_MAX: usize = 4;
 
-/// Where a listing goes on.
+/// The position at which a paginated search continues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// When it began, for nodes that were silent then. Of others the numbers of lines say what is written later: their clocks may have been ahead.
+    /// When the search began. This bounds the results of nodes that were unreachable then. Other nodes are
+    /// bounded by line number, because their clocks may have been ahead.
     until_ms: u64,
-    /// Of each node the line before which it goes on.
+    /// For each node, the line number below which the search continues.
     cursors: BTreeMap<u64, u64>,
-    /// Nodes that were named as silent.
+    /// The nodes that an earlier page has already reported as unreachable.
     reported_unreachable: BTreeSet<u64>,
 }
 
 impl Position {
-    /// The beginning of a listing.
+    /// Returns the position for a search that starts at `now`.
     pub(crate) fn now(now: Timestamp) -> Self {
         Self {
             until_ms: now.0,
@@ -32,7 +34,7 @@ impl Position {
         }
     }
 
-    /// For a marker.
+    /// Encodes the position for use in a pagination marker.
     pub(crate) fn to_text(&self) -> String {
         let cursors = self.cursors.iter().map(|(node, line)| format!(" {node}:{line}"));
         let reported_unreachable = self.reported_unreachable.iter().map(|node| format!(" {node}!"));
@@ -42,7 +44,7 @@ impl Position {
             .collect()
     }
 
-    /// What [`Position::to_text`] has made.
+    /// Parses the output of [`Position::to_text`].
     pub(crate) fn from_text(text: &str) -> Option<Self> {
         let mut parts = text.split(' ');
         let mut position = Self {
@@ -62,13 +64,14 @@ impl Position {
     }
 }
 
-/// A part of a listing.
+/// One page of search results.
 pub(crate) struct Page {
-    /// Each with its node, newest first.
+    /// The events, newest first, each with the id of the node that recorded it.
     pub(crate) events: Vec<(u64, TrailLine)>,
-    /// Where it goes on, unless it has ended.
+    /// The position of the next page, or `None` on the last page.
     pub(crate) next: Option<Position>,
-    /// Nodes that could not be asked, and why; each in the first part that lacks its events.
+    /// The nodes that could not be searched, with the reason. Each is reported once, on the first page that
+    /// lacks its events.
     pub(crate) silent: Vec<(u64, String)>,
 }
 
@@ -103,7 +106,7 @@ fn automatic(line: &TrailLine) -> Option<(String, String)> {
     ))
 }
 
-/// What a filter asks for.
+/// Converts a filter to index terms.
 pub(crate) fn terms_of(filter: &AuditFilter) -> Vec<Term<'_>> {
     let terms = [
         filter.account_id.as_deref().map(Term::Account),
@@ -128,7 +131,8 @@ fn ms_of(time: Option<&prost_types::Timestamp>) -> Option<u64> {
     Some(u64::try_from(ms).unwrap_or(0))
 }
 
-/// Merges the lines of nodes. Each node's keep their order, however its clock went: a listing goes on behind the last that it gave.
+/// Merges the nodes' lines by time, newest first. Each node's lines keep their order even if its clock went
+/// backwards, because the next page continues from that node's last returned line.
 fn newest_first(lines: Vec<(u64, TrailLine)>) -> Vec<(u64, TrailLine)> {
     let mut earliest = BTreeMap::new();
     let timed = lines.into_iter().map(|(node, line)| {
@@ -142,12 +146,12 @@ fn newest_first(lines: Vec<(u64, TrailLine)>) -> Vec<(u64, TrailLine)> {
 }
 
 impl Audit {
-    /// The next part of a listing.
+    /// Returns the page of at most `limit` events that starts at `position`.
     pub(crate) async fn look_up(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
         let mut page = self.next_lines(filter, position, limit).await;
         for _ in 1..ROUNDS_MAX {
             let remaining = limit.saturating_sub(u32::try_from(page.events.len()).unwrap_or(limit));
-            // Each round would wait for a silent node again.
+            // Stop if a node is unreachable: each further round would wait for it again.
             let Some(next) = page
                 .next
                 .as_ref()
@@ -200,8 +204,8 @@ impl Audit {
         sources.into_iter().zip(answers).collect()
     }
 
-    /// Keeps only the copy of each automatic event that comes last in the listing, which was written first.
-    /// `unfinished` has the sources with more lines to come, and the line before which each continues.
+    /// Keeps only the oldest copy of each automatic event, which may be on a later page. `unfinished` lists
+    /// the sources that have more lines, with the line number below which each continues.
     async fn drop_duplicates(
         &self,
         events: &mut Vec<(u64, TrailLine)>,
@@ -238,7 +242,7 @@ impl Audit {
         events.retain(|_| indexes.next().is_some_and(|index| !dropped.contains(&index)));
     }
 
-    /// Takes the next `limit` lines of a listing, and drops the repeated events among them.
+    /// Fetches the next `limit` lines, and drops the duplicate events among them.
     async fn next_lines(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
         let until = ms_of(filter.to.as_ref())
             .unwrap_or(u64::MAX)
@@ -304,7 +308,7 @@ impl Audit {
         page
     }
 
-    /// Looks into this node's trail, or into its copy of a former node's. Reads files.
+    /// Searches this node's trail, or its copy of a former node's trail. Blocks on file reads.
     pub(super) fn search(&self, request: &SearchRequest) -> io::Result<SearchResponse> {
         let filter = request.filter.clone().unwrap_or_default();
         let wanted = Wanted {

@@ -4,29 +4,29 @@ use kms_trail::digest_of;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
-/// The parameters or the response of an authorized call. CloudTrail has the same limit.
+/// The limit for the parameters or the response of an authorized call. CloudTrail has the same limit.
 pub(super) const AUTHORIZED_BYTES_MAX: usize = 100 << 10;
 
-/// The parameters of an intent or a rejected call, which any caller can cause.
+/// The limit for the parameters of an intent or a rejected call, which any caller can cause.
 pub(super) const UNAUTHORIZED_BYTES_MAX: usize = 4 << 10;
 
-/// Parameters and responses while the disk is full, so that the reserved space lasts.
+/// The limit for parameters and responses while the disk is full, so that the reserved space lasts.
 pub(super) const FULL_DISK_BYTES_MAX: usize = 1 << 10;
 
-/// An error message, a user agent or an ARN.
+/// The limit for an error message, a user agent or an ARN.
 const TEXT_BYTES_MAX: usize = 1 << 10;
 
-/// Room for the members that describe what was omitted.
+/// The space reserved for the JSON members that describe what was omitted.
 const MARKER_BYTES: usize = 160;
 
-/// Cuts a text to [`TEXT_BYTES_MAX`].
+/// Truncates a text to [`TEXT_BYTES_MAX`], at a character boundary.
 pub(super) fn clip(text: &str) -> &str {
     let end = (0..=TEXT_BYTES_MAX.min(text.len())).rfind(|end| text.is_char_boundary(*end));
     text.get(..end.unwrap_or(0)).unwrap_or_default()
 }
 
-/// Returns a JSON object of at most `bytes_max` bytes. Of a larger one it keeps the smallest members, such as
-/// the key id, and adds the reason, and the size and digest of the whole.
+/// Returns a JSON object of at most `bytes_max` bytes. If `json` is larger, the result keeps its smallest
+/// members, such as the key id, and adds `reason` and the size and digest of the original.
 pub(super) fn shorten(json: &RawValue, bytes_max: usize, reason: &str) -> Option<Box<RawValue>> {
     let text = json.get();
     if text.len() <= bytes_max {
@@ -40,9 +40,10 @@ pub(super) fn shorten(json: &RawValue, bytes_max: usize, reason: &str) -> Option
     to_raw_value(&kept).ok()
 }
 
-/// Keeps members, smallest first, while they fit. Of the first object that does not fit it keeps a part.
+/// Keeps members, smallest first, while they fit. The first nested object that does not fit is shortened in
+/// the same way.
 fn smallest(members: Map<String, Value>, mut remaining: usize) -> Map<String, Value> {
-    // With the colon and the comma.
+    // Includes the colon and the comma.
     let name_bytes = |name: &str| Value::from(name).to_string().len() + 2;
     let sized = members
         .into_iter()

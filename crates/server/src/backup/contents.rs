@@ -1,4 +1,4 @@
-//! Opening a backup with the region's root key: every frame, every row, and all that is wrapped in them.
+//! Reads a backup with the region's root key, and verifies every frame, row and wrapped secret in it.
 
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
@@ -14,56 +14,56 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// What a region begins anew from.
+/// The data that a region is restored from.
 pub struct Contents {
-    /// The last log entry in it.
+    /// The index of the last log entry that the state includes.
     pub(super) log_index: u64,
     /// The region's state.
     pub state: State,
-    /// Who the region's nodes were.
+    /// The region's Raft membership, encoded.
     pub(super) members: Vec<u8>,
 }
 
-/// Why a backup is not opened, or not used.
+/// The reason why a backup or a surviving data folder cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum ContentsError {
-    /// There is no such file.
+    /// A file or folder cannot be accessed.
     #[error("{0}: {1}")]
     File(PathBuf, std::io::Error),
-    /// The file is not what was written.
+    /// The backup file is damaged.
     #[error("{0}: {1}")]
     Damaged(PathBuf, Damage),
-    /// It is of another region.
+    /// The data belongs to another region or cluster.
     #[error("it belongs to region {found} of cluster {cluster}, but the configuration is for {expected}")]
     OtherRegion {
-        /// Whose it is.
+        /// The region that the data belongs to.
         found: String,
         /// That region's cluster.
         cluster: String,
         /// The configuration's region.
         expected: RegionName,
     },
-    /// The root key is another one.
+    /// The backup was created with a different root key.
     #[error(
         "cannot decrypt the backup with this root key: use the one that the region had at the time ({0})"
     )]
     RootKey(CryptoError),
-    /// The region had agreed on what this program does not know.
+    /// The data needs a feature level that this version does not support.
     #[error("it needs feature level {0}, but this kmsd supports up to {FEATURE_LEVEL}: use a newer version")]
     TooNew(u32),
-    /// What was written makes no state.
+    /// The contents do not form a valid state.
     #[error("its contents are inconsistent: {0}")]
     Inconsistent(String),
-    /// Something in it does not open.
+    /// A wrapped secret cannot be decrypted.
     #[error("cannot decrypt {0}: {1}")]
     Wrapped(String, OperationError),
-    /// The root key cannot be had.
+    /// The root key cannot be loaded.
     #[error(transparent)]
     Seal(#[from] SealError),
-    /// The data folder cannot take it.
+    /// A data folder cannot be read or written.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// Something else is in the way.
+    /// Any other failure, described by the message.
     #[error("{0}")]
     Refused(String),
 }
@@ -74,10 +74,10 @@ impl From<CryptoError> for ContentsError {
     }
 }
 
-/// Opens a backup of this cluster's region, and everything in it.
+/// Reads and fully verifies a backup of the given cluster and region.
 ///
 /// # Errors
-/// [`ContentsError`].
+/// See [`ContentsError`].
 pub fn read(
     path: &Path,
     cluster: &str,
@@ -124,7 +124,8 @@ pub fn read(
     if state_hash(&state).to_bytes() != head.state_hash[..] {
         return Err(inconsistent("the rows do not match the state hash in the header"));
     }
-    // The signature is by the key that the head names: it counts if that is the region's.
+    // The reader verified the signature with the key in the header. That proves something only if it is the
+    // region's key.
     let signer = state
         .region()
         .map(|region| (region.incarnation.0.as_slice(), region.signing_public.as_slice()));
@@ -139,7 +140,8 @@ pub fn read(
     })
 }
 
-/// Opens all that is wrapped, and keeps nothing of it.
+/// Checks that the signing key, all key material and all access key secrets can be decrypted. Discards the
+/// plaintexts.
 pub(super) fn verify_secrets(state: &State, keyring: &Keyring) -> Result<(), ContentsError> {
     let wrapped = |what: String| move |error: OperationError| ContentsError::Wrapped(what, error);
     keyring

@@ -1,5 +1,7 @@
-//! Making a backup while calls go on. It comes in pieces, each made when the one before was taken: no second copy of the state is
-//! ever in memory, and a reader that is gone ends the work.
+//! Creates a backup while the node keeps serving.
+//!
+//! The backup is streamed in pieces at the reader's pace, so the state is never duplicated in memory. The
+//! work stops if the reader goes away.
 
 use crate::clock::Clock;
 use crate::errors::OperationError;
@@ -15,19 +17,20 @@ use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::Instant;
 
-/// Rows of one frame, in bytes, but for a longer row. Calls may wait while one is made, sent or written.
+/// The size limit of a frame's rows, unless a single row is larger. It is small because requests may be
+/// delayed while a frame is built, sent or written.
 const FRAME_BYTES: usize = 64 << 10;
 
-/// After each frame processor and disk are left to the callers for so long.
+/// The pause after each frame, which leaves the CPU and the disk to requests.
 const PAUSE: Duration = Duration::from_millis(4);
 
-/// Pieces that wait to be taken.
+/// The most pieces buffered for the reader.
 const PIECES_WAITING_MAX: usize = 2;
 
-/// Priority of the thread, as nice(2) counts: callers go first.
+/// The nice(2) increment of the backup thread, so that requests take priority.
 const NICE: i32 = 15;
 
-/// The pieces of a backup, in order. One that ends without an error is whole.
+/// The pieces of a backup, in order. The backup is complete if the channel closes without an error.
 pub(crate) type Pieces = Receiver<Result<Vec<u8>, String>>;
 
 /// Creates backups of the running region.
@@ -46,20 +49,20 @@ impl BackupCreator {
         }
     }
 
-    /// Begins a backup of all that has been acknowledged.
+    /// Starts a backup that contains every acknowledged change.
     pub(crate) async fn begin(&self, deadline: Instant) -> Result<Pieces, OperationError> {
         let (view, members) = self.raft.state_to_back_up(deadline).await?;
         let keyring = Arc::clone(&self.keyring);
         let now = self.clock.now();
         let (pieces, receiver) = channel(PIECES_WAITING_MAX);
         let work = move || {
-            // On Linux nice(2) concerns the calling thread alone.
+            // On Linux, nice(2) affects only the calling thread.
             if let Err(error) = rustix::process::nice(NICE) {
                 tracing::debug!(%error, "cannot lower the priority of the backup thread");
             }
             if let Err(Stopped::Failed(error)) = write_backup(&view, &members, &keyring, now, &pieces) {
                 tracing::error!(%error, "cannot create a backup");
-                // Whoever waits may be gone.
+                // The receiver may have been dropped.
                 let _ = pieces.blocking_send(Err(error.to_string()));
             }
         };
@@ -71,9 +74,8 @@ impl BackupCreator {
     }
 }
 
-/// Why there is no more of it.
+/// The reason why a backup stopped early.
 enum Stopped {
-    /// Nobody takes the pieces.
     ReceiverDropped,
     Failed(OperationError),
 }

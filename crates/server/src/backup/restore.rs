@@ -1,4 +1,5 @@
-//! Beginning a region anew: its state is laid onto the empty disk of one node, in a new life and behind the fence.
+//! Restores a region: writes its state to one node's empty data folder, as a new incarnation that starts
+//! fenced.
 
 use super::contents::{Contents, ContentsError, read};
 use super::survivor::read_survivor;
@@ -12,25 +13,25 @@ use kms_domain::vocabulary::Timestamp;
 use kms_raft::{NodeId, first_free_node_id, lay_down, member_ids};
 use std::path::PathBuf;
 
-/// Where the state is.
+/// The source of the state to restore.
 #[derive(Debug)]
 pub enum Source {
-    /// In a backup.
+    /// A backup file.
     Backup(PathBuf),
-    /// In the data folder of a node that is left.
+    /// The data folder of a surviving node.
     Survivor(PathBuf),
 }
 
-/// What was laid down.
+/// A summary of a completed restore.
 #[derive(Debug)]
 pub struct Restored {
     /// The log time of the state.
     pub as_of: Timestamp,
-    /// Keys in it.
+    /// The number of keys in the state.
     pub keys: usize,
-    /// The node that starts the region.
+    /// The id of the restored region's first node.
     pub node_id: NodeId,
-    /// Whether the region has others that can tell it what it has missed.
+    /// Whether the region has peer regions from which it can catch up.
     pub has_peers: bool,
     /// A warning for the operator about restored access that may have been revoked since.
     pub access_warning: String,
@@ -38,11 +39,11 @@ pub struct Restored {
     pub audit_trails: String,
 }
 
-/// Lays the region's state into the data folder that `config` names, which must be empty. Other nodes find this one at `address`. The
-/// process's memory must be protected already.
+/// Restores the region's state into the configured data folder, which must be empty. `address` is the Raft
+/// address at which other nodes reach this node. The process's memory must already be protected.
 ///
 /// # Errors
-/// [`ContentsError`]. What broke off is begun again by another call.
+/// See [`ContentsError`]. An interrupted restore can be run again.
 pub async fn restore(
     config: &Config,
     from: &Source,

@@ -1,4 +1,4 @@
-//! Backups into a folder from time to time: the leader makes them, and removes the oldest.
+//! Scheduled backups: the leader writes them to the configured folder and deletes the oldest ones.
 
 use super::create::{BackupCreator, Pieces};
 use crate::clock::Clock;
@@ -12,18 +12,19 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-/// How often it is looked whether one is due.
+/// How often the node checks whether a backup is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The longest wait after one that failed. It doubles each time: where a full disk has room again, there is soon a backup.
+/// The longest delay after a failed backup. The delay doubles up to this cap, so that a backup follows soon
+/// after a full disk is cleared.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
-/// Longest wait for the state.
+/// The timeout for reading the state to back up.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXTENSION: &str = ".backup";
 
-/// The time in a file's name, which is UTC.
+/// The format of the UTC time in a file name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 
 /// The backups of one region in a folder.
@@ -45,7 +46,8 @@ impl BackupFolder {
         }
     }
 
-    /// This region's backups, oldest first, each with the time in its name. One from the future is none yet: a clock was wrong.
+    /// Lists this region's backups, oldest first, with the time from each file name. Ignores backups dated
+    /// after `now`, which a wrong clock produced.
     fn list_until(&self, now: Timestamp) -> io::Result<Vec<(Timestamp, PathBuf)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
@@ -60,7 +62,7 @@ impl BackupFolder {
         Ok(found)
     }
 
-    /// When the newest one was made.
+    /// Returns the time of the newest backup.
     fn newest(&self, now: Timestamp) -> Option<Timestamp> {
         Some(self.list_until(now).ok()?.pop()?.0)
     }
@@ -82,19 +84,20 @@ impl BackupFolder {
         fs::create_dir_all(&self.folder)
     }
 
-    /// Writes one. It has its name only when it is whole and durable.
+    /// Writes a backup, and then deletes all but the newest `keep`. The file gets its final name only when it
+    /// is complete and durable.
     fn write(&self, mut pieces: Pieces, now: Timestamp, keep: usize) -> io::Result<PathBuf> {
         self.ensure_folder()?;
         let path = self
             .folder
             .join(format!("{}{}{EXTENSION}", self.prefix, now.strftime(TIME)));
-        // One name for all that this node makes: what it has left when it died is overwritten.
+        // Each node reuses one temporary name, so a file left by a crash is overwritten.
         let unfinished = self
             .folder
             .join(format!("{}unfinished-{}", self.prefix, self.node_id));
         let written = write_all(&unfinished, &mut pieces).and_then(|()| fs::rename(&unfinished, &path));
         if let Err(error) = written {
-            // It may not have been made at all; the next one removes what is left.
+            // The file may not exist. If removing it fails, the next backup overwrites it.
             let _ = fs::remove_file(&unfinished);
             return Err(error);
         }
@@ -122,14 +125,17 @@ fn write_all(path: &Path, pieces: &mut Pieces) -> io::Result<()> {
     file.sync_all()
 }
 
-/// By the region's time, which one wrong clock does not move.
+/// Returns the current time, which follows the region's time if this node's clock is wrong.
 fn now(clock: &Clock) -> Timestamp {
     let now = i64::try_from(clock.now().0).unwrap_or(i64::MAX);
     Timestamp::from_millisecond(now).unwrap_or(Timestamp::MAX)
 }
 
-/// Makes backups, and tells how old the newest is. The folder may be on a machine that never answers: that holds one thread, and the age goes on
-/// growing.
+/// Creates backups when they are due, and updates the backup age metric. Returns immediately if backups are
+/// not configured.
+///
+/// The metric is updated independently, so it keeps growing if the folder is on a hung network mount. Such a
+/// mount blocks only one thread.
 pub(crate) async fn run_schedule(creator: BackupCreator, config: Config) {
     let Some(backup) = &config.backup else {
         return;
@@ -147,7 +153,8 @@ pub(crate) async fn run_schedule(creator: BackupCreator, config: Config) {
     tokio::join!(create_when_due(&creator, &config, backup, &found), report_age);
 }
 
-/// While this node leads a region that is not fenced, makes a backup whenever the newest in its folder is older than it may be.
+/// Creates a backup whenever the newest one is older than the interval, while this node is the leader and the
+/// region is not fenced.
 async fn create_when_due(
     creator: &BackupCreator,
     config: &Config,
@@ -167,7 +174,8 @@ async fn create_when_due(
             .ok()
             .flatten();
         found.send_replace(newest);
-        // What a fenced region has is old: under today's name it would pass for the newest, and push a better one out.
+        // A fenced region's state is stale. Its backup would look like the newest one, and could displace a
+        // better one.
         let serves = creator
             .raft
             .view()

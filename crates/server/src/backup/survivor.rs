@@ -1,4 +1,5 @@
-//! What a node's disk holds that is left of a region: all that had reached it.
+//! Reads a region's state from a surviving node's data folder, including every log entry that the node
+//! received.
 
 use super::contents::{Contents, ContentsError, verify_secrets};
 use crate::config::Config;
@@ -7,10 +8,11 @@ use crate::node::open_copy_of_disk;
 use kms_raft::{FEATURE_LEVEL, surviving_state};
 use std::path::Path;
 
-/// Where the disk is copied to, in the data folder that is to have its state.
+/// The subfolder of the new data folder that holds a temporary copy of the surviving one.
 const COPY: &str = "survivor";
 
-/// Reads the data folder of any node of the region, and opens everything in it. The folder stays as it is.
+/// Reads and verifies the state in the data folder of any node of the region. It works on a copy, so the
+/// folder is not modified.
 pub(super) async fn read_survivor(
     folder: &Path,
     config: &Config,

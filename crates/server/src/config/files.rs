@@ -1,5 +1,5 @@
-//! Whether a node could start with the files that its configuration names. A start stops at the first problem, and this finds
-//! them all.
+//! Checks the files that a configuration names. Start-up stops at the first problem, whereas this check
+//! reports all of them.
 
 use super::{Config, HttpListener};
 use crate::seal::{self, StorageRoot};
@@ -7,20 +7,21 @@ use crate::tls::{self, TlsFiles};
 use kms_crypto::wrap::RootKey;
 use kms_storage::{DataFolder, FolderOwner, LogOptions, StorageError};
 
-/// What a look at the files has found.
+/// The result of checking the configured files.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// What keeps the node from starting, or others from talking to it.
+    /// Problems that prevent the node from starting, or others from connecting to it.
     pub problems: Vec<String>,
     /// Conditions that do not stop the node, but that the operator may not intend.
     pub warnings: Vec<String>,
-    /// A node runs with the data folder, so that the root key could not be tried on it.
+    /// Whether a running node has locked the data folder, so that the root key could not be tested against
+    /// it.
     pub is_running: bool,
 }
 
 impl Config {
-    /// Looks at certificates, root key and data. The process's memory must be protected already. To try the root key, a data
-    /// folder is opened as by a start.
+    /// Checks the certificates, the root key, and the backup and data folders. To test the root key, it opens
+    /// the data folder as start-up does. The process's memory must already be protected.
     pub fn look_at_files(&self) -> Findings {
         let mut found = Findings::default();
         let http = self.http.as_ref().and_then(HttpListener::tls_files);
@@ -77,7 +78,7 @@ impl Config {
         found
     }
 
-    /// Opens the data folder once, if there is one.
+    /// Opens and closes the data folder, if it has been formatted.
     fn open_data(&self, root_key: &RootKey) -> Result<(), StorageError> {
         let identity = FolderOwner {
             cluster: self.cluster.clone(),

@@ -1,10 +1,10 @@
-//! Optional settings: times and sizes with defaults that suit nodes of one region.
+//! The optional `[consensus]` and `[limits]` sections, and their defaults.
 
 use kms_domain::limits::ON_DEMAND_ROTATIONS_MAX;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Times and sizes of the Raft group; all nodes of a region should have the same.
+/// Raft timeouts and sizes. All nodes of a region should use the same values.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Consensus {
@@ -14,16 +14,18 @@ pub struct Consensus {
     pub election_ms_min: u64,
     /// Longest wait before an election, in milliseconds; also the leader's lease.
     pub election_ms_max: u64,
-    /// A snapshot is made after this many entries.
+    /// The number of log entries between two snapshots.
     pub snapshot_every_entries: u64,
-    /// Entries kept in the log though a snapshot covers them.
+    /// The number of entries kept in the log although a snapshot covers them.
     pub keep_entries: u64,
     /// Time within which a whole snapshot must be sent and installed, in seconds.
     pub snapshot_timeout_s: u64,
-    /// Time between two raises of the boot count, in milliseconds; an old copy of a disk is told apart when it is older.
+    /// The time between two increments of the boot count, in milliseconds. A copy of a disk is detected as
+    /// stale if it is older than this.
     pub boot_count_interval_ms: u64,
-    /// How long a node must have run before it would have its region write what earlier versions do not read, in seconds.
-    /// The region does so when all nodes would; 0 keeps it back until `kmsctl region raise-feature-level`.
+    /// How long a node must run before it agrees to raise the feature level, in seconds. The region raises
+    /// the level when all nodes agree, and earlier versions then cannot read its data. With 0, only `kmsctl
+    /// region raise-feature-level` raises it.
     pub raise_feature_level_after_s: u64,
 }
 
@@ -42,39 +44,40 @@ impl Default for Consensus {
     }
 }
 
-/// Bounds on what the node accepts and keeps.
+/// Limits on connections, requests and caches.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// Connections of one listener at a time; further ones are closed at once.
+    /// The maximum number of open connections per listener. Further ones are closed immediately.
     pub connections_max: usize,
-    /// Connections of one listener whose TLS handshake is under way.
+    /// The maximum number of concurrent TLS handshakes per listener.
     pub handshakes_max: usize,
-    /// Time for a TLS handshake, in milliseconds.
+    /// The timeout for a TLS handshake, in milliseconds.
     pub handshake_ms_max: u64,
-    /// HTTP/2 streams open at a time on one connection.
+    /// The maximum number of concurrent HTTP/2 streams per connection.
     pub streams_per_connection_max: u32,
-    /// A request of the client or admin listener, in bytes.
+    /// The maximum size of a request to the client, HTTP or admin listener, in bytes.
     pub request_bytes_max: usize,
-    /// HTTP/2 headers of one request, in bytes.
+    /// The maximum size of a request's HTTP/2 headers, in bytes.
     pub header_bytes_max: u32,
-    /// Time within which a new connection of an AWS client must have sent a request's headers, in milliseconds.
+    /// The timeout for the first request headers on a new connection to the HTTP listener, in milliseconds.
     pub http_header_ms_max: u64,
-    /// Time for the body of an AWS client's request, in milliseconds.
+    /// The timeout for a request body on the HTTP listener, in milliseconds.
     pub http_body_ms_max: u64,
-    /// Time that an AWS client's connection may be silent after an answer, in milliseconds.
+    /// How long a connection to the HTTP listener may be idle after a response, in milliseconds.
     pub http_idle_ms_max: u64,
-    /// Longest that shutdown waits for calls under way, in milliseconds.
+    /// How long shutdown waits for requests in flight, in milliseconds.
     pub drain_ms_max: u64,
-    /// Materials kept unwrapped in memory.
+    /// The maximum number of unwrapped key materials in the cache.
     pub material_cache_entries_max: u64,
-    /// How long an unwrapped material is kept, in seconds; at most 300.
+    /// How long unwrapped key material stays in the cache, in seconds. At most 300.
     pub material_cache_s_max: u64,
-    /// Bytes of shipments on their way to one peer region and not yet acknowledged, 1 to 8 MiB: four requests of 2 MiB.
+    /// The maximum size of the unacknowledged shipments to one peer region, in bytes. From 1 MiB to 8 MiB,
+    /// which is four requests of 2 MiB.
     pub replication_in_flight_bytes_max: usize,
-    /// On-demand rotations in a key's life, AWS KMS's number unless set; at most 25.
+    /// The maximum number of on-demand rotations per key. The default and upper limit is 25, as in AWS KMS.
     pub on_demand_rotations_max: u32,
-    /// Time between looks at the certificate files, in seconds.
+    /// How often the certificate files are checked for changes, in seconds.
     pub certificate_reload_s: u64,
 }
 
@@ -101,37 +104,37 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Time for a TLS handshake.
+    /// Returns `handshake_ms_max` as a duration.
     pub const fn handshake(&self) -> Duration {
         Duration::from_millis(self.handshake_ms_max)
     }
 
-    /// Time for the first headers of an AWS client's connection.
+    /// Returns `http_header_ms_max` as a duration.
     pub const fn http_header(&self) -> Duration {
         Duration::from_millis(self.http_header_ms_max)
     }
 
-    /// Time for the body of an AWS client's request.
+    /// Returns `http_body_ms_max` as a duration.
     pub const fn http_body(&self) -> Duration {
         Duration::from_millis(self.http_body_ms_max)
     }
 
-    /// Time that an AWS client's connection may be silent after an answer.
+    /// Returns `http_idle_ms_max` as a duration.
     pub const fn http_idle(&self) -> Duration {
         Duration::from_millis(self.http_idle_ms_max)
     }
 
-    /// Longest that shutdown waits for calls under way.
+    /// Returns `drain_ms_max` as a duration.
     pub const fn drain(&self) -> Duration {
         Duration::from_millis(self.drain_ms_max)
     }
 
-    /// How long an unwrapped material is kept.
+    /// Returns `material_cache_s_max` as a duration.
     pub const fn material_cache_age(&self) -> Duration {
         Duration::from_secs(self.material_cache_s_max)
     }
 
-    /// Time between looks at the certificate files.
+    /// Returns `certificate_reload_s` as a duration.
     pub const fn certificate_reload(&self) -> Duration {
         Duration::from_secs(self.certificate_reload_s)
     }

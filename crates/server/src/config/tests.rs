@@ -1,4 +1,4 @@
-//! What a configuration file may and may not say.
+//! Tests of parsing and validating the configuration.
 
 use super::*;
 
@@ -49,7 +49,8 @@ fn examples_are_valid_and_use_distinct_addresses() {
     }
 }
 
-/// The one file that describes everything must not fall behind: without it a default would hide a new setting.
+/// The single-node example documents every setting. A new setting with a default would otherwise be easy to
+/// leave out of it.
 #[test]
 fn the_single_node_example_shows_every_setting_at_its_default() {
     let example: toml::Table = toml::from_str(EXAMPLE).unwrap();

@@ -1,4 +1,4 @@
-//! Checks that types cannot make: bounds, and settings that must fit together.
+//! Validates what the types cannot express: ranges, and consistency between settings.
 
 use super::{Config, Mode};
 use kms_domain::limits::ON_DEMAND_ROTATIONS_MAX;
@@ -6,19 +6,19 @@ use kms_domain::vocabulary::Principal;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
-/// Longest cluster name, in bytes; it is a DNS label in node certificates.
+/// The maximum length of the cluster name, which is a DNS label in node certificates.
 const CLUSTER_BYTES_MAX: usize = 63;
 
-/// Replication endpoints of one region.
+/// The maximum number of replication endpoints in a region.
 const REGION_ENDPOINTS_MAX: usize = 16;
 
-/// What callers sign for when they ask this service itself.
+/// The SigV4 service names that this server handles. A configured service cannot use them.
 const OWN_SERVICES: [&str; 4] = ["cloudtrail", "iam", "kms", "sts"];
 
 type Problem = (&'static str, String);
 
 impl Config {
-    /// The first setting that cannot be right, with what is wrong.
+    /// Returns the first invalid setting and a description of the problem.
     pub(super) fn first_problem(&self) -> Option<Problem> {
         self.identity_problem()
             .or_else(|| self.address_problem())
@@ -120,14 +120,16 @@ impl Config {
         self.http_problem().or_else(|| self.advertised_problem())
     }
 
-    /// Signatures protect a request in plain HTTP from changes, and nothing protects plaintexts in it from readers.
+    /// Restricts plain HTTP to loopback by default. Signatures prevent tampering, but do not hide the
+    /// plaintexts in requests and responses.
     fn http_problem(&self) -> Option<Problem> {
         let http = self.http.as_ref()?;
         match (&http.certificate, &http.key) {
             (Some(_), None) => Some(("http.key", "is required when http.certificate is set".to_owned())),
             (None, Some(_)) => Some(("http.certificate", "is required when http.key is set".to_owned())),
             (None, None) if !http.listen.ip().is_loopback() && !http.plain_beyond_loopback => {
-                let text = "is required unless http.listen is a loopback address or http.plain_beyond_loopback is true";
+                let text = "is required unless http.listen is a loopback address or \
+                            http.plain_beyond_loopback is true";
                 Some(("http.certificate", text.to_owned()))
             }
             _ => None,

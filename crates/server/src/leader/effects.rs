@@ -1,4 +1,5 @@
-//! Carrying out what a commit asks of this node. Effects are hints; what they ask for is also found by looking.
+//! Performs the side effects of applied log entries: cache evictions, replication wake-ups and audit records
+//! of automatic events. The leader's own work does not depend on effects: it is also found by polling.
 
 use crate::audit::Audit;
 use crate::service::cache::MaterialCache;
@@ -7,7 +8,7 @@ use kms_raft::EmittedEffect;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Carries out effects until the node ends.
+/// Handles each effect until the node stops.
 pub(crate) async fn apply_effects(
     mut effects: mpsc::Receiver<EmittedEffect>,
     cache: Arc<MaterialCache>,
@@ -19,7 +20,7 @@ pub(crate) async fn apply_effects(
             Effect::Evict { key, material } => cache.evict(&key, material.as_ref()),
             Effect::Ship { peer } => replication.wake(&peer),
             Effect::Record(event) => audit.record_key_event(emitted.log_index, event),
-            // Found at the next look, which is at most a second away.
+            // The leader's next poll, at most a second away, finds the due rotation.
             Effect::MakeRotationMaterial { .. } => {}
         }
     }

@@ -1,4 +1,5 @@
-//! Taking the feature level of a new version once nobody is expected to go back: when every node has run it for a while.
+//! Raises the region's feature level automatically, once every node has run the new version for so long that
+//! a downgrade is unlikely.
 
 use super::{Leader, propose};
 use kms_domain::command::RaiseFeatureLevel;
@@ -7,21 +8,22 @@ use kms_raft::{MemberLevel, NodeId};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How often the members are asked.
+/// The minimum time between two queries of the members' levels.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// When this leader last asked.
+/// Raises the feature level, and limits how often the members are queried.
 #[derive(Default)]
 pub(super) struct LevelRaiser {
     queried_at: Option<Instant>,
 }
 
 impl LevelRaiser {
-    /// Raises the level if every member knows a newer one than the region has, and would take it.
+    /// Raises the level if every member supports a newer one and is ready to raise it.
     pub(super) async fn raise_if_ready(&mut self, leader: &Leader) {
         let view = leader.raft.view();
         let current = view.state.region().map(|region| region.feature_level);
-        // This node's own word saves the question as long as it is new here.
+        // Check this node first: the members need not be queried unless it supports a newer level and is
+        // ready.
         let Some(current) = current.filter(|current| *current < leader.raft.feature_level()) else {
             return;
         };
@@ -45,7 +47,8 @@ impl LevelRaiser {
     }
 }
 
-/// The newest level that all members know, if it is new to the region and all would take it.
+/// Returns the highest level that all members support, if it is above `current` and all are ready to raise
+/// it.
 fn level_to_raise_to(members: &BTreeMap<NodeId, MemberLevel>, current: u32) -> Option<u32> {
     let common_level = members.values().map(|member| member.feature_level).min()?;
     let wanted = members.values().all(|member| member.raises) && common_level > current;

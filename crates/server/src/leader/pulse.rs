@@ -1,4 +1,5 @@
-//! Moving log time: a Pulse carries the clock readings of a majority, so that one wrong clock destroys nothing.
+//! Advances log time. A pulse carries the clock readings of a majority, so that one wrong clock cannot
+//! trigger a deletion early.
 
 use super::{Leader, propose};
 use kms_domain::command::Pulse;
@@ -7,10 +8,11 @@ use kms_domain::{Command, Guard};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long the other nodes' clocks may take to answer.
+/// The timeout for reading the other nodes' clocks.
 const CLOCKS_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// Asks a majority for the time, and proposes a Pulse if the state has something to do at their median.
+/// Reads the clocks of a majority, and proposes a pulse if the state has work due at their median or the
+/// replication driver needs one.
 pub(super) async fn propose_if_needed(leader: &Leader) {
     let readings = match leader.raft.clocks(Instant::now() + CLOCKS_TIMEOUT).await {
         Ok(readings) => readings,
@@ -28,7 +30,7 @@ pub(super) async fn propose_if_needed(leader: &Leader) {
     }
 }
 
-/// The reading that at least half of the readings are not below.
+/// Returns the median reading, or the lower of the two middle ones.
 fn lower_median(readings: &[(NodeId, Timestamp)]) -> Option<Timestamp> {
     let mut times: Vec<Timestamp> = readings.iter().map(|(_, time)| *time).collect();
     times.sort_unstable();

@@ -1,15 +1,17 @@
-//! Renewing the key to which other regions seal material. The old one stays readable; peers ask for the new one, and
-//! take it if the pinned signing key vouches for it.
+//! Renews the HPKE key that other regions use to encrypt key material for this region.
+//!
+//! The old key can still decrypt. Peer regions fetch the new key, and accept it if the pinned signing key has
+//! signed it.
 
 use super::{Leader, propose};
 use crate::keyring::HPKE_VALIDITY_DAYS;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, Guard, State};
 
-/// A key is renewed when half of its validity has passed: peers then have the other half to take the new one.
+/// The key is renewed halfway through its validity, which leaves peers the other half to fetch the new one.
 const RENEW_BEFORE_DAYS: u32 = HPKE_VALIDITY_DAYS / 2;
 
-/// Makes the next HPKE key when the present one has passed half of its life by log time.
+/// Generates and proposes the next HPKE key if the current one is halfway through its validity in log time.
 pub(super) async fn renew_hpke_key(leader: &Leader) {
     let view = leader.raft.view();
     let Some(log_time) = renewal_time(&view.state) else {
@@ -24,7 +26,7 @@ pub(super) async fn renew_hpke_key(leader: &Leader) {
     }
 }
 
-/// Log time, if it is late enough to renew.
+/// Returns the log time if the key is due for renewal.
 fn renewal_time(state: &State) -> Option<Timestamp> {
     let region = state.region()?;
     let row = state.hpke_key(region.hpke_key)?;

@@ -1,4 +1,4 @@
-//! Automatic rotation: the leader makes material for keys whose period has ended by log time.
+//! Automatic key rotation: the leader generates new material for keys whose rotation is due in log time.
 
 use super::{Leader, propose};
 use crate::errors::OperationError;
@@ -7,17 +7,18 @@ use kms_domain::key::KeyName;
 use kms_domain::state::Deadline;
 use kms_domain::{Command, Guard, State};
 
-/// Keys rotated at one look; the rest wait for the next.
+/// The most keys rotated in one poll. The rest wait for the next poll.
 const KEYS_PER_POLL_MAX: usize = 100;
 
-/// Rotates the keys that are due. A repeated command changes nothing, so two leaders do no harm.
+/// Rotates the keys that are due. A repeated command has no effect, so it is safe if two leaders both run
+/// this.
 pub(super) async fn rotate_due(leader: &Leader) {
     let view = leader.raft.view();
     for key in due(&view.state) {
         match decide(leader, &view.state, key) {
             Ok((guard, command)) => propose(leader, guard, command).await,
             Err(error) => {
-                tracing::warn!(key = %key.key_id, %error, "cannot generate key material for an automatic rotation")
+                tracing::warn!(key = %key.key_id, %error, "cannot generate material for a rotation")
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Lines of the log on their way out. A thread of its own writes them, so that a reader who stalls or is gone holds nobody
-//! up: lines are lost then, and counted.
+//! A bounded queue of log lines, written by a dedicated thread. If the output stalls or closes, lines are
+//! dropped and counted, and the threads that log are not blocked.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How much may wait to be written.
+/// The capacity of the queue.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
-/// How long the end of the process waits for the last lines.
+/// How long a flush waits for the queue to drain.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Lines {
@@ -22,7 +22,7 @@ pub(super) struct Lines {
 struct Waiting {
     lines: VecDeque<String>,
     bytes: usize,
-    /// All is written.
+    /// Whether the writer has written every queued line.
     idle: bool,
 }
 
@@ -64,7 +64,7 @@ impl Lines {
         drop(changed.wait_timeout_while(self.waiting(), FLUSH_TIMEOUT, |waiting| !waiting.idle));
     }
 
-    /// The life of the writing thread. What it tells of a gap takes the way of all lines.
+    /// Runs the writer thread. Its warning about dropped lines goes through the queue like any other line.
     pub(super) fn run_writer(&self, mut output: impl Write) {
         let (mut reported, mut failed) = (0, false);
         let mut waiting = self.waiting();
@@ -72,7 +72,7 @@ impl Lines {
             if let Some(line) = waiting.lines.pop_front() {
                 waiting.bytes -= line.len();
                 drop(waiting);
-                // What was cut off in the middle does not take the next line with it.
+                // A failed write may have left a partial line, so start a new one.
                 let begin: &[u8] = if failed { b"\n" } else { b"" };
                 let written = output
                     .write_all(begin)
@@ -100,10 +100,10 @@ impl Lines {
     }
 }
 
-/// Takes one event at a time, whole, as the formatter gives it.
+/// Expects one complete event per `write`, which is how the formatter calls it.
 impl Write for &Lines {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        // One event is one line: nobody who chooses a value in it can make up another.
+        // Escape line breaks, so that a logged value cannot forge another log line.
         let event_text = String::from_utf8_lossy(event);
         let line = event_text.trim_end().replace('\n', "\\n").replace('\r', "\\r");
         self.enqueue(format!("{}\n", kms_text::escape_for_terminal(&line)));
@@ -121,7 +121,7 @@ mod tests {
     use std::sync::mpsc::{Receiver, Sender, channel};
     use std::thread;
 
-    /// Takes one line for each permit, and fails when there will be no more.
+    /// An output that accepts one line per permit, and fails once the permit sender is dropped.
     struct Reader {
         permits: Receiver<()>,
         taken: Sender<String>,
@@ -184,7 +184,7 @@ mod tests {
         let (lines, permit, _) = stalled();
         drop(permit);
         for _ in 0..10 {
-            log(lines, "nobody reads this\n");
+            log(lines, "unread\n");
         }
         lines.flush_all();
         assert!(lines.waiting().idle);

@@ -1,4 +1,5 @@
-//! What goes wrong again and again is said once, then how long it lasts, at growing intervals, and when it has ended.
+//! Suppresses repeated warnings and errors. The first occurrence is logged, followed by summaries at growing
+//! intervals and a final one when the problem ends.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -10,26 +11,26 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// How often it is looked whether there is something to tell.
+/// How often the reporter thread checks for due summaries.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What has not come again for so long has ended.
+/// A problem has ended if it has not recurred for this long.
 const ENDS_AFTER: Duration = Duration::from_secs(10);
 
-/// What lasts is told again after this time, after twice as long, and so on, but at least once an hour.
+/// The delay before the first summary. Later delays double, up to `REMINDER_DELAY_MAX`.
 const REMINDER_DELAY: Duration = Duration::from_secs(60);
 const REMINDER_DELAY_MAX: Duration = Duration::from_secs(3600);
 
-/// Kinds of trouble that are remembered. Beyond, each event is shown.
+/// The most distinct problems that are tracked. Every occurrence of any further problem is logged.
 const KINDS_MAX: usize = 256;
 
-/// How much is remembered of each.
+/// The most text that is stored for each problem.
 const TEXT_BYTES_MAX: usize = 500;
 
-/// A warning or an error in words.
+/// A warning or error event, formatted as text.
 #[derive(Default)]
 struct Problem {
-    /// Makes it the same as an earlier one: all but its `error`, which may be another each time.
+    /// Identifies repetitions: all fields except `error`, which may differ each time.
     kind: String,
     text: String,
 }
@@ -55,7 +56,7 @@ struct OngoingProblem {
     remind_at: Instant,
 }
 
-/// There is something to say of trouble that has come more than once.
+/// A report about a problem that has occurred more than once.
 #[derive(Debug, PartialEq, Eq)]
 struct Summary {
     text: String,
@@ -64,12 +65,12 @@ struct Summary {
     over: bool,
 }
 
-/// Trouble that has come up and not ended yet, by kind. As a layer it hides what is repeated.
+/// A tracing layer that tracks ongoing problems by kind, and filters out their repetitions.
 #[derive(Clone, Default)]
 pub(super) struct Repetitions(Arc<Mutex<HashMap<String, OngoingProblem>>>);
 
 impl Repetitions {
-    /// Whether the event itself is to be shown.
+    /// Counts an occurrence, and returns whether it should be logged.
     fn is_new(&self, mut problem: Problem, now: Instant) -> bool {
         for text in [&mut problem.kind, &mut problem.text] {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
@@ -114,7 +115,7 @@ impl Repetitions {
         summaries
     }
 
-    /// The life of the thread that tells what lasts and what has ended.
+    /// Runs the thread that logs the summaries.
     pub(super) fn run_reporter(&self) {
         loop {
             thread::sleep(POLL_INTERVAL);
@@ -132,7 +133,7 @@ impl Repetitions {
 impl<S: Subscriber> Layer<S> for Repetitions {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        // What logging itself has to say is never a repetition.
+        // Never suppress the logging module's own events, such as the summaries.
         if *metadata.level() > Level::WARN || metadata.target().starts_with("kms_server::logging") {
             return true;
         }

@@ -1,4 +1,4 @@
-//! Why a node did not start, or had to stop.
+//! Errors that prevent a node from starting, or force it to stop.
 
 use crate::memory::MemoryError;
 use crate::seal::SealError;
@@ -9,7 +9,8 @@ use kms_storage::StorageError;
 use std::io;
 use std::net::SocketAddr;
 
-/// Why a node did not start, or had to stop. Every text is for an operator and names files, never secrets.
+/// The reason why a node did not start or had to stop. The messages are for operators, and never contain
+/// secrets.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// The process's memory could not be protected.
@@ -18,9 +19,9 @@ pub enum NodeError {
     /// A listener's certificates cannot be used.
     #[error("{listener}: {source}")]
     Tls {
-        /// The section of the configuration.
+        /// The listener's section in the configuration.
         listener: &'static str,
-        /// What is wrong.
+        /// The problem with the certificates.
         source: TlsError,
     },
     /// The root key cannot be loaded.
@@ -35,34 +36,35 @@ pub enum NodeError {
     /// The Raft member did not start.
     #[error(transparent)]
     Raft(#[from] StartError),
-    /// An address cannot be listened on.
+    /// A listener cannot bind its address.
     #[error("{listener}: cannot listen on {address}: {source}")]
     Listen {
-        /// The section of the configuration.
+        /// The listener's section in the configuration.
         listener: &'static str,
-        /// The address.
+        /// The configured address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Providers of web identities cannot be asked.
+    /// The client for web identity providers cannot be set up.
     #[error("web_identity: {0}")]
     WebIdentity(String),
     /// The audit trail cannot be opened.
     #[error("{0}")]
     Audit(String),
-    /// Metrics could not be started.
+    /// The metrics recorder cannot be installed.
     #[error("metrics: {0}")]
     Metrics(String),
-    /// Signals could not be subscribed to, or a blocking step did not run.
+    /// Subscribing to signals failed, or a blocking start-up task did not complete.
     #[error("{what}: {source}")]
     Process {
-        /// What was attempted.
+        /// The step that failed.
         what: &'static str,
-        /// What the operating system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The Raft member stopped by itself: its disk failed, or the log holds what this version does not understand.
+    /// The Raft member stopped, for example because its disk failed or the log contains an entry that this
+    /// version cannot apply.
     #[error("the node has stopped: {0}")]
     Stopped(String),
 }

@@ -1,10 +1,11 @@
-//! The standard gRPC health service, true to the node's readiness on every listener.
+//! Publishes the node's readiness through the standard gRPC health service.
 
 use super::readiness::{Readiness, ReadinessStatus};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-/// Keeps the status of `services` and of the listener as a whole (the empty name), for ever.
+/// Keeps the health status of `services`, and of the whole listener (the empty name), in step with
+/// `readiness`.
 pub(super) async fn report(reporter: HealthReporter, services: Vec<&'static str>, readiness: Readiness) {
     let mut changes = readiness.watch();
     loop {

@@ -1,4 +1,4 @@
-//! Making known to the region when keys were last used, in batches.
+//! Writes the last use of each key to the log, in batches.
 
 use crate::clock::Clock;
 use crate::service::usage::{FLUSH_INTERVAL, KeyUsages};
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-/// Longest wait for one batch.
+/// The timeout for proposing one batch.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longest wait for one batch when the node ends; without a quorum there is nobody to tell.
+/// The timeout for one batch during shutdown. It is short so that a lost quorum does not delay the exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Makes uses known until the node ends.
+/// Flushes the pending uses periodically until the node stops.
 pub(super) async fn flush_periodically(raft: Node, clock: Clock, usage: Arc<KeyUsages>) {
     let mut tick = interval_at(Instant::now() + FLUSH_INTERVAL, FLUSH_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -25,13 +25,13 @@ pub(super) async fn flush_periodically(raft: Node, clock: Clock, usage: Arc<KeyU
     }
 }
 
-/// Makes uses known before the node ends.
+/// Flushes the pending uses once more before the node stops.
 pub(super) async fn flush_at_shutdown(raft: &Node, clock: &Clock, usage: &KeyUsages) {
     flush(raft, clock, usage, SHUTDOWN_TIMEOUT).await;
 }
 
-/// Makes known what is remembered now. What could not be told is told the next time; the newest use of a key wins, so
-/// that a batch told twice does no harm.
+/// Proposes all pending uses. A batch that fails stays pending for the next flush. Applying a batch twice is
+/// harmless, because the newest use of a key wins.
 async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration) {
     let mut after = None;
     loop {
@@ -52,7 +52,7 @@ async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration)
         match raft.propose(&proposal, Instant::now() + timeout).await {
             Ok(applied) if applied.reply.is_ok() => usage.told(&usages),
             Ok(refused) => {
-                tracing::warn!(refusal = ?refused.reply, "the command that records the last use of keys was rejected");
+                tracing::warn!(refusal = ?refused.reply, "a batch of key uses was rejected");
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot record the last use of keys; will retry");

@@ -86,7 +86,7 @@ impl LastUseFlusher {
     async fn report(&self, region: &RegionName, queue: &UseQueue) {
         for batch in queue.waiting().chunks(LAST_USES_PER_COMMAND_MAX) {
             if let Err(error) = self.replication.report_last_uses(region, batch).await {
-                tracing::debug!(%error, %region, "the last uses of access keys and roles will be reported later");
+                tracing::debug!(%error, %region, "cannot report uses of access keys and roles; will retry");
                 return;
             }
             queue.remove(batch);

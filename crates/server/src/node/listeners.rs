@@ -1,4 +1,4 @@
-//! The listeners: which services each offers, and to whom.
+//! Opens the node's listeners, and defines the services that each one offers and the clients that it admits.
 
 use super::start::replication_limits;
 use super::{ListenerTls, NodeError, Running, health};
@@ -25,21 +25,22 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-/// Names of the services, as health knows them.
+/// The service names that the health service reports.
 const KMS: &str = "concord.kms.v1.Kms";
 const ADMIN: &str = "concord.kms.admin.v1.Admin";
 const REPLICATION: &str = "concord.kms.internal.replication.v1.ReplicationInternal";
 const RAFT: &str = "concord.kms.internal.raft.v1.RaftInternal";
 
 impl ListenerTls {
-    /// The certificates of every listener that has some.
+    /// Returns the certificates of every listener that uses TLS.
     pub fn all(&self) -> impl Iterator<Item = &Arc<ReloadingTls>> {
         let always = [&self.client, &self.admin, &self.raft, &self.replication];
         always.into_iter().chain(&self.http)
     }
 }
 
-/// The running listeners. Those for callers and operators end before those that keep the group together.
+/// The running listeners. The public ones (client, HTTP, admin) stop before the internal ones (Raft,
+/// replication), which the requests in flight still need.
 pub(super) struct Listeners {
     public: Vec<JoinHandle<()>>,
     internal: Vec<JoinHandle<()>>,
@@ -47,7 +48,7 @@ pub(super) struct Listeners {
     stop_internal: CancellationToken,
 }
 
-/// Opens the raft listener first: others may be waiting for this node's vote.
+/// Opens all listeners. The Raft listener is first, because other nodes may be waiting for this node's vote.
 pub(super) async fn listen(running: &Arc<Running>) -> Result<Listeners, NodeError> {
     let mut listeners = Listeners {
         public: Vec::new(),
@@ -78,7 +79,7 @@ pub(super) async fn listen(running: &Arc<Running>) -> Result<Listeners, NodeErro
 }
 
 impl Listeners {
-    /// Accepts no more calls of callers and operators, and waits for those under way.
+    /// Stops accepting requests on the public listeners, and waits for the requests in flight.
     pub(super) async fn drain_public(&mut self) {
         self.stop_public.cancel();
         for task in self.public.drain(..) {
@@ -86,7 +87,7 @@ impl Listeners {
         }
     }
 
-    /// The same for nodes.
+    /// Stops accepting requests on the internal listeners, and waits for the requests in flight.
     pub(super) async fn drain_internal(&mut self) {
         self.stop_internal.cancel();
         for task in self.internal.drain(..) {
@@ -94,7 +95,7 @@ impl Listeners {
         }
     }
 
-    /// Closes what did not drain in time.
+    /// Aborts the listeners that did not drain in time.
     pub(super) fn abort(&self) {
         for task in self.public.iter().chain(&self.internal) {
             task.abort();
@@ -223,7 +224,8 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         .add_service(usage);
     routes = with_health(routes, running, RAFT).await;
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
-    // Which node it may be is compared with the membership at every call: a removed node keeps its certificate.
+    // Only the region is checked here. Each call checks the node id against the membership, because a removed
+    // node keeps its certificate.
     let identify: Identify<_> = Arc::new(move |_, chain, _| {
         let (region, node_id) = identity::node(&cluster, chain)?;
         if region != own_region {
@@ -266,7 +268,8 @@ async fn replication(
     let mut routes = Routes::new(receiver);
     routes = with_health(routes, running, REPLICATION).await;
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
-    // Whether the region is paired, and under this CA, is compared with the state at every call.
+    // Each call checks against the state that the region is paired, and that its pinned CA issued the
+    // certificate.
     let identify: Identify<_> = Arc::new(move |tls, chain, _| {
         let (region, node_id) = identity::node(&cluster, chain)?;
         if region == own_region {
@@ -287,7 +290,7 @@ async fn replication(
     serve("replication", address, tls, identify, routes, running, stop).await
 }
 
-/// Both versions of the reflection service.
+/// Adds versions v1 and v1alpha of the gRPC reflection service.
 fn with_reflection(routes: Routes, descriptors: &'static [u8]) -> Routes {
     let builder =
         || tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(descriptors);
@@ -335,7 +338,7 @@ async fn finish(name: &'static str, serving: impl Future<Output = Result<(), ton
     }
 }
 
-/// Binds one address and says where.
+/// Binds a listener's address and logs it.
 pub(super) async fn bind(listener: &'static str, address: SocketAddr) -> Result<TcpListener, NodeError> {
     let bound = TcpListener::bind(address)
         .await

@@ -1,16 +1,18 @@
-//! Connections and the disk share the process's open files. A flood of connections must never leave the log or a
-//! snapshot without one, since a disk that cannot be written ends the node.
+//! Divides the process's file descriptors between connections and storage.
+//!
+//! A flood of connections must never leave the log or a snapshot without a descriptor, because a failed write
+//! stops the node.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Files kept for the disk, the connections this node opens itself, and the runtime.
+/// The descriptors reserved for storage, outgoing connections and the runtime.
 const RESERVED: u64 = 512;
 
-/// Listeners that accept connections of their own.
+/// The number of listeners among which the remaining descriptors are divided.
 const LISTENERS: u64 = 4;
 
-/// Raises the process's limit as far as needed and allowed, and answers how many connections each listener may then
-/// have: `wanted`, or less where the operating system allows less.
+/// Raises the open file limit as far as needed and permitted. Returns how many connections each listener may
+/// have: `wanted`, or fewer if the limit is too low.
 pub(super) fn connections_allowed(wanted: usize) -> usize {
     let needed = RESERVED + LISTENERS * wanted as u64;
     let allowed = match getrlimit(Resource::RLIMIT_NOFILE) {
@@ -39,7 +41,7 @@ fn raise(soft: u64, to: u64, hard: u64) -> u64 {
     }
 }
 
-/// Each listener's share of `open_files`, at least one.
+/// Returns each listener's share of `open_files`, between 1 and `wanted`.
 fn connections_per_listener(open_files: u64, wanted: usize) -> usize {
     let each = open_files.saturating_sub(RESERVED) / LISTENERS;
     usize::try_from(each).unwrap_or(usize::MAX).clamp(1, wanted)

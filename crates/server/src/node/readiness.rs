@@ -1,5 +1,7 @@
-//! Whether a node serves callers: it leads a majority or hears its leader, has recovered what it knew before it was
-//! started, holds the root key of its region, and is not about to end.
+//! Tracks whether the node is ready to serve requests.
+//!
+//! A node is ready when it is in contact with a quorum, has replayed its log, has caught up with peer
+//! regions, has the region's root key, can write its audit trail, and is not shutting down.
 
 use kms_domain::State;
 use kms_raft::{Leadership, Node};
@@ -13,22 +15,22 @@ use tokio::time::Instant;
 use crate::audit::Audit;
 use crate::keyring::Keyring;
 
-/// How long one question for recovery may wait before it is asked again.
+/// The timeout for one attempt to wait for log recovery.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Pause between two questions.
+/// The delay between two such attempts.
 const RECOVERY_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Whether the node serves.
+/// Whether the node is serving requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadinessStatus {
-    /// Calls are answered.
+    /// The node is serving.
     Serving,
-    /// They are not, for this reason.
+    /// The node is not serving, for the given reason.
     NotServing(String),
 }
 
-/// Tells everybody whether the node serves.
+/// A shared handle for reading and watching the node's readiness.
 #[derive(Clone)]
 pub struct Readiness {
     status: Arc<watch::Sender<ReadinessStatus>>,
@@ -46,18 +48,18 @@ impl Default for Readiness {
 }
 
 impl Readiness {
-    /// Whether the node serves now.
+    /// Returns the current status.
     pub fn status(&self) -> ReadinessStatus {
         self.status.borrow().clone()
     }
 
-    /// Tells of every change.
+    /// Subscribes to changes of the status.
     pub fn watch(&self) -> watch::Receiver<ReadinessStatus> {
         self.status.subscribe()
     }
 
-    /// Serves no more, whatever is found out later: the process ends, and its last change of leadership must not call
-    /// callers back.
+    /// Marks the node as not serving and ignores all later updates, so that a leadership change during
+    /// shutdown cannot attract clients again.
     pub(super) fn close(&self) {
         let last = not_serving("the node is shutting down");
         self.closing.store(true, Ordering::SeqCst);
@@ -65,7 +67,7 @@ impl Readiness {
     }
 
     pub(super) fn set(&self, status: ReadinessStatus) {
-        // Looked at under the lock of the value: what comes after the last word is dropped.
+        // The flag is read under the channel's lock, so no update can overwrite the status that `close` sets.
         self.status
             .send_if_modified(|current| !self.closing.load(Ordering::SeqCst) && replace(current, status));
     }
@@ -87,7 +89,7 @@ fn not_serving(reason: &str) -> ReadinessStatus {
     ReadinessStatus::NotServing(reason.to_owned())
 }
 
-/// Keeps `readiness` true to the node, for ever.
+/// Updates `readiness` whenever its conditions change, until the node stops.
 pub(super) async fn follow(
     node: Node,
     replication: kms_replication::Handle,
@@ -119,7 +121,7 @@ pub(super) async fn follow(
             audit_problem: audit.problem(),
         };
         readiness.set(evaluate(conditions, &view.state, root_key_check));
-        // Once the root key has proved itself, views change nothing any more.
+        // After the root key is verified, new views cannot change the result.
         let changed = tokio::select! {
             () = &mut recovering, if !recovered => {
                 recovered = true;
@@ -131,7 +133,7 @@ pub(super) async fn follow(
             }
             changed = leadership.changed() => changed,
             changed = views.changed(), if !root_key_verified && recovered => changed,
-            // Silence is announced by nobody.
+            // No event signals a lost quorum, so check again once per lease period.
             () = tokio::time::sleep(node.lease()) => Ok(()),
         };
         if changed.is_err() {
@@ -150,24 +152,25 @@ async fn recover(node: &Node) {
     }
 }
 
-/// What a node hears of its region.
+/// The inputs to the readiness decision, apart from the state and the root key.
 struct Conditions {
     leadership: Leadership,
-    /// Whether there is a quorum for it.
+    /// Whether this node is in contact with a quorum, directly or through the leader.
     quorum: bool,
-    /// Why the region does not count it in, if it said so.
+    /// The reason that another member gave for not accepting this node, if any.
     exclusion: Option<String>,
-    /// Whether it has again what it knew before it was started.
+    /// Whether the node has applied the entries that were committed before it started.
     recovered: bool,
-    /// Whether it has finished waiting for the changes that peer regions had for it.
+    /// Whether the node has finished waiting for pending changes from peer regions.
     caught_up: bool,
-    /// Why it can put nothing on record.
+    /// The reason why the audit trail cannot be written, if any.
     audit_problem: Option<String>,
 }
 
-/// `root_key_check` says whether this node's root key opens the region's wrapping key, or why it does not.
+/// Decides the readiness status. `root_key_check` is the result of unwrapping the region's wrapping key with
+/// this node's root key.
 fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), String>) -> ReadinessStatus {
-    // What it lacks then it lacks for this reason, and nothing else helps.
+    // Report an exclusion first: it is the cause of every other unmet condition.
     if !conditions.quorum
         && let Some(why) = conditions.exclusion
     {
@@ -293,7 +296,7 @@ mod tests {
             };
             assert_eq!(reason(evaluate(excluded, &state, Ok(()))), "it was removed");
         }
-        // What one member says does not end a node that hears its leader.
+        // One member's rejection does not stop a node that is in contact with its leader.
         let connected = Conditions {
             exclusion: Some("it was removed".to_owned()),
             ..conditions(FOLLOWER, true)

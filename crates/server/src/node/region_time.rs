@@ -1,4 +1,4 @@
-//! Holding this node's clock against those of the region's other nodes.
+//! Compares this node's clock with the clocks of the other nodes in the region.
 
 use crate::clock::{CLOCK_OFFSET_MS_MAX, Clock};
 use kms_domain::vocabulary::{NodeId, Timestamp};
@@ -9,10 +9,10 @@ use tokio::time::{MissedTickBehavior, interval};
 /// How often clocks are compared.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Readings that took longer than this to gather say too little about each other.
+/// The time limit for collecting the readings. Readings taken further apart are not comparable.
 const READINGS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Compares clocks until the node ends.
+/// Periodically updates `clock` with the region's time, until the node stops.
 pub(super) async fn follow(raft: Node, clock: Clock) {
     let mut tick = interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -21,7 +21,7 @@ pub(super) async fn follow(raft: Node, clock: Clock) {
         tick.tick().await;
         let requested_at = Instant::now();
         let deadline = tokio::time::Instant::now() + READINGS_TIMEOUT;
-        // Without a majority, or where two clocks differ, the last comparison holds on.
+        // If no majority responds or the clocks disagree, the previous result stays in effect.
         let readings = raft.clocks(deadline).await.unwrap_or_default();
         if let Some(region) = agreed_time(&readings)
             && requested_at.elapsed() <= READINGS_TIMEOUT
@@ -32,7 +32,8 @@ pub(super) async fn follow(raft: Node, clock: Clock) {
     }
 }
 
-/// The time that the clocks agree on: the one in the middle, or none if two are there and differ.
+/// Returns the lower median of the readings. Returns `None` if there are none, or if the two middle readings
+/// of an even number differ by `CLOCK_OFFSET_MS_MAX` or more.
 fn agreed_time(readings: &[(NodeId, Timestamp)]) -> Option<Timestamp> {
     let mut times: Vec<Timestamp> = readings.iter().map(|(_, time)| *time).collect();
     times.sort_unstable();
@@ -41,7 +42,7 @@ fn agreed_time(readings: &[(NodeId, Timestamp)]) -> Option<Timestamp> {
     (upper.since_ms(lower) < CLOCK_OFFSET_MS_MAX).then_some(lower)
 }
 
-/// Says once that the clock is off, and once that it is right again. Gives whether it is off.
+/// Logs once when the clock becomes skewed and once when it recovers. Returns whether it is skewed now.
 fn log_offset_change(offset_ms: Option<i64>, was_off: bool) -> bool {
     let Some(offset_ms) = offset_ms else {
         return was_off;
@@ -50,7 +51,7 @@ fn log_offset_change(offset_ms: Option<i64>, was_off: bool) -> bool {
     match (was_off, is_off) {
         (false, true) => tracing::warn!(
             offset_ms,
-            "this node's clock differs from the region's; using the region's time until the clock is corrected"
+            "this node's clock differs from the region's; using the region's time until it is fixed"
         ),
         (true, false) => tracing::info!(offset_ms, "this node's clock agrees with the region's again"),
         _ => {}

@@ -1,4 +1,4 @@
-//! The life of a node, from start to a signal or a failure.
+//! Runs a node from start-up until a stop signal or a fatal error.
 
 use super::last_uses::LastUseFlusher;
 use super::signals::{StopSignals, subscribe_to_hangup};
@@ -12,10 +12,10 @@ use crate::leader::{self, Leader};
 use crate::tls::reload_periodically;
 use std::sync::Arc;
 
-/// Runs a node until SIGTERM or SIGINT, or until it has to stop. The process's memory must be protected already.
+/// Runs a node until SIGTERM, SIGINT or a fatal error. Call [`crate::memory::protect`] first.
 ///
 /// # Errors
-/// Why it did not start, or why it stopped by itself.
+/// Returns the reason why the node did not start or had to stop.
 pub async fn run(mut config: Config) -> Result<(), NodeError> {
     let recorder = measures::install()?;
     config.limits.connections_max = open_files::connections_allowed(config.limits.connections_max);

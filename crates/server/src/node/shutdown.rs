@@ -1,4 +1,5 @@
-//! Ending without a gap: the leader hands over, calls under way finish, then the group and the disk close.
+//! Graceful shutdown: transfers leadership, drains the requests in flight, and then stops replication and
+//! Raft.
 
 use super::last_uses::LastUseFlusher;
 use super::listeners::Listeners;
@@ -7,11 +8,11 @@ use kms_raft::Node;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How long the leader waits for another node to take over.
+/// How long the leader waits for another node to take over leadership.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Ends the node in order. Takes at most the hand-over's patience, twice the configured drain, the patience
-/// for last uses of keys, and the disk's time.
+/// Shuts the node down. This takes at most `LEADER_TRANSFER_TIMEOUT`, twice the configured drain time, the
+/// timeouts of the last-use flushes, and the final disk writes.
 pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_uses: &LastUseFlusher) {
     running.readiness.close();
     transfer_leadership(&running.raft).await;
@@ -33,7 +34,8 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_
     tracing::info!("the node has shut down");
 }
 
-/// Gives the lead to the voter that has the most of the log among those that answer, if there is one.
+/// If this node is the leader, transfers leadership to the reachable voter with the longest log, if there is
+/// one.
 async fn transfer_leadership(node: &Node) {
     if !node.is_leader() {
         return;

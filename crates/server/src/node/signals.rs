@@ -5,16 +5,16 @@ use nix::sys::signal::{SigSet, Signal::SIGHUP};
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Holds back SIGHUP, whose default action ends the process, until [`run`](super::run) handles it. Call this
-/// before starting any thread, so that all threads inherit the signal mask.
+/// Blocks SIGHUP, whose default action terminates the process, until [`run`](super::run) handles it. Call
+/// this before starting any thread, so that all threads inherit the signal mask.
 ///
 /// # Errors
-/// When the signal mask cannot be changed.
+/// Fails if the signal mask cannot be changed.
 pub fn defer_hangup() -> io::Result<()> {
     Ok(SigSet::from(SIGHUP).thread_block()?)
 }
 
-/// Subscribes to SIGHUP. A signal that [`defer_hangup`] has held back is delivered now.
+/// Subscribes to SIGHUP. A signal that arrived since [`defer_hangup`] is delivered now.
 pub(super) fn subscribe_to_hangup() -> Result<Signal, NodeError> {
     let hangup = signal(SignalKind::hangup()).map_err(failed)?;
     let unblocked = SigSet::from(SIGHUP).thread_unblock();

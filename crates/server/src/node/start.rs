@@ -1,4 +1,5 @@
-//! Starting: memory, certificates, root key, disk, Raft. A step that fails names itself, and nothing listens yet.
+//! Start-up: loads the certificates and the root key, opens the data folder, and starts Raft, the audit trail
+//! and replication. Each error names the step that failed. No listener is open yet.
 
 mod disk;
 
@@ -23,17 +24,17 @@ use std::time::Instant;
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 
-/// Room that a node keeps aside for its log, in bytes: on a full disk it lasts for thousands of changes that take rights
-/// away, and for weeks of Pulses.
+/// The disk space reserved for the log. On a full disk it lasts for thousands of changes that revoke access,
+/// and for weeks of pulses.
 const RESERVE_BYTES: u64 = 64 << 20;
 
-/// A started node, and the effects that its commits ask for.
+/// A started node, and the channel of effects that its applied log entries emit.
 pub(super) struct StartedNode {
     pub(super) running: Arc<Running>,
     pub(super) effects: mpsc::Receiver<EmittedEffect>,
 }
 
-/// Starts everything that does not listen. The process's memory must be protected already.
+/// Starts every part of the node except the listeners. The process's memory must already be protected.
 pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
     #[cfg(feature = "faults")]
     inject_key_quota(&config.data_dir);
@@ -71,7 +72,8 @@ pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
     })
 }
 
-/// A test plays a region in which accounts have no room for more keys, by a file `fault-keys-per-account` in the data folders.
+/// Lowers the quota of keys per account to the number in the data folder's `fault-keys-per-account` file, so
+/// that tests can reach it.
 #[cfg(feature = "faults")]
 fn inject_key_quota(data_dir: &Path) {
     let text = std::fs::read_to_string(data_dir.join("fault-keys-per-account"));
@@ -99,7 +101,7 @@ fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
     })
 }
 
-/// Opens the data folder, or formats it. Both read the disk at length, so they leave the async workers alone.
+/// Opens the data folder, or formats it if it is new. Both can take long, so they run on a blocking thread.
 async fn open_disk(config: &Config, keyring: &Arc<Keyring>) -> Result<Arc<DataFolder>, NodeError> {
     let (path, identity, keyring) = (config.data_dir.clone(), owner(config), Arc::clone(keyring));
     let opened = tokio::task::spawn_blocking(move || {
@@ -114,10 +116,10 @@ async fn open_disk(config: &Config, keyring: &Arc<Keyring>) -> Result<Arc<DataFo
     Ok(Arc::new(disk))
 }
 
-/// Opens an empty data folder that is to get a region's state.
+/// Opens an empty data folder to restore a region's state into.
 ///
 /// # Errors
-/// Those of the disk.
+/// Fails if the folder is not empty or cannot be written.
 pub(crate) async fn open_disk_to_restore(
     config: &Config,
     keyring: &Keyring,
@@ -131,10 +133,10 @@ pub(crate) async fn open_disk_to_restore(
     )
 }
 
-/// Copies a node's disk, and opens the copy.
+/// Copies the data folder `disk` to `copy`, and opens the copy.
 ///
 /// # Errors
-/// Those of the disk.
+/// Fails if the folder cannot be copied or opened.
 pub(crate) fn open_copy_of_disk(
     disk: &Path,
     copy: &Path,
@@ -160,7 +162,8 @@ fn log_options(path: &Path) -> LogOptions {
     }
 }
 
-/// A log that could not be written must never be acknowledged, by anyone, from here on.
+/// Aborts the process after a failed log write, so that no thread can acknowledge entries that are not
+/// durable.
 fn abort_process(error: &StorageError) {
     tracing::error!(%error, "the log cannot be written; aborting the process");
     crate::logging::flush();
@@ -189,7 +192,7 @@ async fn start_raft(
     Ok(Node::start(options).await?)
 }
 
-/// Starts shipping to other regions; it idles unless this node leads.
+/// Starts the replication driver. It sends shipments only while this node is the leader.
 fn start_replication(
     config: &Config,
     tls: &ListenerTls,
@@ -208,7 +211,7 @@ fn start_replication(
     })
 }
 
-/// Opens the audit trail, or begins one. Reads files, so it leaves the async workers alone.
+/// Opens or creates the audit trail. This reads files, so it runs on a blocking thread.
 async fn open_audit(
     config: &Config,
     tls: &ListenerTls,
@@ -231,7 +234,7 @@ async fn open_audit(
     opened.map(Arc::new)
 }
 
-/// Bounds of shipping, both ways.
+/// Returns the limits for sending and receiving shipments.
 pub(super) fn replication_limits(config: &Config) -> kms_replication::Limits {
     kms_replication::Limits {
         in_flight_bytes_max: config.limits.replication_in_flight_bytes_max,

@@ -1,7 +1,7 @@
-//! Collects the key uses that the members of the region have not flushed to the log yet.
+//! Collects the key uses that the region's members have not flushed to the log yet.
 //!
 //! A member forgets a use only after its flush is applied. A view that is read after the members have
-//! answered therefore contains every use that they did not report.
+//! responded therefore contains every use that they did not report.
 
 use super::usage::KeyUsages;
 use super::{Call, Service};
@@ -27,7 +27,7 @@ use tonic::{Request, Response, Status};
 /// The longest wait for a member. The call then proceeds without that member's uses.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Connections to members that are kept open, and how long an idle one is kept.
+/// The most connections to members that are kept open, and how long an idle one is kept.
 const CHANNELS_MAX: u64 = 32;
 const CHANNEL_IDLE_TIME: Duration = Duration::from_secs(60);
 
@@ -57,7 +57,8 @@ impl UnflushedUses {
         }
     }
 
-    /// The newest unflushed use of a key on any reachable member. Uses at most half of the remaining time.
+    /// Returns the newest unflushed use of a key on any reachable member. Waits for at most half of the time
+    /// until `deadline`.
     pub(crate) async fn newest(&self, key: KeyName, deadline: Instant) -> Option<KeyUsageRow> {
         let wait = MEMBER_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
         let status = self.node.status();
@@ -99,10 +100,11 @@ impl UnflushedUses {
 }
 
 impl Service {
-    /// The call's parameters, with what `kms:TrailingDaysWithoutKeyUsage` needs to know about the key `key_id`.
+    /// Returns the call's parameters, adding the newest unflushed use of the key `key_id` for the condition
+    /// key `kms:TrailingDaysWithoutKeyUsage`.
     ///
-    /// The members are queried only if a policy reads that condition key, so that an unreachable member does not
-    /// delay disabling other keys.
+    /// The members are queried only if a policy reads that condition key, so that an unreachable member does
+    /// not delay disabling other keys.
     pub(crate) async fn with_unflushed_use(
         &self,
         call: &Call,
@@ -124,7 +126,7 @@ impl Service {
     }
 }
 
-/// Answers the queries of other members.
+/// Serves the queries of other members.
 pub(crate) struct UsageService {
     node: Node,
     own: Arc<KeyUsages>,

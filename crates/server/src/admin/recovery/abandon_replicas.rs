@@ -1,4 +1,4 @@
-//! AbandonReplicas: keys go on for good without their replicas in a region.
+//! AbandonReplicas: permanently removes one region's replicas from multi-Region keys.
 
 use crate::admin::bulk_change::KeySelection;
 use crate::admin::council::region_name;
@@ -11,7 +11,7 @@ use kms_proto::admin::v1;
 use std::sync::Arc;
 
 impl Operating {
-    /// Gives up the replicas of keys for which this region decides, and says of which keys it did not.
+    /// Abandons the region's replicas of keys whose primary is here, and reports the keys that were skipped.
     pub(crate) async fn abandon_replicas(
         &self,
         request: v1::AbandonReplicasRequest,

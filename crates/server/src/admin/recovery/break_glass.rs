@@ -1,4 +1,6 @@
-//! Where no majority is left, two operators decide: the first one gets an approval, and the second one repeats the call with it.
+//! Break-glass: two operators decide in place of a council majority that no longer exists.
+//!
+//! The first operator's call returns an approval token. The second operator repeats the call with that token.
 
 use crate::admin::council::refuse;
 use crate::admin::operating::Operating;
@@ -9,24 +11,25 @@ use kms_domain::feature_level::GLASS_LEVEL;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use kms_replication::CouncilError;
 
-/// What approvals are sealed as.
+/// The label that approval tokens are bound to. It is authenticated, so changing it invalidates issued
+/// tokens.
 const APPROVAL: &str = "a decision without a majority";
 
-/// How long an approval holds.
+/// How long an approval is valid.
 const APPROVAL_MS: u64 = 15 * 60 * 1_000;
 
-/// How far two operators are.
+/// The stage of the two-operator procedure that a call is in.
 pub(crate) enum BreakGlass {
-    /// A majority is to decide.
+    /// Break-glass was not requested, so a majority must decide.
     NotRequested,
-    /// The first one has asked, and gets this.
+    /// The first operator requested an approval. Holds the token to return.
     Approval(String),
-    /// The second one has repeated it; the first one's name.
+    /// The second operator presented a valid approval. Holds the first operator's name.
     Approved(String),
 }
 
 impl BreakGlass {
-    /// The motion, in the names of both operators if there are two.
+    /// Adds both operators' names to the motion if break-glass was approved.
     pub(crate) fn sign(&self, motion: Motion) -> Motion {
         match self {
             Self::Approved(first) => Motion {
@@ -38,7 +41,8 @@ impl BreakGlass {
         }
     }
 
-    /// The motion as it will be proposed, with a placeholder for an operator who has yet to approve it.
+    /// Returns the motion as it would be proposed, with a placeholder if the second operator has not approved
+    /// yet.
     pub(crate) fn preview(&self, motion: Motion) -> Motion {
         match self {
             Self::Approval(_) => Motion {
@@ -51,7 +55,11 @@ impl BreakGlass {
 }
 
 impl Operating {
-    /// What `given` means for this subject, which names all that is decided.
+    /// Interprets a request's break-glass field, `given`. `None` means not requested, an empty string
+    /// requests an approval, and any other value is an approval to verify.
+    ///
+    /// `subject` must identify the whole decision. An approval is valid only for that subject, and only until
+    /// the next resolution.
     pub(crate) fn evaluate_break_glass(
         &self,
         state: &State,
@@ -99,11 +107,11 @@ impl Operating {
     }
 }
 
-/// One operator's wish, for another to repeat.
+/// The contents of an approval token.
 struct Approval {
     at: Timestamp,
     operator: String,
-    /// Without spaces.
+    /// Must not contain spaces, which separate the token's fields.
     subject: String,
 }
 

@@ -1,4 +1,4 @@
-//! Rotations that wait for a region which does not answer go on without it.
+//! ExcludeReplicas: lets rotations proceed without the acknowledgement of an unreachable region.
 
 use crate::admin::bulk_change::KeySelection;
 use crate::admin::council::region_name;
@@ -12,7 +12,8 @@ use kms_proto::admin::v1;
 use std::sync::Arc;
 
 impl Operating {
-    /// Excludes the replicas where another copy takes part in the rotation, and says of which keys it did not.
+    /// Excludes the region's replicas from pending rotations in which another copy takes part, and reports
+    /// the keys that were skipped.
     pub(crate) async fn exclude_replicas(
         &self,
         request: v1::ExcludeReplicasRequest,

@@ -1,4 +1,5 @@
-//! Primary roles that came here when another region was lost go back to it, by planned moves.
+//! Failback: returns the primary roles that this region took over to their original region, using planned
+//! moves.
 
 use crate::admin::council::region_name;
 use crate::admin::identities::parse_field;
@@ -15,17 +16,17 @@ use kms_raft::View;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Moves that one call begins.
+/// The most moves that one call starts.
 const KEYS_PER_CALL: usize = 500;
 
-/// Proposals under way at a time.
+/// The most proposals in flight at once.
 const CONCURRENT_MOVES_MAX: usize = 16;
 
 /// How long a call waits for the outcome of its moves.
 const MOVES_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Operating {
-    /// Moves some keys, and reports what became of each.
+    /// Moves one page of keys, and reports how many moved, are unfinished or were refused.
     pub(crate) async fn give_back_keys(
         &self,
         request: v1::GiveBackKeysRequest,
@@ -86,7 +87,8 @@ impl Operating {
         Ok(response)
     }
 
-    /// Waits until the target has accepted or declined each of these moves, for a limited time.
+    /// Waits up to `MOVES_TIMEOUT` for the target to accept or decline each move, and returns the latest
+    /// view.
     async fn await_moves(&self, keys: &[KeyName], target: &RegionName) -> Arc<View> {
         let mut views = self.raft.watch_views();
         let finished = views.wait_for(|view| !keys.iter().any(|key| is_moving(&view.state, key, target)));
@@ -94,7 +96,7 @@ impl Operating {
         self.raft.view()
     }
 
-    /// Says why not.
+    /// Starts moving one key's primary role to `target`. Returns the reason if that fails.
     async fn begin_move(&self, name: KeyName, target: &RegionName) -> Option<v1::KeyRefusal> {
         let begun = self.step(|allowed| {
             let state = allowed.state();
@@ -129,7 +131,7 @@ fn is_moving(state: &State, key: &KeyName, target: &RegionName) -> bool {
     handover.is_some_and(|handover| handover.target == *target)
 }
 
-/// Why the primary role is still here after a move has ended; `None` if it has moved.
+/// Returns why the primary role is still here after a move has ended, or `None` if it has moved.
 fn reason_not_moved(state: &State, key: &KeyName, target: &RegionName) -> Option<String> {
     let copy = state
         .key(key)

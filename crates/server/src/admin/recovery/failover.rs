@@ -1,4 +1,5 @@
-//! Promotion after a disaster: other regions take the primary roles of those that are lost.
+//! Failover: declares regions lost, so that the others take over their primary roles. Also readmits a
+//! restored region, settles a split brain, and reports the progress.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,21 +24,22 @@ use kms_replication::{CouncilError, Outlook};
 use kms_text::count;
 use tokio::time::Instant;
 
-/// A region that was heard less than this ago, and has not failed to answer since, answers. Nodes that do not lead ask every five
-/// seconds only.
+/// A region counts as reachable if it answered a heartbeat within this time and none has failed since. This
+/// is generous because followers send a heartbeat only every five seconds.
 pub(crate) const REACHABLE_WITHIN: Duration = Duration::from_secs(15);
 
-/// Longest wait until all keys that can have a primary again. They get it later, too.
+/// How long a call waits for the orphans to get a primary. Failover continues after this timeout.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often it is asked for meanwhile.
+/// How often a waiting call checks the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Keys that are told one by one.
+/// The most keys that a response lists individually.
 const LISTED_KEYS_MAX: usize = 10_000;
 
 impl Operating {
-    /// Names regions lost, and waits until others have taken their primary roles.
+    /// Has the council declare regions lost, and waits until other regions have taken over their primary
+    /// roles.
     pub(crate) async fn promote_after_loss(
         &self,
         request: v1::PromoteAfterLossRequest,
@@ -113,8 +115,8 @@ impl Operating {
         })
     }
 
-    /// Refuses what is meant for a region that is gone, if this one answers, or if this node has not greeted it in vain for long enough: one that
-    /// has just started has heard nobody yet.
+    /// Fails unless the region is known to be unreachable. A node that has just started has not received any
+    /// heartbeat response yet, so it must first have tried for `REACHABLE_WITHIN`.
     pub(crate) fn check_is_unreachable(&self, region: &RegionName) -> Result<(), OperationError> {
         let greeting = self.replication.greeting(region);
         let is_known = greeting
@@ -130,7 +132,8 @@ impl Operating {
         Err(KmsError::Validation(format!("{region} {text}")).into())
     }
 
-    /// Refuses to dismiss a region that is gone and was not named lost: nobody could take its primary roles afterwards.
+    /// Fails if dismissing the region would strand keys or accounts. If an unreachable region is dismissed
+    /// without being declared lost, no other region can take over its roles.
     pub(crate) async fn check_leaves_no_orphans(&self, region: &RegionName) -> Result<(), OperationError> {
         let view = self.view().await?;
         let state = &view.state;
@@ -163,7 +166,7 @@ impl Operating {
         ))))
     }
 
-    /// What is to be decided, unless something speaks against it.
+    /// Validates the request, and computes the lost regions and the order of their successors.
     fn plan(
         &self,
         state: &State,
@@ -228,7 +231,7 @@ impl Operating {
                 "{region} is reachable: move its keys with `kmsctl promote`, or pass --although-it-answers"
             ));
         }
-        // A resolution names everybody who is down.
+        // A resolution lists all lost regions, including those that were lost earlier and have not returned.
         let away = members.iter().map(|member| &member.region);
         let away = away.filter(|region| state.is_away(region));
         let mut lost: BTreeSet<&RegionName> = away.chain(named).collect();
@@ -247,7 +250,8 @@ impl Operating {
             let answering = others
                 .clone()
                 .filter(|region| !lost.contains(region) && self.is_reachable(region));
-            // Where others have decided otherwise, only what is decided alone stands above it.
+            // A majority does not rule out break-glass during a split brain: only a break-glass resolution
+            // overrides conflicting resolutions.
             let unsettled = self.unsettled(state);
             let is_settled = !named.iter().any(|region| unsettled.contains(&region.to_string()));
             if (answering.count() + 1) * 2 > members.len() && is_settled {
@@ -274,7 +278,8 @@ impl Operating {
         })
     }
 
-    /// The motion, as long as nothing has passed since the caller looked.
+    /// Builds the motion, provided that `seen` is still the newest resolution. Returns `None` if a newer
+    /// resolution has already decided the same, and fails if it decided something else.
     fn motion(
         &self,
         state: &State,
@@ -285,7 +290,8 @@ impl Operating {
     ) -> Result<Option<Motion>, CouncilError> {
         let newest = state.newest_resolution();
         if let Some(newest) = newest.filter(|newest| newest.number > seen) {
-            // One that names the region lost and leaves its former life in the council readmits nobody.
+            // Compare the members too: a resolution that declares the region lost but keeps its old
+            // incarnation in the council has not readmitted it.
             return match newest.motion.lost == lost && newest.motion.members == members_after(state, request)?
             {
                 true => Ok(None),
@@ -309,7 +315,7 @@ impl Operating {
         }))
     }
 
-    /// Takes over what another region has decided.
+    /// Resolves a split brain by adopting the resolutions of the region that the operator chose to keep.
     pub(crate) async fn settle_loss(
         &self,
         request: v1::SettleLossRequest,
@@ -325,7 +331,7 @@ impl Operating {
         })
     }
 
-    /// Waits until no copy is left that would take a primary role and has not. Answers the newest resolution.
+    /// Waits until every orphan that can get a primary has one. Returns the number of the newest resolution.
     pub(crate) async fn await_failover(&self) -> Result<u64, OperationError> {
         let deadline = Instant::now() + FAILOVER_TIMEOUT;
         loop {
@@ -353,7 +359,7 @@ impl Operating {
         }
     }
 
-    /// Answers which regions were lost, and what has become of their keys.
+    /// Reports which regions were lost, and how many keys still have no primary.
     pub(crate) async fn get_losses(
         &self,
         _: v1::GetLossesRequest,
@@ -389,7 +395,8 @@ impl Operating {
         })
     }
 
-    /// Regions that hold other resolutions than this one. One that is only behind is so for a moment.
+    /// Returns the members whose resolutions differ from this region's. A member appears briefly while this
+    /// region is merely catching up with it.
     fn unsettled(&self, state: &State) -> Vec<String> {
         let held = state.newest_resolution().map_or(0, |newest| newest.number);
         let disagrees = |region: &&RegionName| {
@@ -397,7 +404,8 @@ impl Operating {
                 .replication
                 .greeting(region)
                 .and_then(|greeting| greeting.answer);
-            // One that was named lost alone does not know it until it gives way.
+            // A region declared lost by break-glass does not adopt that resolution until the split brain is
+            // settled.
             let alone = state
                 .newest_loss()
                 .is_some_and(|newest| newest.motion.is_unfenced());
@@ -414,7 +422,8 @@ impl Operating {
     }
 }
 
-/// The council afterwards: a region that is readmitted has the life in which it is paired now.
+/// Returns the council's members after the resolution. A readmitted region appears with the incarnation that
+/// is now paired.
 fn members_after(
     state: &State,
     request: &v1::PromoteAfterLossRequest,
@@ -433,13 +442,14 @@ fn lost_regions(lost: &[RegionName]) -> String {
     names.join(",")
 }
 
-/// Who is lost, and in which order the others take their roles.
+/// The lost regions, and the order in which regions take over their primary roles.
 struct FailoverPlan {
     lost: Vec<RegionName>,
     order: Vec<RegionName>,
 }
 
-/// What becomes of the keys when these regions take their roles, in this order.
+/// Builds the response, which predicts the region that takes over each key when successors are tried in
+/// `order`.
 fn build_response(
     outlook: &Outlook,
     order: &[RegionName],
@@ -482,7 +492,9 @@ fn names(regions: &BTreeSet<RegionName>) -> String {
     names.join(", ")
 }
 
-/// An heir that knows no users would make administrators of all whose access keys it has. `up` is in the order of succession, with feature levels.
+/// Rejects a first successor that may lack IAM support while a later one has it. Without users and policies,
+/// it would treat every access key as an administrator's. `up` lists the surviving regions in successor
+/// order, each with its feature level if known.
 fn check_successor<'a>(
     mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>,
 ) -> Result<(), CouncilError> {

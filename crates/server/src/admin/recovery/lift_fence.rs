@@ -1,4 +1,4 @@
-//! LiftFence: a restored region serves again.
+//! LiftFence: lets a restored or rolled-back region use its keys again.
 
 use super::break_glass::BreakGlass;
 use crate::admin::council::council_error;
@@ -12,11 +12,11 @@ use kms_domain::new_life::Awaits;
 use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
 
-/// Keys that are named as destroyed.
+/// The most deleted keys that a response lists.
 const DESTROYED_KEYS_MAX: usize = 100;
 
 impl Operating {
-    /// Ends the fence, if nothing is left to wait for or operators do not want to wait.
+    /// Lifts the fence if the region has caught up, or if operators choose not to wait for that.
     pub(crate) async fn lift_fence(
         &self,
         request: v1::LiftFenceRequest,
@@ -78,7 +78,7 @@ impl Operating {
         )
     }
 
-    /// What a fenced region waits for, in words.
+    /// Describes what a fenced region is waiting for. Returns `None` if it is not fenced or has caught up.
     pub(crate) fn waits_for(&self, state: &State) -> Option<String> {
         state.region().filter(|region| region.fenced)?;
         if let Some(awaits) = state.awaits() {

@@ -1,4 +1,5 @@
-//! RefoundCouncil: all regions were restored at once, or most; those that were decide together again.
+//! RefoundCouncil: re-forms the council after all or most regions were restored, so that no majority is left
+//! to readmit them.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +16,19 @@ use kms_proto::admin::v1;
 use kms_replication::CouncilError;
 use tokio::time::Instant;
 
-/// Who founds the council anew.
+/// The membership of the re-formed council.
 struct RefoundPlan {
-    /// In order of name, those that were restored in their present lives.
+    /// All members, sorted by name. Restored regions appear with their current incarnation.
     members: Vec<CouncilMember>,
-    /// Those, in order of name.
+    /// The restored regions, sorted by name.
     founders: Vec<RegionName>,
-    /// Who is asked first to take primary roles.
+    /// The order in which regions take over primary roles.
     order: Vec<RegionName>,
 }
 
 impl Operating {
-    /// Has the restored regions found the council anew, and waits until all keys have a primary that can have one.
+    /// Re-forms the council from the restored regions, and waits until every key that can get a primary has
+    /// one.
     pub(crate) async fn refound_council(
         &self,
         request: v1::RefoundCouncilRequest,
@@ -40,7 +42,7 @@ impl Operating {
         let response = build_response(&view.state, &plan);
         let names: Vec<&str> = plan.founders.iter().map(RegionName::as_str).collect();
         let subject = format!("refound-{}", names.join(","));
-        // A dry run predicts the command of two operators, which is the only one that can succeed.
+        // A dry run previews the break-glass form of the command, because no other form can succeed.
         let given = request.break_glass.as_deref().or(request.dry_run.then_some(""));
         let glass = self
             .evaluate_break_glass(&view.state, &subject, given)
@@ -67,7 +69,7 @@ impl Operating {
             broken => broken,
         };
         let build_motion = |state: &State| {
-            // Somebody else may have done it meanwhile.
+            // Another call may have re-formed the council in the meantime.
             Ok(state
                 .may_found_council()
                 .then(|| glass.sign(self.motion_to_refound(state, &plan, &request.reason))))
@@ -84,7 +86,7 @@ impl Operating {
         })
     }
 
-    /// Who would take part, unless something speaks against it.
+    /// Validates the request, and computes the new membership.
     fn plan_refound(
         &self,
         state: &State,
@@ -108,7 +110,8 @@ impl Operating {
         for region in names {
             let former = before.iter().find(|member| member.region == *region);
             let paired = member(state, region);
-            // One that was made anew without a backup is left out in its former life, too.
+            // An excluded region may have been recreated without a backup. It keeps its old incarnation in
+            // the council, so it does not count as restored.
             let is_left_out = without.contains(region) && paired.as_ref().ok() != former;
             let current = match former.filter(|_| is_left_out) {
                 Some(former) => former.clone(),
@@ -137,7 +140,8 @@ impl Operating {
         })
     }
 
-    /// Refuses where a region lives that was not restored, or one that was restored does not answer.
+    /// Fails if a restored region is unreachable, if a region that was not restored is still running, or if
+    /// one is missing and not listed in `without`.
     fn check_founder(
         &self,
         region: &RegionName,

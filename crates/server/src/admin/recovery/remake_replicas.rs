@@ -1,4 +1,4 @@
-//! Replicas that were lost with a region are made again there, once it has been made anew.
+//! RemakeReplicas: recreates the replicas that were lost with a region, after that region was rebuilt.
 
 use crate::admin::bulk_change::KeySelection;
 use crate::admin::council::region_name;
@@ -12,7 +12,7 @@ use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
 
 impl Operating {
-    /// Asks for them, and says of which keys it did not.
+    /// Requests the new replicas, and reports the keys that were skipped.
     pub(crate) async fn remake_replicas(
         &self,
         request: v1::RemakeReplicasRequest,
@@ -23,7 +23,7 @@ impl Operating {
         if state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());
         }
-        // A region below it does not know of replicas that begin disabled.
+        // Below this level, a region does not support replicas that start out disabled.
         let level = self.replication.feature_level(&region);
         if level.is_none_or(|level| level < REMAKE_LEVEL) {
             return Err(KmsError::Validation(match level {

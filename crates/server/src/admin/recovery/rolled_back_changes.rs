@@ -1,4 +1,4 @@
-//! What the loss of this region has undone: shown, asked for again, or forgotten.
+//! Lists, reapplies or discards the changes that were rolled back when this region was declared lost.
 
 use super::lift_fence::restored_access;
 use crate::admin::fold::time;
@@ -13,7 +13,7 @@ use kms_domain::{Command, State};
 use kms_proto::admin::v1;
 
 impl Operating {
-    /// Lists them.
+    /// Lists the rolled-back changes by key.
     pub(crate) async fn list_undone_changes(
         &self,
         request: v1::ListUndoneChangesRequest,
@@ -39,7 +39,7 @@ impl Operating {
         })
     }
 
-    /// Asks for those of one key again, or forgets them.
+    /// Reapplies or discards the rolled-back changes of one key.
     pub(crate) async fn settle_undone_changes(
         &self,
         request: v1::SettleUndoneChangesRequest,

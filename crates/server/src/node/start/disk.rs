@@ -1,4 +1,4 @@
-//! What the log asks of the operating system and the standard library has no calls for.
+//! The disk system calls that the storage layer needs and the standard library lacks.
 
 use kms_storage::{DiskCalls, allocate_by_writing};
 use nix::errno::Errno;
@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// The disk under a data folder.
+/// Implements `DiskCalls` for the file system that holds a data folder.
 #[derive(Debug)]
 pub(super) struct NodeDisk {
     #[cfg(feature = "faults")]
@@ -16,8 +16,8 @@ pub(super) struct NodeDisk {
 }
 
 impl NodeDisk {
-    /// The disk under this folder. In builds with the `faults` feature its syncs fail while the folder has a file named
-    /// `fault-sync`; default builds have no code for that.
+    /// With the `faults` feature, syncs fail while `data_dir` contains a file named `fault-sync`. Other
+    /// builds ignore `data_dir`.
     pub(super) fn new(data_dir: &Path) -> Self {
         #[cfg(not(feature = "faults"))]
         let _ = data_dir;
@@ -39,7 +39,7 @@ impl DiskCalls for NodeDisk {
     fn allocate(&self, file: &File, offset: u64, bytes: u64) -> io::Result<()> {
         let signed = |number: u64| i64::try_from(number).map_err(io::Error::other);
         match fallocate(file, FallocateFlags::empty(), signed(offset)?, signed(bytes)?) {
-            // Not every file system knows the call.
+            // Some file systems do not support fallocate(2).
             Err(Errno::EOPNOTSUPP | Errno::ENOSYS) => allocate_by_writing(file, offset, bytes),
             allocated => Ok(allocated?),
         }
@@ -51,7 +51,8 @@ impl DiskCalls for NodeDisk {
         Ok(fallocate(file, flags, signed(offset)?, signed(bytes)?)?)
     }
 
-    /// The error of a thin volume whose pool is full: it took the write.
+    /// Injects sync faults. `ENOSPC` imitates a thin volume with a full pool, which accepts a write and then
+    /// fails the sync.
     #[cfg(feature = "faults")]
     fn sync(&self, file: &File) -> io::Result<()> {
         if self.fault.exists() {
