@@ -23,7 +23,7 @@ const SIGNED_LABEL: &str = "concord.kms/backup/v1";
 #[repr(u8)]
 pub(crate) enum Kind {
     Head = 1,
-    Sealed = 2,
+    Encrypted = 2,
     Tail = 3,
 }
 
@@ -31,7 +31,7 @@ impl Kind {
     pub(crate) const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             1 => Some(Self::Head),
-            2 => Some(Self::Sealed),
+            2 => Some(Self::Encrypted),
             3 => Some(Self::Tail),
             _ => None,
         }

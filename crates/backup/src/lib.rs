@@ -16,15 +16,15 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod format;
+mod periodic_sync;
 mod reader;
 mod rows;
-mod steady;
 mod writer;
 
 pub use format::{FORMAT_VERSION, FRAME_BYTES_MAX, Head};
+pub use periodic_sync::Steady;
 pub use reader::{Checked, Damage, Reader, check};
 pub use rows::{append_row, rows};
-pub use steady::Steady;
 pub use writer::Writer;
 
 #[cfg(test)]

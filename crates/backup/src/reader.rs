@@ -147,7 +147,7 @@ impl<R: Read> Reader<R> {
             return Err(damaged);
         }
         match kind {
-            Kind::Sealed => Ok(Some((number, body))),
+            Kind::Encrypted => Ok(Some((number, body))),
             Kind::Head => Err(damaged),
             Kind::Tail => {
                 let tail = Tail::decode(body.as_slice()).map_err(|_| damaged)?;
@@ -187,7 +187,7 @@ impl<R: Read> Reader<R> {
             offset: self.offset,
         };
         let mut header = [0; FRAME_HEADER_BYTES];
-        if !read_whole(&mut self.file, &mut header)? {
+        if !try_fill(&mut self.file, &mut header)? {
             return Err(cut);
         }
         let (kind, rest) = (header[0], &header[1..]);
@@ -197,7 +197,7 @@ impl<R: Read> Reader<R> {
         let kind = Kind::from_byte(kind).filter(|_| length <= FRAME_BYTES_MAX);
         let kind = kind.ok_or(self.damaged())?;
         let mut body = vec![0; length];
-        if !read_whole(&mut self.file, &mut body)? {
+        if !try_fill(&mut self.file, &mut body)? {
             return Err(cut);
         }
         self.digest.update(header);
@@ -209,7 +209,7 @@ impl<R: Read> Reader<R> {
 }
 
 /// Fills `bytes`. Returns false if the file ends first.
-fn read_whole(file: &mut impl Read, bytes: &mut [u8]) -> io::Result<bool> {
+fn try_fill(file: &mut impl Read, bytes: &mut [u8]) -> io::Result<bool> {
     match file.read_exact(bytes) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
         read => read.map(|()| true),

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 
 const ROWS: [&[u8]; 3] = [b"one", b"", b"three"];
 
-struct Made {
+struct TestBackup {
     root: RootKey,
     file: Vec<u8>,
     /// The offset of each frame, followed by the length of the file.
@@ -18,7 +18,7 @@ struct Made {
 }
 
 /// Creates a backup with two encrypted frames.
-fn made(seed: u64) -> Made {
+fn test_backup(seed: u64) -> TestBackup {
     let rng = &mut StdRng::seed_from_u64(seed);
     let root = RootKey::generate(rng);
     let region = "us-east-1".parse().unwrap();
@@ -44,10 +44,10 @@ fn made(seed: u64) -> Made {
     offsets.push(file.len());
     file.extend(writer.end(|fields| signing.sign(fields)).unwrap());
     offsets.push(file.len());
-    Made { root, file, offsets }
+    TestBackup { root, file, offsets }
 }
 
-fn opened(root: &RootKey, file: &[u8]) -> Result<Vec<Vec<u8>>, CryptoError> {
+fn decrypt_rows(root: &RootKey, file: &[u8]) -> Result<Vec<Vec<u8>>, CryptoError> {
     let mut reader = Reader::open(file).unwrap();
     let head = reader.head().clone();
     let (region, id) = (head.region.parse().unwrap(), head.id.try_into().unwrap());
@@ -61,16 +61,16 @@ fn opened(root: &RootKey, file: &[u8]) -> Result<Vec<Vec<u8>>, CryptoError> {
 }
 
 #[test]
-fn what_was_written_is_read_under_its_root_key_alone() {
-    let backup = made(1);
-    assert_eq!(opened(&backup.root, &backup.file).unwrap(), ROWS);
+fn backup_decrypts_only_under_its_root_key() {
+    let backup = test_backup(1);
+    assert_eq!(decrypt_rows(&backup.root, &backup.file).unwrap(), ROWS);
     assert_eq!(check(backup.file.as_slice()).unwrap().rows, 3);
-    assert!(opened(&made(2).root, &backup.file).is_err());
+    assert!(decrypt_rows(&test_backup(2).root, &backup.file).is_err());
 }
 
 #[test]
 fn any_changed_bit_is_found_and_its_frame_is_named() {
-    let backup = made(1);
+    let backup = test_backup(1);
     for bit in 0..backup.file.len() * 8 {
         let mut file = backup.file.clone();
         file[bit / 8] ^= 1 << (bit % 8);
@@ -89,9 +89,9 @@ fn any_changed_bit_is_found_and_its_frame_is_named() {
 }
 
 #[test]
-fn a_frame_that_is_lost_repeated_moved_or_another_backups_is_found() {
-    let (one, other) = (made(1), made(3));
-    let frame = |of: &Made, number: usize| of.file[of.offsets[number]..of.offsets[number + 1]].to_vec();
+fn missing_repeated_moved_or_foreign_frame_is_detected() {
+    let (one, other) = (test_backup(1), test_backup(3));
+    let frame = |of: &TestBackup, number: usize| of.file[of.offsets[number]..of.offsets[number + 1]].to_vec();
     let parts = |order: &[Vec<u8>]| [one.file[..12].to_vec(), order.concat()].concat();
     let [head, first, second, tail] = [0, 1, 2, 3].map(|number| frame(&one, number));
     let whole = [head.clone(), first.clone(), second.clone(), tail.clone()];
@@ -122,8 +122,8 @@ fn a_frame_that_is_lost_repeated_moved_or_another_backups_is_found() {
 }
 
 #[test]
-fn a_file_that_is_cut_off_or_goes_on_is_found() {
-    let backup = made(1);
+fn truncated_or_extended_file_is_detected() {
+    let backup = test_backup(1);
     for length in 0..backup.file.len() {
         let damage = check(&backup.file[..length]).unwrap_err();
         match damage {
@@ -137,8 +137,8 @@ fn a_file_that_is_cut_off_or_goes_on_is_found() {
 }
 
 #[test]
-fn whoever_changes_a_backup_and_mends_its_checks_cannot_sign_it() {
-    let backup = made(1);
+fn forged_backup_with_valid_checksums_fails_signature() {
+    let backup = test_backup(1);
     let rng = &mut StdRng::seed_from_u64(9);
     let forger = RegionSigningKey::generate(rng).unwrap();
     let head = Reader::open(backup.file.as_slice()).unwrap().head().clone();
@@ -149,8 +149,8 @@ fn whoever_changes_a_backup_and_mends_its_checks_cannot_sign_it() {
 }
 
 #[test]
-fn a_frame_says_no_length_that_nobody_can_hold() {
-    let backup = made(1);
+fn oversized_frame_length_is_rejected() {
+    let backup = test_backup(1);
     let mut file = backup.file[..backup.offsets[1] + FRAME_HEADER_BYTES].to_vec();
     file[backup.offsets[1] + 1..][..4].copy_from_slice(&u32::MAX.to_be_bytes());
     assert!(matches!(
@@ -160,7 +160,7 @@ fn a_frame_says_no_length_that_nobody_can_hold() {
 }
 
 #[test]
-fn rows_that_are_cut_off_are_seen() {
+fn truncated_row_is_detected() {
     let mut frame = Vec::new();
     append_row(&mut frame, b"row");
     assert_eq!(rows(&frame).collect::<Vec<_>>(), [Some(&b"row"[..])]);

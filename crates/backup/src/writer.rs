@@ -39,7 +39,7 @@ impl Writer {
     /// Returns the piece for an encrypted frame that holds `rows` rows.
     pub fn sealed(&mut self, rows: u64, body: &[u8]) -> Vec<u8> {
         self.rows += rows;
-        self.frame(Kind::Sealed, body)
+        self.frame(Kind::Encrypted, body)
     }
 
     /// Returns the last piece, which holds the region's signature.

@@ -17,8 +17,8 @@ use libc::{MADV_DONTNEED, MADV_DONTNEED_LOCKED, SYS_madvise, c_int, c_void, sysc
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn madvise(address: *mut c_void, bytes: usize, advice: c_int) -> c_int {
     // SAFETY: the arguments are the caller's, and both kinds of advice discard the same pages or none.
-    let ask = |advice: c_int| unsafe { syscall(SYS_madvise, address, bytes, advice) };
-    let dropped = advice == MADV_DONTNEED && ask(MADV_DONTNEED_LOCKED) == 0;
+    let advise = |advice: c_int| unsafe { syscall(SYS_madvise, address, bytes, advice) };
+    let dropped = advice == MADV_DONTNEED && advise(MADV_DONTNEED_LOCKED) == 0;
     // The system call returns 0, or -1 with the cause in errno.
-    if dropped || ask(advice) == 0 { 0 } else { -1 }
+    if dropped || advise(advice) == 0 { 0 } else { -1 }
 }

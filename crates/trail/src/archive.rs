@@ -2,10 +2,10 @@
 
 use crate::changes::{self, changes_of, node_of};
 use crate::index::Index;
-use crate::keeper::pack;
+use crate::maintenance::compress;
 use crate::opening::closed_segments;
 use crate::store::{
-    Closed, Store, keep_index, make_folder, raw_path, read_index, sync_folder_of, write_whole,
+    ClosedSegment, Store, create_folder, raw_path, read_index, save_index, sync_folder_of, write_atomically,
 };
 use crate::{Digest, Line, Wanted, link_of};
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ impl Archive {
         Ok(())
     }
 
-    fn publish(&self, trail: u64, segments: BTreeMap<u64, Closed>) {
+    fn publish(&self, trail: u64, segments: BTreeMap<u64, ClosedSegment>) {
         if let Some(next) = segments.values().map(|segment| segment.next).max() {
             let store = Store::new(self.folder_of(trail), segments, Index::new(next));
             self.stores().insert(trail, Arc::new(store));
@@ -126,7 +126,7 @@ impl Archive {
     /// When they cannot be written.
     pub fn append(&self, trail: u64, lines: &[u8]) -> io::Result<()> {
         let folder = self.folder_of(trail);
-        make_folder(&folder)?;
+        create_folder(&folder)?;
         sync_folder_of(&folder)?;
         let mut segments = self
             .store(trail)
@@ -145,8 +145,8 @@ impl Archive {
         }
         for (first, run) in runs {
             let raw = raw_path(&folder, first);
-            write_whole(&raw, &run)?;
-            let packed = pack(&folder, first)?;
+            write_atomically(&raw, &run)?;
+            let packed = compress(&folder, first)?;
             fs::remove_file(raw)?;
             segments.insert(first, packed);
         }
@@ -194,9 +194,9 @@ impl Archive {
             transferred?;
             for raw in closed_segments(&to)?
                 .values()
-                .filter(|segment| !segment.is_packed)
+                .filter(|segment| !segment.is_compressed)
             {
-                keep_index(&to, &read_index(&to, raw.first, false)?);
+                save_index(&to, &read_index(&to, raw.first, false)?);
             }
             self.load(trail)?;
         }
@@ -206,7 +206,7 @@ impl Archive {
 
 /// Copies or moves the segments and indexes of one trail.
 fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
-    make_folder(to)?;
+    create_folder(to)?;
     for name in names_in(from)? {
         if ![".jsonl", ".jsonl.lz4", ".index"]
             .iter()

@@ -4,7 +4,7 @@
 //! A copy is the original line with its `chain` member renamed to `copyOf`. Searches return the original.
 
 use crate::line::{as_copy, original_of};
-use crate::store::{Closed, Store};
+use crate::store::{ClosedSegment, Store};
 use crate::{Entry, Event, Line, Note, Record, Term, Trail, Wanted, digest_of, link_of};
 use std::collections::BTreeSet;
 use std::io;
@@ -50,7 +50,7 @@ pub(crate) struct Evicted {
 }
 
 impl Evicted {
-    pub(crate) fn read(store: &Store, segment: &Closed) -> io::Result<Self> {
+    pub(crate) fn read(store: &Store, segment: &ClosedSegment) -> io::Result<Self> {
         let index = store.index_of(segment)?;
         let terms = KEPT_NOTES
             .map(Term::Name)

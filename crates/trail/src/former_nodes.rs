@@ -2,7 +2,7 @@
 //! disk from one that was tampered with.
 
 use crate::changes::node_of;
-use crate::verify::Place;
+use crate::verify::TrailId;
 use crate::{CALL, Digest, Event, Note};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,14 +27,14 @@ pub(crate) struct FormerNodes {
     /// The present members of a region. Only an online check knows them.
     pub(crate) members: BTreeMap<String, BTreeSet<u64>>,
     /// The last line of each trail that was copied to another node.
-    pub(crate) copied: BTreeMap<Place, u64>,
+    pub(crate) copied: BTreeMap<TrailId, u64>,
     /// The members before a restore.
-    pub(crate) restored: BTreeSet<Place>,
+    pub(crate) restored: BTreeSet<TrailId>,
     /// Each node on which a region was restored, with the key that the region had before.
-    former_keys: BTreeMap<Place, String>,
-    removed: BTreeSet<Place>,
-    acknowledged: BTreeSet<Place>,
-    expired: BTreeSet<Place>,
+    former_keys: BTreeMap<TrailId, String>,
+    removed: BTreeSet<TrailId>,
+    acknowledged: BTreeSet<TrailId>,
+    expired: BTreeSet<TrailId>,
 }
 
 impl FormerNodes {
@@ -53,7 +53,7 @@ impl FormerNodes {
     }
 
     /// Applies a note that a trusted signature covers. An unsigned one could excuse any forgery.
-    pub(crate) fn read_signed(&mut self, (region, trail): &Place, note: Note) {
+    pub(crate) fn read_signed(&mut self, (region, trail): &TrailId, note: Note) {
         let place = |node| (region.clone(), node);
         match note {
             Note::RegionRestored {
@@ -72,13 +72,13 @@ impl FormerNodes {
 
     /// Whether a trail may be signed with a key that the region had before a restore. The restored node has a
     /// higher id than all nodes before it.
-    pub(crate) fn had_key(&self, (region, trail): &Place, key: &str) -> bool {
+    pub(crate) fn had_key(&self, (region, trail): &TrailId, key: &str) -> bool {
         let mut restores = self.former_keys.iter();
         restores.any(|((of, node), former)| of == region && *node > node_of(*trail) && former == key)
     }
 
     /// Explains why a trail ends at line `last`, which is 0 if it is absent.
-    pub(crate) fn absence(&self, trail: &Place, last: u64) -> Absence {
+    pub(crate) fn absence(&self, trail: &TrailId, last: u64) -> Absence {
         let node = (trail.0.clone(), node_of(trail.1));
         let has_left = match self.members.get(&node.0) {
             Some(members) => !members.contains(&node.1),

@@ -54,8 +54,8 @@ impl Index {
     }
 
     /// Whether this index describes the given segment in its present form.
-    pub(crate) const fn is_of(&self, first: u64, is_packed: bool) -> bool {
-        self.first == first && (self.packed_bytes > 0) == is_packed
+    pub(crate) const fn is_of(&self, first: u64, is_compressed: bool) -> bool {
+        self.first == first && (self.packed_bytes > 0) == is_compressed
     }
 
     /// The sequence number that the next line gets.
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_is_kept_whole_or_not_at_all() {
+    fn damaged_index_is_rejected() {
         let index = index();
         let bytes = index.encode();
         assert_eq!(Index::decode(&bytes), Some(index));

@@ -37,8 +37,8 @@ mod former_nodes;
 #[doc(hidden)]
 pub mod fuzzing;
 mod index;
-mod keeper;
 mod line;
+mod maintenance;
 mod opening;
 mod search;
 mod store;

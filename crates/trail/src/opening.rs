@@ -4,7 +4,8 @@ use crate::damage::FileId;
 use crate::event::{INTERRUPTED, NODE_ENDED, Note};
 use crate::index::Index;
 use crate::store::{
-    Closed, Scanned, Store, index_path, make_folder, packed_path, raw_path, read_index, scan, sync_folder_of,
+    ClosedSegment, Scanned, Store, compressed_path, create_folder, index_path, raw_path, read_index, scan,
+    sync_folder_of,
 };
 use crate::{CALL, Digest, Entry, Event, Options, Record, link_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,11 +59,11 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         let what = format!("cannot {what} {}", folder.display());
         move |error| TrailError::new(what.clone(), error)
     };
-    make_folder(folder).map_err(cannot("create"))?;
+    create_folder(folder).map_err(cannot("create"))?;
     let mut closed = closed_segments(folder).map_err(cannot("read"))?;
     let last = closed
         .last_key_value()
-        .map(|(first, last)| (*first, last.is_packed));
+        .map(|(first, last)| (*first, last.is_compressed));
     let mut tail = Tail {
         file: None,
         next: closed.last_key_value().map_or(1, |(_, last)| last.next),
@@ -80,7 +81,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
     match last {
         Some((first, true)) => tail.last = read_index(folder, first, true).map_err(cannot("read"))?.last,
         Some((first, false)) => {
-            let scanned = go_on_in(folder, first, &mut tail).map_err(cannot("read"))?;
+            let scanned = resume_segment(folder, first, &mut tail).map_err(cannot("read"))?;
             tail.first.extend(interrupted(folder, &closed, &scanned));
             if scanned.damaged > 0 {
                 tail.is_damaged = true;
@@ -99,7 +100,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         }
         None => {}
     }
-    note_loss(options, &mut tail, &mut active, &mut closed);
+    record_rollback(options, &mut tail, &mut active, &mut closed);
     Ok(Opened {
         store: Store::new(folder.clone(), closed, active),
         tail,
@@ -107,7 +108,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
 }
 
 /// Lists all segments in a folder, treating the last one as closed too.
-pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>> {
+pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, ClosedSegment>> {
     let mut firsts = BTreeSet::new();
     for entry in fs::read_dir(folder)? {
         let name = entry?.file_name();
@@ -117,14 +118,14 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>
     }
     let mut closed = BTreeMap::new();
     for first in firsts {
-        let (raw, packed) = (raw_path(folder, first), packed_path(folder, first));
-        let is_packed = packed.exists();
-        if is_packed && raw.exists() {
+        let (raw, packed) = (raw_path(folder, first), compressed_path(folder, first));
+        let is_compressed = packed.exists();
+        if is_compressed && raw.exists() {
             // The node stopped after compressing the segment and before deleting the original.
             fs::remove_file(&raw)?;
         }
-        let index = read_index(folder, first, is_packed)?;
-        if !is_packed && index.next() == first && !fs::read(&raw)?.contains(&b'\n') {
+        let index = read_index(folder, first, is_compressed)?;
+        if !is_compressed && index.next() == first && !fs::read(&raw)?.contains(&b'\n') {
             // The node stopped before it wrote the segment's first line. The chain continues from the
             // previous segment.
             fs::remove_file(&raw)?;
@@ -133,15 +134,16 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>
         let size = |path: &Path| fs::metadata(path).map_or(0, |found| found.len());
         closed.insert(
             first,
-            Closed {
+            ClosedSegment {
                 first,
                 next: index.next(),
                 earliest_ms: index.earliest_ms(),
                 latest_ms: index.latest_ms(),
-                disk_bytes: size(if is_packed { &packed } else { &raw }) + size(&index_path(folder, first)),
-                is_packed,
+                disk_bytes: size(if is_compressed { &packed } else { &raw })
+                    + size(&index_path(folder, first)),
+                is_compressed,
                 closed: None,
-                file: FileId::at(if is_packed { &packed } else { &raw })?,
+                file: FileId::at(if is_compressed { &packed } else { &raw })?,
             },
         );
     }
@@ -149,7 +151,7 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, Closed>
 }
 
 /// Scans the last segment and truncates an incomplete last line.
-fn go_on_in(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scanned> {
+fn resume_segment(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scanned> {
     let path = raw_path(folder, first);
     let bytes = fs::read(&path)?;
     let scanned = scan(first, &bytes);
@@ -179,7 +181,7 @@ fn go_on_in(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scanned> {
 
 /// Returns an `OutcomeUnknown` record for each change that was in progress when the node stopped. Its caller
 /// got no response, but the change may have taken effect.
-fn interrupted(folder: &Path, closed: &BTreeMap<u64, Closed>, scanned: &Scanned) -> Vec<Entry> {
+fn interrupted(folder: &Path, closed: &BTreeMap<u64, ClosedSegment>, scanned: &Scanned) -> Vec<Entry> {
     let mut found = Vec::new();
     for sequence in &scanned.open {
         let Some(line) = line_at(folder, closed, *sequence) else {
@@ -199,9 +201,9 @@ fn interrupted(folder: &Path, closed: &BTreeMap<u64, Closed>, scanned: &Scanned)
 }
 
 /// Reads the line with a given sequence number.
-fn line_at(folder: &Path, closed: &BTreeMap<u64, Closed>, sequence: u64) -> Option<String> {
+fn line_at(folder: &Path, closed: &BTreeMap<u64, ClosedSegment>, sequence: u64) -> Option<String> {
     let (first, segment) = closed.range(..=sequence).next_back()?;
-    let index = read_index(folder, *first, segment.is_packed).ok()?;
+    let index = read_index(folder, *first, segment.is_compressed).ok()?;
     let store = Store::new(folder.to_owned(), closed.clone(), Index::new(0));
     let line = u32::try_from(sequence - first).ok()?;
     let lines = store.read_block(&index, index.block_of(line)?).ok()?;
@@ -212,7 +214,12 @@ fn line_at(folder: &Path, closed: &BTreeMap<u64, Closed>, sequence: u64) -> Opti
 
 /// If the files end before the last line that the node's Raft log remembers, records the gap and continues
 /// after that line.
-fn note_loss(options: &Options, tail: &mut Tail, active: &mut Index, closed: &mut BTreeMap<u64, Closed>) {
+fn record_rollback(
+    options: &Options,
+    tail: &mut Tail,
+    active: &mut Index,
+    closed: &mut BTreeMap<u64, ClosedSegment>,
+) {
     let Some((known, digest)) = options.known.filter(|(known, _)| *known >= tail.next) else {
         return;
     };
@@ -224,7 +231,7 @@ fn note_loss(options: &Options, tail: &mut Tail, active: &mut Index, closed: &mu
     tail.is_damaged = true;
     tail.first.push(Entry::note(&note, &options.region));
     if active.next() > active.first {
-        closed.insert(active.first, Closed::of(active, &options.folder));
+        closed.insert(active.first, ClosedSegment::of(active, &options.folder));
     }
     tail.file = None;
     tail.next = known + 1;

@@ -69,7 +69,7 @@ impl Store {
     fn search_between(&self, wanted: &Wanted<'_>, indexed: &[Term<'_>]) -> io::Result<Vec<Line>> {
         let hashes = indexed.iter().copied().chain([Term::Outcomes]).map(Term::hash);
         let hashes: Vec<u64> = hashes.collect();
-        let mut finding = Finding {
+        let mut search = Search {
             store: self,
             wanted,
             found: Vec::new(),
@@ -79,10 +79,10 @@ impl Store {
             let active = self.active();
             (active.without_terms(), active.lines_with(&hashes))
         };
-        finding.look(&active, &lines)?;
+        search.check_lines(&active, &lines)?;
         let closed: Vec<_> = self.closed().values().rev().cloned().collect();
         for segment in closed {
-            if finding.found.len() >= wanted.limit {
+            if search.found.len() >= wanted.limit {
                 break;
             }
             let is_within = segment.first < wanted.before
@@ -94,10 +94,10 @@ impl Store {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     index => index?,
                 };
-                finding.look(&index, &index.lines_with(&hashes))?;
+                search.check_lines(&index, &index.lines_with(&hashes))?;
             }
         }
-        Ok(finding.found)
+        Ok(search.found)
     }
 }
 
@@ -107,7 +107,7 @@ fn ms_of(id: &str) -> Option<u64> {
     u64::from_str_radix(&digits, 16).ok().filter(|_| id.len() == 36)
 }
 
-struct Finding<'a> {
+struct Search<'a> {
     store: &'a Store,
     wanted: &'a Wanted<'a>,
     found: Vec<Line>,
@@ -115,9 +115,9 @@ struct Finding<'a> {
     read: Option<(u64, usize, Lines)>,
 }
 
-impl Finding<'_> {
+impl Search<'_> {
     /// Checks these candidate lines of a segment, from the last to the first.
-    fn look(&mut self, index: &Index, lines: &[u32]) -> io::Result<()> {
+    fn check_lines(&mut self, index: &Index, lines: &[u32]) -> io::Result<()> {
         let wanted = self.wanted;
         for line in lines.iter().rev() {
             if self.found.len() >= wanted.limit {
@@ -152,7 +152,7 @@ impl Finding<'_> {
             (*first, *read) == (index.first, block) && has_line
         });
         if !is_read {
-            let lines = self.store.read_what_is_left(index, block)?;
+            let lines = self.store.read_block_or_empty(index, block)?;
             self.read = Some((index.first, block, lines));
         }
         let Some((.., lines)) = &self.read else {

@@ -26,7 +26,7 @@ const EIO: i32 = 5;
 
 /// A closed segment, to which no more lines are appended.
 #[derive(Debug, Clone)]
-pub(crate) struct Closed {
+pub(crate) struct ClosedSegment {
     /// The range of its sequence numbers is `first..next`.
     pub(crate) first: u64,
     pub(crate) next: u64,
@@ -36,14 +36,14 @@ pub(crate) struct Closed {
     /// Its size on disk, including its index.
     pub(crate) disk_bytes: u64,
     /// Whether it is compressed.
-    pub(crate) is_packed: bool,
+    pub(crate) is_compressed: bool,
     /// When it was closed, if this process did that.
     pub(crate) closed: Option<Instant>,
     /// Its file as it was last seen, or `None` if it is known to be gone.
     pub(crate) file: Option<FileId>,
 }
 
-impl Closed {
+impl ClosedSegment {
     /// Describes an active segment that is being closed.
     pub(crate) fn of(index: &Index, folder: &Path) -> Self {
         Self {
@@ -53,14 +53,14 @@ impl Closed {
             earliest_ms: index.earliest_ms(),
             latest_ms: index.latest_ms(),
             disk_bytes: u64::from(index.bytes),
-            is_packed: false,
+            is_compressed: false,
             closed: Some(Instant::now()),
         }
     }
 
     pub(crate) fn path(&self, folder: &Path) -> PathBuf {
-        match self.is_packed {
-            true => packed_path(folder, self.first),
+        match self.is_compressed {
+            true => compressed_path(folder, self.first),
             false => raw_path(folder, self.first),
         }
     }
@@ -70,7 +70,7 @@ impl Closed {
 #[derive(Debug)]
 pub(crate) struct Store {
     folder: PathBuf,
-    closed: RwLock<BTreeMap<u64, Closed>>,
+    closed: RwLock<BTreeMap<u64, ClosedSegment>>,
     /// The index of the active segment. A line is added here only after it is in the file.
     active: RwLock<Index>,
     /// The most recently used index, cached because paged searches and exports return to the same segment.
@@ -86,7 +86,7 @@ pub(crate) struct Lines {
 }
 
 impl Store {
-    pub(crate) fn new(folder: PathBuf, closed: BTreeMap<u64, Closed>, active: Index) -> Self {
+    pub(crate) fn new(folder: PathBuf, closed: BTreeMap<u64, ClosedSegment>, active: Index) -> Self {
         Self {
             folder,
             closed: RwLock::new(closed),
@@ -110,11 +110,11 @@ impl Store {
         &self.folder
     }
 
-    pub(crate) fn closed(&self) -> RwLockReadGuard<'_, BTreeMap<u64, Closed>> {
+    pub(crate) fn closed(&self) -> RwLockReadGuard<'_, BTreeMap<u64, ClosedSegment>> {
         self.closed.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn change_closed(&self) -> RwLockWriteGuard<'_, BTreeMap<u64, Closed>> {
+    pub(crate) fn change_closed(&self) -> RwLockWriteGuard<'_, BTreeMap<u64, ClosedSegment>> {
         self.closed.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -127,13 +127,13 @@ impl Store {
     }
 
     /// Returns the index of a closed segment, and rebuilds it if it is missing or damaged.
-    pub(crate) fn index_of(&self, closed: &Closed) -> io::Result<Arc<Index>> {
+    pub(crate) fn index_of(&self, closed: &ClosedSegment) -> io::Result<Arc<Index>> {
         let last_read = || self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_it = |index: &Arc<Index>| index.is_of(closed.first, closed.is_packed);
+        let is_it = |index: &Arc<Index>| index.is_of(closed.first, closed.is_compressed);
         if let Some(index) = last_read().clone().filter(is_it) {
             return Ok(index);
         }
-        let index = Arc::new(read_index(&self.folder, closed.first, closed.is_packed)?);
+        let index = Arc::new(read_index(&self.folder, closed.first, closed.is_compressed)?);
         *last_read() = Some(Arc::clone(&index));
         Ok(index)
     }
@@ -172,7 +172,7 @@ impl Store {
 
     /// Reads a block, treating a damaged one as empty. `verify` can then report the gap and check later
     /// lines.
-    pub(crate) fn read_what_is_left(&self, index: &Index, block: usize) -> io::Result<Lines> {
+    pub(crate) fn read_block_or_empty(&self, index: &Index, block: usize) -> io::Result<Lines> {
         self.read_block(index, block).or_else(|error| {
             if !self.is_damage(index.first, &error) {
                 return Err(error);
@@ -194,11 +194,11 @@ impl Store {
             return Ok(None);
         };
         let end = index.blocks.len().min(block + BLOCKS_READ_MAX);
-        let mut lines = self.read_what_is_left(index, block)?;
+        let mut lines = self.read_block_or_empty(index, block)?;
         for later in block + 1..end {
             lines
                 .bytes
-                .append(&mut self.read_what_is_left(index, later)?.bytes);
+                .append(&mut self.read_block_or_empty(index, later)?.bytes);
         }
         let start = index.starts.get(line as usize).copied().unwrap_or(index.bytes);
         let before = start.saturating_sub(lines.start) as usize;
@@ -215,12 +215,12 @@ impl Store {
         let found = index.blocks.get(block).ok_or(io::ErrorKind::InvalidInput)?;
         let (start, end) = (found.start, index.end_of(block));
         for _ in 0..ATTEMPTS_MAX {
-            let is_packed = self
+            let is_compressed = self
                 .closed()
                 .get(&index.first)
-                .is_some_and(|closed| closed.is_packed);
-            let read = match is_packed {
-                true => self.read_packed(index, block),
+                .is_some_and(|closed| closed.is_compressed);
+            let read = match is_compressed {
+                true => self.read_compressed(index, block),
                 false => read_at(&raw_path(&self.folder, index.first), start, end),
             };
             match read {
@@ -232,27 +232,27 @@ impl Store {
     }
 
     /// Reads a block of a compressed segment. Reloads the index if the caller's predates the compression.
-    fn read_packed(&self, index: &Index, block: usize) -> io::Result<Vec<u8>> {
+    fn read_compressed(&self, index: &Index, block: usize) -> io::Result<Vec<u8>> {
         let place = match index.packed(block) {
             Some(place) => Some(place),
             None => read_index(&self.folder, index.first, true)?.packed(block),
         };
         let (start, end) = place.ok_or(io::ErrorKind::InvalidData)?;
-        unpack(&read_at(&packed_path(&self.folder, index.first), start, end)?)
+        decompress(&read_at(&compressed_path(&self.folder, index.first), start, end)?)
     }
 }
 
 /// Loads the index of a closed segment, or rebuilds it from the segment.
-pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Result<Index> {
+pub(crate) fn read_index(folder: &Path, first: u64, is_compressed: bool) -> io::Result<Index> {
     let kept = fs::read(index_path(folder, first)).ok();
     let kept = kept.and_then(|bytes| Index::decode(&bytes));
-    if let Some(index) = kept.filter(|index| index.is_of(first, is_packed)) {
+    if let Some(index) = kept.filter(|index| index.is_of(first, is_compressed)) {
         return Ok(index);
     }
-    if !is_packed {
+    if !is_compressed {
         return Ok(scan(first, &fs::read(raw_path(folder, first))?).index);
     }
-    let packed = fs::read(packed_path(folder, first))?;
+    let packed = fs::read(compressed_path(folder, first))?;
     let (mut lines, mut frames, mut rest) = (Vec::new(), Vec::new(), packed.as_slice());
     let mut is_whole = true;
     while is_whole && !rest.is_empty() {
@@ -269,14 +269,14 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_packed: bool) -> io::Resu
     let mut index = scan(first, &lines).index;
     index.follow_frames(&frames, length(&packed));
     if is_whole {
-        keep_index(folder, &index);
+        save_index(folder, &index);
     }
     Ok(index)
 }
 
 /// Saves an index. A failure is ignored, because the index can be rebuilt.
-pub(crate) fn keep_index(folder: &Path, index: &Index) {
-    if let Err(error) = write_whole(&index_path(folder, index.first), &index.encode()) {
+pub(crate) fn save_index(folder: &Path, index: &Index) {
+    if let Err(error) = write_atomically(&index_path(folder, index.first), &index.encode()) {
         tracing::debug!(%error, "cannot save an audit trail index");
     }
 }
@@ -287,7 +287,7 @@ pub(crate) fn read_at(path: &Path, start: u32, end: u32) -> io::Result<Vec<u8>> 
     Ok(bytes)
 }
 
-fn unpack(packed: &[u8]) -> io::Result<Vec<u8>> {
+fn decompress(packed: &[u8]) -> io::Result<Vec<u8>> {
     let mut lines = Vec::new();
     lz4_flex::frame::FrameDecoder::new(packed).read_to_end(&mut lines)?;
     Ok(lines)
@@ -365,7 +365,7 @@ pub(crate) fn raw_path(folder: &Path, first: u64) -> PathBuf {
     folder.join(format!("{first:020}.jsonl"))
 }
 
-pub(crate) fn packed_path(folder: &Path, first: u64) -> PathBuf {
+pub(crate) fn compressed_path(folder: &Path, first: u64) -> PathBuf {
     folder.join(format!("{first:020}.jsonl.lz4"))
 }
 
@@ -374,7 +374,7 @@ pub(crate) fn index_path(folder: &Path, first: u64) -> PathBuf {
 }
 
 /// Writes a file atomically, readable only by its owner.
-pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
     let file = File::options()
@@ -396,7 +396,7 @@ pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Creates a folder and its parents, readable by their owner alone.
-pub(crate) fn make_folder(folder: &Path) -> io::Result<()> {
+pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 

@@ -135,7 +135,7 @@ async fn sign(trail: &Trail, node: u64, seen: Vec<Head>) -> Head {
 }
 
 #[tokio::test]
-async fn each_call_is_found_once_by_whatever_it_is_asked_for_and_a_new_start_goes_on() {
+async fn each_call_is_found_once_by_every_term_across_restarts() {
     let folder = tempfile::tempdir().unwrap();
     for start in 0..4 {
         let trail = Trail::open(options(folder.path())).unwrap();
@@ -179,7 +179,7 @@ async fn each_call_is_found_once_by_whatever_it_is_asked_for_and_a_new_start_goe
 
 /// Checks the exact text that an auditor sees for each kind of tampering.
 #[tokio::test]
-async fn whatever_is_done_to_the_lines_is_found_and_named() {
+async fn every_kind_of_tampering_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let trail = Trail::open(options(folder.path())).unwrap();
     write(&trail, 1, 50).await;
@@ -244,7 +244,7 @@ async fn whatever_is_done_to_the_lines_is_found_and_named() {
 }
 
 #[tokio::test]
-async fn what_others_have_seen_shows_an_end_that_was_cut_off_and_a_trail_that_is_gone() {
+async fn witness_reveals_truncated_or_deleted_trail() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let first = Trail::open(options(one.path())).unwrap();
     let second = Trail::open(Options {
@@ -270,9 +270,9 @@ async fn what_others_have_seen_shows_an_end_that_was_cut_off_and_a_trail_that_is
 
 /// A disk that fails on demand, after writing half of the bytes.
 #[derive(Debug, Default)]
-struct Failing(AtomicBool);
+struct FailingDisk(AtomicBool);
 
-impl Disk for Failing {
+impl Disk for FailingDisk {
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         match self.0.load(Ordering::Relaxed) {
             true => {
@@ -285,9 +285,9 @@ impl Disk for Failing {
 }
 
 #[tokio::test]
-async fn what_cannot_be_written_is_not_there_and_writing_resumes_by_itself() {
+async fn failed_write_leaves_nothing_and_writing_resumes() {
     let folder = tempfile::tempdir().unwrap();
-    let disk = Arc::new(Failing::default());
+    let disk = Arc::new(FailingDisk::default());
     let trail = Trail::open(Options {
         disk: Arc::clone(&disk) as _,
         ..options(folder.path())
@@ -322,7 +322,7 @@ async fn what_cannot_be_written_is_not_there_and_writing_resumes_by_itself() {
 
 /// The node dies with one change in progress and an incomplete last line.
 #[tokio::test]
-async fn a_change_that_was_under_way_when_the_node_died_is_noted_once_without_an_outcome() {
+async fn interrupted_change_is_recorded_once_as_unknown() {
     let folder = tempfile::tempdir().unwrap();
     let change = |number| Event {
         event_name: "DisableKey".into(),
@@ -382,7 +382,7 @@ async fn a_change_that_was_under_way_when_the_node_died_is_noted_once_without_an
 }
 
 #[tokio::test]
-async fn a_trail_that_was_put_back_or_lost_says_so_itself() {
+async fn deleted_trail_records_its_own_gap() {
     let folder = tempfile::tempdir().unwrap();
     let known = {
         let trail = Trail::open(options(folder.path())).unwrap();
@@ -403,7 +403,7 @@ async fn a_trail_that_was_put_back_or_lost_says_so_itself() {
 }
 
 #[tokio::test]
-async fn old_lines_are_compressed_found_as_before_and_removed_with_a_word() {
+async fn old_segments_are_compressed_searchable_and_expire() {
     let folder = tempfile::tempdir().unwrap();
     let (now, clock) = clock(1_766_000_000_000);
     let trail = Trail::open(Options {
@@ -453,7 +453,7 @@ async fn old_lines_are_compressed_found_as_before_and_removed_with_a_word() {
 }
 
 #[test]
-fn nothing_that_a_caller_sends_looks_like_a_place_in_the_chain() {
+fn caller_text_cannot_imitate_chain_member() {
     let hostile = r#"x","chain":{"node":9,"sequence":1,"ms":1,"previous":""}}"#;
     let event = Event {
         user_agent: Some(format!("{hostile}\n\u{1b}[2J").into()),
@@ -473,7 +473,7 @@ fn nothing_that_a_caller_sends_looks_like_a_place_in_the_chain() {
 }
 
 #[tokio::test]
-async fn a_trail_that_was_written_anew_is_found_although_others_have_seen_more_of_it_since() {
+async fn rewritten_trail_is_detected_despite_newer_witness() {
     let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let open = |at: usize, node| {
         Trail::open(Options {
@@ -498,7 +498,7 @@ async fn a_trail_that_was_written_anew_is_found_although_others_have_seen_more_o
 }
 
 #[tokio::test]
-async fn a_node_that_died_between_two_segments_goes_on_in_its_chain() {
+async fn chain_continues_after_crash_between_segments() {
     for left in ["", "{\"eventTime\":"] {
         let folder = tempfile::tempdir().unwrap();
         let trail = Trail::open(options(folder.path())).unwrap();
@@ -532,19 +532,19 @@ async fn old_lines_are_removed_although_they_cannot_be_compressed() {
 }
 
 /// The maintenance thread waits for this lock before it starts.
-static KEEPER_HELD: std::sync::RwLock<()> = std::sync::RwLock::new(());
+static MAINTENANCE_GATE: std::sync::RwLock<()> = std::sync::RwLock::new(());
 
 #[test]
-fn a_keeper_that_has_fallen_behind_removes_nothing_that_fits_compressed_and_leaves_each_segment_its_index() {
+fn late_maintenance_compresses_before_it_deletes() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()
         .unwrap();
     let _inside = runtime.enter();
-    let held = KEEPER_HELD.write().unwrap();
+    let held = MAINTENANCE_GATE.write().unwrap();
     let trail = Trail::open(Options {
-        give_way: || drop(KEEPER_HELD.read()),
+        give_way: || drop(MAINTENANCE_GATE.read()),
         bytes_max: 600_000,
         ..options(folder.path())
     })
@@ -556,7 +556,7 @@ fn a_keeper_that_has_fallen_behind_removes_nothing_that_fits_compressed_and_leav
         trail.standing().bytes <= 600_000
     }));
     drop(trail);
-    assert!(crate::store::packed_path(folder.path(), 1).exists());
+    assert!(crate::store::compressed_path(folder.path(), 1).exists());
     let files = folder.path().read_dir().unwrap().map(|file| file.unwrap().path());
     let packed: Vec<_> = files.filter(|file| file.extension().unwrap() == "lz4").collect();
     assert!(packed.len() > 3, "{packed:?}");
@@ -587,7 +587,7 @@ async fn frames_of_any_size_are_searched_and_read_when_their_index_is_lost() {
             io::Write::write_all(&mut encoder, &[frame.join(&b'\n'), b"\n".to_vec()].concat()).unwrap();
             encoder.finish().unwrap();
         }
-        std::fs::write(crate::store::packed_path(folder.path(), 1), packed).unwrap();
+        std::fs::write(crate::store::compressed_path(folder.path(), 1), packed).unwrap();
         let trail = Trail::open(options.clone()).unwrap();
         assert_eq!(trail.search(&of_key).unwrap(), found);
         assert_eq!(lines(&trail)[..all.len()], all);

@@ -2,10 +2,10 @@
 
 use crate::changes::{self, changes_of};
 use crate::event::Note;
-use crate::keeper::Keeper;
+use crate::maintenance::SegmentMaintenance;
 use crate::opening::{Opened, open};
 use crate::store::Store;
-use crate::waking::Waiting;
+use crate::waking::Completion;
 use crate::writer::{Job, Message, Writer};
 use crate::{Digest, Disk, Event, Line, TrailError, Wanted};
 use std::fmt;
@@ -220,7 +220,7 @@ impl Trail {
         }
         let (messages, received) = channel();
         let (closed, to_keep) = channel();
-        let keeper = Keeper::new(Arc::clone(&shared), options.clone(), messages.clone());
+        let keeper = SegmentMaintenance::new(Arc::clone(&shared), options.clone(), messages.clone());
         let region = options.region.clone();
         let writer = Writer::new(Arc::clone(&shared), options, tail, closed);
         let start = |name: &str, run: Box<dyn FnOnce() + Send>| {
@@ -289,7 +289,7 @@ impl Trail {
         self.shared.changes.get()
     }
 
-    fn send(&self, entry: Entry, done: Option<Waiting>) -> Result<(), Unwritten> {
+    fn send(&self, entry: Entry, done: Option<Completion>) -> Result<(), Unwritten> {
         if self.shared.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
             return Err(Unwritten::Overloaded);

@@ -18,10 +18,10 @@ const RECENT_MAX: usize = 1 << 20;
 const UNSIGNED_MS_MAX: u64 = 60_000;
 
 /// Identifies a trail by region and node id.
-pub(crate) type Place = (String, u64);
+pub(crate) type TrailId = (String, u64);
 
 /// Names a trail for people: `us-east-1/2`, or `us-east-1/2 (changes)` for that node's chain of changes.
-pub fn trail_name((region, trail): &Place) -> String {
+pub fn trail_name((region, trail): &TrailId) -> String {
     match node_of(*trail) {
         node if node == *trail => format!("{region}/{node}"),
         node => format!("{region}/{node} (changes)"),
@@ -32,7 +32,7 @@ pub fn trail_name((region, trail): &Place) -> String {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// The region and node of the trail.
-    pub trail: Place,
+    pub trail: TrailId,
     /// The sequence number of the line.
     pub sequence: u64,
     /// A description of the problem.
@@ -69,7 +69,7 @@ pub struct NodeReport {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// Each trail, by region and node.
-    pub trails: BTreeMap<Place, NodeReport>,
+    pub trails: BTreeMap<TrailId, NodeReport>,
     /// The signs of damage or tampering, ordered by trail and line.
     pub findings: Vec<Finding>,
     /// Trails that were lost with the disks of former nodes, wholly or from some line on.
@@ -80,7 +80,7 @@ pub struct Report {
 
 /// The verifier's progress through one trail.
 #[derive(Default)]
-struct Reading {
+struct TrailProgress {
     report: NodeReport,
     last: Digest,
     /// The digest that the first line gives for its predecessor.
@@ -115,7 +115,7 @@ enum Overlap {
     UpTo(u64, Digest),
 }
 
-impl Reading {
+impl TrailProgress {
     /// If an earlier file already had this line, returns whether the two agree. Returns `None` for a new
     /// line. Comparing the last common line is enough, because its digest covers the chain before it.
     fn repeats(&mut self, link: &Link, digest: Digest) -> Option<bool> {
@@ -158,7 +158,7 @@ impl Reading {
 
     /// Returns the first line that lacks a signature by the trusted key although it should have one, with the
     /// reason.
-    fn unvouched(&self) -> Option<(u64, &'static str)> {
+    fn first_unsigned(&self) -> Option<(u64, &'static str)> {
         let overdue = self
             .unsigned
             .front()
@@ -179,13 +179,13 @@ impl Reading {
 /// Verifies any number of trails. The lines of each trail must be supplied in order.
 #[derive(Default)]
 pub struct Verifier {
-    trails: BTreeMap<Place, Reading>,
+    trails: BTreeMap<TrailId, TrailProgress>,
     findings: Vec<Finding>,
     /// Every head of each trail that another trail has recorded, with the first witness. Checking only the
     /// newest head would miss a trail that was rewritten before that head was recorded.
-    seen: BTreeMap<Place, BTreeMap<(u64, Digest), Arc<Place>>>,
+    seen: BTreeMap<TrailId, BTreeMap<(u64, Digest), Arc<TrailId>>>,
     /// The trail of the most recent line.
-    current: Place,
+    current: TrailId,
     /// The only key whose signatures count, as hexadecimal digits.
     trusted: Option<String>,
     former: FormerNodes,
@@ -209,8 +209,8 @@ impl Verifier {
     /// Adds the heads of `region`'s trails that `witness` found in another region's trails. Lines that are
     /// read afterwards are checked against them. Returns whether there are any.
     pub fn hear(&mut self, witness: &Self, region: &str) -> bool {
-        for (trail, sights) in witness.seen.iter().filter(|((of, _), _)| of == region) {
-            self.seen.entry(trail.clone()).or_default().extend(sights.clone());
+        for (trail, heads) in witness.seen.iter().filter(|((of, _), _)| of == region) {
+            self.seen.entry(trail.clone()).or_default().extend(heads.clone());
         }
         !self.seen.is_empty() && witness.trails.keys().all(|(of, _)| of != region)
     }
@@ -243,11 +243,11 @@ impl Verifier {
                 .get(&self.current)
                 .map_or(0, |reading| reading.report.last);
             let problem = "this is not an audit record".to_owned();
-            self.find(after.saturating_add(1), problem);
+            self.add_finding(after.saturating_add(1), problem);
             return;
         };
         let Ok(event) = serde_json::from_slice::<Event<'_>>(line) else {
-            self.find(link.sequence, "the record cannot be parsed".to_owned());
+            self.add_finding(link.sequence, "the record cannot be parsed".to_owned());
             return;
         };
         self.current = (event.aws_region.to_string(), link.node);
@@ -257,7 +257,7 @@ impl Verifier {
         match reading.repeats(&link, digest) {
             Some(true) => return,
             Some(false) => {
-                return self.find(
+                return self.add_finding(
                     link.sequence,
                     "the previous file has different lines up to here".to_owned(),
                 );
@@ -293,8 +293,8 @@ impl Verifier {
                 reading.recent.pop_front();
             }
             reading.recent.push_back(digest);
-            let sights = self.seen.get(&self.current);
-            if sights.is_some_and(|sights| sights.contains_key(&(link.sequence, digest))) {
+            let heads = self.seen.get(&self.current);
+            if heads.is_some_and(|heads| heads.contains_key(&(link.sequence, digest))) {
                 reading.signed.insert(link.sequence, digest);
             }
             if event.event_type != NOTE || event.user_identity.is_some() {
@@ -302,7 +302,7 @@ impl Verifier {
             }
         }
         if let Some(problem) = problem {
-            self.find(link.sequence, problem);
+            self.add_finding(link.sequence, problem);
         }
         if event.event_type == NOTE {
             self.note(link.sequence, &event);
@@ -313,13 +313,13 @@ impl Verifier {
     /// Returns the last line of a trail that another trail refers to, or 0. The trail must be read at least
     /// that far.
     pub fn seen_up_to(&self, region: &str, node: u64) -> u64 {
-        let sights = self.seen.get(&(region.to_owned(), node));
-        sights
-            .and_then(|sights| sights.keys().next_back())
+        let heads = self.seen.get(&(region.to_owned(), node));
+        heads
+            .and_then(|heads| heads.keys().next_back())
             .map_or(0, |(sequence, _)| *sequence)
     }
 
-    fn find(&mut self, sequence: u64, problem: String) {
+    fn add_finding(&mut self, sequence: u64, problem: String) {
         self.findings.push(Finding {
             trail: self.current.clone(),
             sequence,
@@ -328,9 +328,9 @@ impl Verifier {
     }
 
     /// Remembers how far another trail went according to the current one.
-    fn see(&mut self, head: Head, witness: &Arc<Place>) {
-        let sights = self.seen.entry((head.region, head.node)).or_default();
-        sights
+    fn record_witness(&mut self, head: Head, witness: &Arc<TrailId>) {
+        let heads = self.seen.entry((head.region, head.node)).or_default();
+        heads
             .entry((head.sequence, head.digest))
             .or_insert_with(|| Arc::clone(witness));
     }
@@ -350,11 +350,11 @@ impl Verifier {
             }) => {
                 reading.removed.insert(through, digest);
                 if let Some(changes) = changes {
-                    self.see(changes, &witness);
+                    self.record_witness(changes, &witness);
                 }
             }
             Some(Note::LinesDamaged { lines }) if node_of(self.current.1) != self.current.1 => {
-                self.find(
+                self.add_finding(
                     sequence,
                     format!(
                         "a file was already damaged when records were copied from it (damaged lines: {lines})"
@@ -368,7 +368,7 @@ impl Verifier {
                     .entry((head.region.clone(), head.node))
                     .or_default();
                 *copied = head.sequence.max(*copied);
-                self.see(head, &witness);
+                self.record_witness(head, &witness);
             }
             Some(
                 note @ (Note::RegionRestored { .. }
@@ -398,10 +398,10 @@ impl Verifier {
                     }
                 }
                 for seen in checkpoint.seen {
-                    self.see(seen, &witness);
+                    self.record_witness(seen, &witness);
                 }
                 if !holds {
-                    self.find(
+                    self.add_finding(
                         sequence,
                         format!("the signature does not match line {}", head.sequence),
                     );
@@ -416,7 +416,7 @@ impl Verifier {
         self.end_file();
         for (trail, reading) in &mut self.trails {
             reading.report.unsigned = reading.unsigned.len();
-            if let Some((sequence, problem)) = reading.unvouched().filter(|_| self.trusted.is_some()) {
+            if let Some((sequence, problem)) = reading.first_unsigned().filter(|_| self.trusted.is_some()) {
                 self.findings.push(Finding {
                     trail: trail.clone(),
                     sequence,
@@ -463,14 +463,14 @@ impl Verifier {
     /// Compares each trail with the heads that others have recorded, and reports the first mismatch.
     fn compare_with_seen(&self) -> Vec<(Finding, Absence)> {
         let mut found = Vec::new();
-        for (trail, sights) in &self.seen {
+        for (trail, heads) in &self.seen {
             let reading = self.trails.get(trail);
             // The trails of other regions are verified in those regions.
             if !self.trails.keys().any(|(known, _)| *known == trail.0) {
                 continue;
             }
             let last = reading.map_or(0, |reading| reading.report.last);
-            found.extend(sights.iter().find_map(|((sequence, digest), witness)| {
+            found.extend(heads.iter().find_map(|((sequence, digest), witness)| {
                 let witness = || trail_name(witness);
                 let problem = match reading {
                     None => format!(

@@ -15,15 +15,15 @@ const BUSY_US: u32 = 300;
 const GATHER_US_MAX: u32 = 2_000;
 
 /// The channel of a call that waits for its record.
-pub(crate) type Waiting = Sender<Result<(), Unwritten>>;
+pub(crate) type Completion = Sender<Result<(), Unwritten>>;
 
 /// Wakes groups of calls, and measures how long they wait for a processor afterwards.
-pub(crate) struct Waking {
+pub(crate) struct Waker {
     runtime: Handle,
     waited_us: Arc<AtomicU32>,
 }
 
-impl Waking {
+impl Waker {
     pub(crate) fn new(runtime: Handle) -> Self {
         let waited_us = Arc::default();
         Self { runtime, waited_us }
@@ -31,7 +31,7 @@ impl Waking {
 
     /// Waits for more records for as long as recent groups waited for a processor. Does not wait on an idle
     /// machine.
-    pub(crate) fn let_gather(&self) {
+    pub(crate) fn wait_for_more(&self) {
         let waited_us = self.waited_us.load(Ordering::Relaxed);
         if waited_us >= BUSY_US {
             std::thread::sleep(Duration::from_micros(waited_us.into()));
@@ -40,7 +40,7 @@ impl Waking {
 
     /// Wakes all calls from one task, where a wake-up needs no system call. That task cannot be one of the
     /// calls, because a call may be cancelled.
-    pub(crate) fn tell_all(&self, group: Vec<Waiting>, outcome: Result<(), Unwritten>) {
+    pub(crate) fn wake_all(&self, group: Vec<Completion>, outcome: Result<(), Unwritten>) {
         let (since, usual_us) = (Instant::now(), Arc::clone(&self.waited_us));
         self.runtime.spawn(async move {
             for call in group {
@@ -61,13 +61,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_of_a_group_is_told_although_the_others_have_left_or_never_run() {
+    async fn call_is_woken_even_if_others_were_cancelled() {
         for runs in 0..4 {
             let (group, mut waiting): (Vec<_>, Vec<_>) =
                 (0..4).map(|_| tokio::sync::oneshot::channel()).unzip();
             let one = waiting.remove(runs);
             waiting.remove(0);
-            Waking::new(Handle::current()).tell_all(group, Err(Unwritten::Overloaded));
+            Waker::new(Handle::current()).wake_all(group, Err(Unwritten::Overloaded));
             let told = tokio::time::timeout(Duration::from_secs(30), one).await;
             assert_eq!(told, Ok(Ok(Err(Unwritten::Overloaded))));
         }

@@ -4,9 +4,9 @@ use crate::damage::{Damage, FileId};
 use crate::index::Index;
 use crate::line::write_line;
 use crate::opening::Tail;
-use crate::store::{Closed, make_folder, raw_path, read_index, sync_folder_of};
+use crate::store::{ClosedSegment, create_folder, raw_path, read_index, sync_folder_of};
 use crate::trail::Shared;
-use crate::waking::{Waiting, Waking};
+use crate::waking::{Completion, Waker};
 use crate::{Digest, Entry, Link, Note, Options, Record, Unwritten};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -28,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most outcomes that are kept for a retry after a disk error. Few are expected, because a change needs a
 /// durable intent before it starts.
-const OWED_MAX: usize = 10_000;
+const RETRIED_OUTCOMES_MAX: usize = 10_000;
 
 /// The longest time for which a segment stays active, in milliseconds. Retention deletes only whole segments.
 const SEGMENT_MS_MAX: u64 = 24 * 3_600 * 1_000;
@@ -43,7 +43,7 @@ pub(crate) enum Message {
 /// An entry, and the call that waits for it.
 pub(crate) struct Job {
     pub(crate) entry: Entry,
-    pub(crate) done: Option<Waiting>,
+    pub(crate) done: Option<Completion>,
 }
 
 /// A line with its position in the chain.
@@ -67,7 +67,7 @@ pub(crate) struct Writer {
     first: Vec<Entry>,
     closed: Sender<Index>,
     buffer: Vec<u8>,
-    waking: Waking,
+    waking: Waker,
 }
 
 impl Writer {
@@ -75,7 +75,7 @@ impl Writer {
         let written = u64::from(shared.store.active().bytes);
         Self {
             shared,
-            waking: Waking::new(options.runtime.clone()),
+            waking: Waker::new(options.runtime.clone()),
             options,
             written,
             file: tail.file,
@@ -123,7 +123,7 @@ impl Writer {
 
     /// Writes `jobs` together with all queued jobs. Returns whether the queue contained [`Message::End`].
     fn write_with(&mut self, mut jobs: Vec<Job>, messages: &Receiver<Message>) -> bool {
-        self.waking.let_gather();
+        self.waking.wait_for_more();
         let length = |jobs: &[Job]| jobs.iter().map(|job| job.entry.json.len()).sum::<usize>();
         let mut bytes = length(&jobs);
         let mut ends = false;
@@ -147,7 +147,7 @@ impl Writer {
         self.shared.waiting.fetch_sub(jobs.len(), Ordering::Relaxed);
         let outcome = outcome.map_err(|error| {
             let reason = format!("{}: {error}", self.options.folder.display());
-            self.note_problem(&reason);
+            self.record_failure(&reason);
             Unwritten::Disk(reason)
         });
         let mut calls = Vec::with_capacity(jobs.len());
@@ -161,12 +161,12 @@ impl Writer {
                 done => calls.extend(done),
             }
             // The change may have taken effect, so its outcome is written when the disk recovers.
-            let is_owed = outcome.is_err() && matches!(entry.record, Record::Outcome(_));
-            if is_owed && self.first.len() < OWED_MAX {
+            let must_retry = outcome.is_err() && matches!(entry.record, Record::Outcome(_));
+            if must_retry && self.first.len() < RETRIED_OUTCOMES_MAX {
                 self.first.push(entry);
             }
         }
-        self.waking.tell_all(calls, outcome);
+        self.waking.wake_all(calls, outcome);
     }
 
     /// Closes the segment if another process has deleted, replaced or truncated its file. The next write then
@@ -199,7 +199,7 @@ impl Writer {
     }
 
     /// Logs a write failure once, and queues a note that records it when writing resumes.
-    fn note_problem(&mut self, reason: &str) {
+    fn record_failure(&mut self, reason: &str) {
         let mut standing = self.shared.standing();
         if standing.problem.is_none() {
             tracing::error!(%reason, "the audit trail cannot be written: this node rejects all calls until it can");
@@ -300,14 +300,14 @@ impl Writer {
         let before = std::mem::replace(&mut *active, Index::new(self.next));
         // List the closed segment before the lock is released, so that readers never miss its lines.
         if before.next() > before.first {
-            let closed = Closed::of(&before, &self.options.folder);
+            let closed = ClosedSegment::of(&before, &self.options.folder);
             self.shared.store.change_closed().insert(before.first, closed);
         }
         before
     }
 
     fn begin_segment(&mut self) -> io::Result<()> {
-        make_folder(&self.options.folder)?;
+        create_folder(&self.options.folder)?;
         let path = raw_path(&self.options.folder, self.next);
         let file = File::options()
             .write(true)

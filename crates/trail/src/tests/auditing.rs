@@ -20,7 +20,7 @@ fn found_in(mut verifier: Verifier, files: &[&[Vec<u8>]]) -> String {
 }
 
 #[tokio::test]
-async fn one_true_signature_vouches_for_nothing_behind_it() {
+async fn valid_signature_does_not_cover_later_lines() {
     let folder = tempfile::tempdir().unwrap();
     let (now, clock) = clock(1_766_000_000_000);
     let trail = Trail::open(Options {
@@ -82,7 +82,7 @@ async fn exports_that_overlap_are_one_trail_if_they_agree() {
 }
 
 #[tokio::test]
-async fn old_files_that_were_swapped_cut_or_overwritten_are_named_and_all_behind_them_is_read() {
+async fn damaged_segments_are_reported_and_later_ones_read() {
     for (damage, keeps_index) in (0..3).flat_map(|damage| [(damage, true), (damage, false)]) {
         let folder = tempfile::tempdir().unwrap();
         let trail = Trail::open(options(folder.path())).unwrap();
@@ -118,7 +118,7 @@ async fn old_files_that_were_swapped_cut_or_overwritten_are_named_and_all_behind
 }
 
 #[tokio::test]
-async fn a_clock_that_no_other_agrees_with_makes_no_line_old() {
+async fn unconfirmed_clock_does_not_expire_records() {
     let folder = tempfile::tempdir().unwrap();
     let (now, clock) = clock(1_766_000_000_000);
     let trail = Trail::open(Options {
@@ -134,7 +134,7 @@ async fn a_clock_that_no_other_agrees_with_makes_no_line_old() {
 }
 
 #[tokio::test]
-async fn a_file_that_was_deleted_by_hand_does_not_let_the_trail_grow_for_ever() {
+async fn manually_deleted_segment_does_not_block_retention() {
     let folder = tempfile::tempdir().unwrap();
     let trail = Trail::open(Options {
         bytes_max: 100_000,
@@ -151,7 +151,7 @@ async fn a_file_that_was_deleted_by_hand_does_not_let_the_trail_grow_for_ever() 
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_any_kind_of_file_is_named_or_changes_nothing() {
+async fn flipped_bit_is_reported_or_harmless() {
     let folder = tempfile::tempdir().unwrap();
     let trail = Trail::open(options(folder.path())).unwrap();
     write(&trail, 1, 200).await;

@@ -3,7 +3,9 @@
 use crate::changes::Evicted;
 use crate::damage::FileId;
 use crate::index::Index;
-use crate::store::{Closed, index_path, keep_index, packed_path, raw_path, read_at, read_index, write_whole};
+use crate::store::{
+    ClosedSegment, compressed_path, index_path, raw_path, read_at, read_index, save_index, write_atomically,
+};
 use crate::trail::{Shared, write_blocking};
 use crate::writer::Message;
 use crate::{Entry, Head, Note, Options, changes_of};
@@ -15,21 +17,21 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 /// How often maintenance runs when no segment is closed.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a closed segment stays uncompressed, so that log shippers can read it to the end.
-const FOLLOWED_FOR: Duration = Duration::from_secs(600);
+const UNCOMPRESSED_DURATION: Duration = Duration::from_secs(600);
 
 /// The most closed segments that stay uncompressed.
-const FOLLOWED_MAX: usize = 4;
+const UNCOMPRESSED_SEGMENTS_MAX: usize = 4;
 
-pub(crate) struct Keeper {
+pub(crate) struct SegmentMaintenance {
     shared: Arc<Shared>,
     options: Options,
     messages: Sender<Message>,
 }
 
-impl Keeper {
+impl SegmentMaintenance {
     pub(crate) const fn new(shared: Arc<Shared>, options: Options, messages: Sender<Message>) -> Self {
         Self {
             shared,
@@ -43,13 +45,13 @@ impl Keeper {
         (self.options.give_way)();
         let mut missing = Vec::new();
         loop {
-            match closed.recv_timeout(LOOK_INTERVAL) {
-                Ok(index) => keep_index(&self.options.folder, &index),
+            match closed.recv_timeout(MAINTENANCE_INTERVAL) {
+                Ok(index) => save_index(&self.options.folder, &index),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            self.look_for_damage(&mut missing);
-            if let Err(error) = self.keep(closed) {
+            self.detect_damage(&mut missing);
+            if let Err(error) = self.maintain(closed) {
                 tracing::warn!(%error, "cannot compress or delete old audit trail files");
             }
         }
@@ -57,19 +59,19 @@ impl Keeper {
 
     /// Records files that another process has deleted, replaced or truncated. Deleted ones are unlisted until
     /// they come back, because they would hold up the removal of all later ones.
-    fn look_for_damage(&self, missing: &mut Vec<Closed>) {
+    fn detect_damage(&self, missing: &mut Vec<ClosedSegment>) {
         let (store, folder) = (&self.shared.store, &self.options.folder);
         for back in missing.extract_if(.., |closed| closed.path(folder).exists()) {
             store.change_closed().insert(back.first, back);
         }
-        let all: Vec<Closed> = store.closed().values().cloned().collect();
+        let all: Vec<ClosedSegment> = store.closed().values().cloned().collect();
         for closed in all {
             let path = closed.path(folder);
             let Ok(file) = FileId::at(&path) else { continue };
             if let Some(damage) = closed.file.and_then(|known| known.damage(file)) {
                 self.note(&damage.report(&self.shared, &path, closed.first..closed.next));
             }
-            let closed = Closed { file, ..closed };
+            let closed = ClosedSegment { file, ..closed };
             match file {
                 Some(_) => drop(store.change_closed().insert(closed.first, closed)),
                 None => {
@@ -82,13 +84,13 @@ impl Keeper {
 
     /// Compresses and deletes segments until none is due. A busy node closes segments faster than they are
     /// compressed, so indexes are saved and old segments deleted between compressions.
-    fn keep(&self, closed: &Receiver<Index>) -> io::Result<()> {
+    fn maintain(&self, closed: &Receiver<Index>) -> io::Result<()> {
         loop {
             closed
                 .try_iter()
-                .for_each(|index| keep_index(&self.options.folder, &index));
+                .for_each(|index| save_index(&self.options.folder, &index));
             let before = self.shared.store.disk_bytes();
-            let packed = self.pack_oldest();
+            let packed = self.compress_oldest();
             // Delete nothing while compression frees space faster than new records use it.
             if self.shared.store.disk_bytes() >= before || !matches!(packed, Ok(true)) {
                 while self.remove_oldest()? {}
@@ -100,22 +102,23 @@ impl Keeper {
     }
 
     /// Compresses the oldest uncompressed segment if it is due. Returns whether it was.
-    fn pack_oldest(&self) -> io::Result<bool> {
+    fn compress_oldest(&self) -> io::Result<bool> {
         let due = {
             let closed = self.shared.store.closed();
-            let raw: Vec<_> = closed.values().filter(|closed| !closed.is_packed).collect();
-            let too_many = raw.len() > FOLLOWED_MAX;
-            let is_due =
-                |closed: Option<std::time::Instant>| closed.is_none_or(|at| at.elapsed() >= FOLLOWED_FOR);
+            let raw: Vec<_> = closed.values().filter(|closed| !closed.is_compressed).collect();
+            let too_many = raw.len() > UNCOMPRESSED_SEGMENTS_MAX;
+            let is_due = |closed: Option<std::time::Instant>| {
+                closed.is_none_or(|at| at.elapsed() >= UNCOMPRESSED_DURATION)
+            };
             raw.first()
                 .filter(|oldest| too_many || is_due(oldest.closed))
                 .map(|oldest| oldest.first)
         };
         let Some(first) = due else { return Ok(false) };
         let folder = &self.options.folder;
-        let packed = pack(folder, first)?;
+        let packed = compress(folder, first)?;
         if let Some(closed) = self.shared.store.change_closed().get_mut(&first) {
-            closed.is_packed = true;
+            closed.is_compressed = true;
             closed.disk_bytes = packed.disk_bytes;
             closed.file = packed.file;
         }
@@ -173,7 +176,7 @@ impl Keeper {
                 digest,
             }),
             through: oldest.next - 1,
-            digest: read_index(folder, oldest.first, oldest.is_packed)?.last,
+            digest: read_index(folder, oldest.first, oldest.is_compressed)?.last,
         };
         if !self.note(&note) {
             return Ok(false);
@@ -185,7 +188,7 @@ impl Keeper {
         }
         let paths: [PathBuf; 3] = [
             index_path(folder, oldest.first),
-            packed_path(folder, oldest.first),
+            compressed_path(folder, oldest.first),
             raw_path(folder, oldest.first),
         ];
         for path in paths {
@@ -205,7 +208,7 @@ impl Keeper {
 }
 
 /// Writes the compressed form of a segment, and its index. The caller deletes the uncompressed file.
-pub(crate) fn pack(folder: &Path, first: u64) -> io::Result<Closed> {
+pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
     let raw = raw_path(folder, first);
     let length = u32::try_from(raw.metadata()?.len()).unwrap_or(u32::MAX);
     let mut index = read_index(folder, first, false)?;
@@ -224,13 +227,13 @@ pub(crate) fn pack(folder: &Path, first: u64) -> io::Result<Closed> {
     }
     index.packed_bytes = u32::try_from(packed.len()).map_err(io::Error::other)?;
     let encoded = index.encode();
-    let path = packed_path(folder, first);
-    write_whole(&path, &packed)?;
-    write_whole(&index_path(folder, first), &encoded)?;
-    Ok(Closed {
-        is_packed: true,
+    let path = compressed_path(folder, first);
+    write_atomically(&path, &packed)?;
+    write_atomically(&index_path(folder, first), &encoded)?;
+    Ok(ClosedSegment {
+        is_compressed: true,
         disk_bytes: (packed.len() + encoded.len()) as u64,
         file: FileId::at(&path)?,
-        ..Closed::of(&index, folder)
+        ..ClosedSegment::of(&index, folder)
     })
 }
