@@ -1,4 +1,5 @@
-//! Answers that carry blobs: each blob goes where the caller wants it, and what is left of the answer is shown.
+//! Prints responses that contain binary values. Each value is written to the destination that the user chose,
+//! and the rest of the response is printed.
 
 use std::path::Path;
 
@@ -11,8 +12,10 @@ use crate::output::{Column, Format};
 use crate::payload::{self, Encoding};
 use crate::{json, output};
 
-/// Shows an answer whose point is one blob that is no secret, its member `member`. People get the blob alone, by
-/// `write`, in the file `out` or on standard output; programs get the whole answer, without what went to a file.
+/// Prints a response whose main content is one non-secret blob, the JSON member `member`.
+///
+/// In table format, `write` sends only the blob to the file `out` or to standard output. In JSON format, the
+/// whole response is printed, without the blob if it was written to a file.
 pub(crate) fn show_blob<M: Message + Name>(
     format: Format,
     response: &M,
@@ -34,8 +37,10 @@ pub(crate) fn show_blob<M: Message + Name>(
     output::print_text(&output::json_text(&value))
 }
 
-/// Shows an answer whose point is one secret, its member `member`, which `secret` finds. It goes to the place that
-/// the caller named for it, and nowhere without one; programs find it in the answer only if that place is `-`.
+/// Prints a response whose main content is one secret, the JSON member `member`, which `secret` locates.
+///
+/// The secret is written only to `out`, and is discarded if `out` is `None`. The JSON output includes it only
+/// if `out` is `-`.
 pub(crate) fn show_secret<M: Message + Name>(
     format: Format,
     mut response: M,
@@ -59,27 +64,28 @@ pub(crate) fn show_secret<M: Message + Name>(
     output::print_text(&output::json_text(&value))
 }
 
-/// One of several blobs of an answer.
+/// One blob of a response that has several.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Part<'a> {
-    /// Its name in the answer.
+    /// The blob's JSON member name.
     pub(crate) member: &'static str,
-    /// The option that says where it goes.
+    /// The command-line option that sets the destination.
     pub(crate) option: &'static str,
-    /// A file, or `-` for standard output; without a place it is shown with the answer.
+    /// A file, or `-` for standard output. With `None`, the blob is printed as part of the response.
     pub(crate) destination: Option<&'a Path>,
 }
 
-/// The blobs of an answer that has several.
+/// All blobs of a response, with destinations that do not conflict.
 #[derive(Clone, Debug)]
 pub(crate) struct Parts<'a> {
     parts: Vec<Part<'a>>,
-    /// Whether one of them goes to standard output, which then nothing else does.
+    /// Whether one blob is written to standard output, in which case nothing else is printed.
     uses_stdout: bool,
 }
 
 impl<'a> Parts<'a> {
-    /// Checks, before anything is made, that no two things are mixed up on standard output.
+    /// Fails if one blob is sent to standard output while another has no file. Call this before sending the
+    /// request, so that no generated secret is lost.
     pub(crate) fn new(parts: Vec<Part<'a>>) -> Result<Self, Failure> {
         let standard = |part: &&Part<'_>| part.destination.is_some_and(payload::is_standard);
         let Some(alone) = parts.iter().find(standard).map(|part| part.option) else {
@@ -105,8 +111,8 @@ impl<'a> Parts<'a> {
         )))
     }
 
-    /// Shows what is left of an answer when its parts are where they belong: nothing, if one of them has standard
-    /// output for itself.
+    /// Prints the response without the blobs that have their own destination. Prints nothing if a blob was
+    /// written to standard output.
     pub(crate) fn show_rest(
         &self,
         format: Format,

@@ -1,4 +1,4 @@
-//! The command line: the tree of commands.
+//! Defines the top-level commands of `kmsctl`. Doc comments on clap items are the `--help` text.
 
 mod groups;
 #[cfg(test)]
@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The top-level commands. Add each new command to one of the `GROUPS`, or the help will not list it.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create, list, describe, enable, disable and delete keys

@@ -1,5 +1,5 @@
-//! The files of the AWS command line and SDKs: credentials, with an access key for each profile, and configuration. Profiles
-//! are added, and what is there already stays as it is.
+//! Adds profiles to the credentials and configuration files of the AWS CLI and SDKs. Existing content is
+//! never changed.
 
 use std::fs;
 use std::io;
@@ -11,12 +11,13 @@ use zeroize::Zeroizing;
 use crate::failure::Failure;
 use crate::payload;
 
-/// Longest file that is added to, in bytes.
+/// The size limit for an existing file, in bytes.
 const BYTES_MAX: u64 = 1 << 20;
 
 const DEFAULT: &str = "default";
 
-/// A profile's name: 1 to 64 letters, digits and `_ . @ -`, so that no file means something else by it.
+/// A profile name: 1 to 64 letters, digits and `_ . @ -`. These characters have no special meaning in either
+/// file.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct ProfileName(String);
 
@@ -38,7 +39,7 @@ impl FromStr for ProfileName {
     }
 }
 
-/// Which of the two files. They spell the heading of a profile differently.
+/// The type of AWS file. The two types use different section headings for a profile.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Kind {
     /// `~/.aws/credentials`
@@ -48,7 +49,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// What the heading of a profile has between its brackets.
+    /// Returns the text between the brackets of the profile's section heading.
     fn heading(self, profile: &ProfileName) -> String {
         match self {
             Self::Configuration if profile.0 != DEFAULT => format!("profile {}", profile.0),
@@ -57,7 +58,7 @@ impl Kind {
     }
 }
 
-/// A profile as text.
+/// Formats a profile as an INI section.
 pub(crate) fn text_of(kind: Kind, profile: &ProfileName, settings: &[(&str, &str)]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(512));
     for part in ["[", &kind.heading(profile), "]\n"] {
@@ -71,7 +72,7 @@ pub(crate) fn text_of(kind: Kind, profile: &ProfileName, settings: &[(&str, &str
     text
 }
 
-/// A file that has no profile of this name yet.
+/// An AWS file that was checked not to contain `profile` yet.
 pub(crate) struct ProfilesFile {
     path: PathBuf,
     kind: Kind,
@@ -80,7 +81,7 @@ pub(crate) struct ProfilesFile {
 }
 
 impl ProfilesFile {
-    /// Reads the file, if there is one.
+    /// Reads the file if it exists. Fails if it already has the profile, or if `path` is `-`.
     pub(crate) fn open(path: &Path, kind: Kind, profile: ProfileName) -> Result<Self, Failure> {
         if payload::is_standard(path) {
             let message = "cannot add a profile to standard output: give a file name".to_owned();
@@ -102,7 +103,7 @@ impl ProfilesFile {
         })
     }
 
-    /// Adds the profile, in a new file with mode 0600 in place of the old one.
+    /// Appends the profile by atomically replacing the file. The new file has mode 0600.
     pub(crate) fn add(&self, settings: &[(&str, &str)]) -> Result<(), Failure> {
         let mut text = Zeroizing::new(String::with_capacity(self.existing.len() + 512));
         text.push_str(&self.existing);
@@ -131,7 +132,8 @@ fn read(path: &Path) -> Result<String, Failure> {
     }
 }
 
-/// Whether a line is the heading. The AWS command line ignores how much white space is within the brackets.
+/// Returns whether `line` is the section heading `heading`. Like the AWS CLI, this ignores extra white space
+/// inside the brackets.
 fn is_heading(line: &str, heading: &str) -> bool {
     let inside = line
         .trim()

@@ -1,4 +1,4 @@
-//! kmsctl.toml: which regions there are, where their nodes listen, and with which certificates to go there.
+//! Reads kmsctl.toml, which lists each region's endpoints and the certificates for connecting to them.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::failure::Failure;
 use crate::parse;
 
-/// The whole file.
+/// The contents of kmsctl.toml.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
@@ -20,7 +20,7 @@ pub(crate) struct Config {
     pub(crate) contexts: BTreeMap<String, Context>,
 }
 
-/// One region as one caller sees it.
+/// The endpoints of one region, and the credentials that `kmsctl` uses there.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Context {
@@ -29,9 +29,10 @@ pub(crate) struct Context {
     /// `https://host:port` of the nodes' admin listeners; only for operators.
     #[serde(default)]
     pub(crate) admin_endpoints: Vec<String>,
-    /// `https://host:port`, or `http://host:port` on loopback, where AWS clients reach the region.
+    /// The endpoint for AWS clients: `https://host:port`, or `http://host:port` on loopback.
     pub(crate) http_endpoint: Option<String>,
-    /// PEM file: the CA that signed the certificate there, unless AWS clients trust it anyway.
+    /// PEM file: the CA that signed the certificate of `http_endpoint`. Not needed if AWS clients already
+    /// trust that CA.
     pub(crate) http_server_ca: Option<PathBuf>,
     /// PEM file: the CA that signed the client listeners' certificates.
     pub(crate) server_ca: PathBuf,
@@ -48,7 +49,7 @@ pub(crate) struct Context {
 }
 
 impl Config {
-    /// Reads the file at `path`. Relative paths in it are taken from its folder.
+    /// Reads the file at `path`. Relative paths in the file are resolved against its directory.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let text = kms_text::read(path).map_err(|error| {
             Failure::Usage(format!(
@@ -69,7 +70,7 @@ impl Config {
         Ok(config)
     }
 
-    /// Parses the text of a configuration. The error is one for a person.
+    /// Parses and validates a configuration. The error is a message for the user.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let config: Self = toml::from_str(text).map_err(|error| error.to_string())?;
         for (name, context) in &config.contexts {
@@ -87,7 +88,8 @@ impl Config {
         Ok(config)
     }
 
-    /// The context called `name`, else the default one, else the only one.
+    /// Returns the context `name`. Without a name, returns the default context, or the only one if there is
+    /// no default.
     pub(crate) fn context(&self, name: Option<&str>) -> Result<(&str, &Context), Failure> {
         let requested = name.or(self.default_context.as_deref());
         let found = match requested {
@@ -111,7 +113,7 @@ impl Config {
 }
 
 impl Context {
-    /// Refuses what could only fail later and less clearly.
+    /// Rejects settings that would otherwise fail later with a less helpful error.
     fn check(&self) -> Result<(), String> {
         if self.endpoints.is_empty() {
             return Err("endpoints is empty".to_owned());
@@ -129,7 +131,7 @@ impl Context {
         Ok(())
     }
 
-    /// Makes relative paths absolute from `folder`.
+    /// Resolves relative paths against `folder`.
     fn resolve(&mut self, folder: &Path) {
         for file in [&mut self.server_ca, &mut self.certificate, &mut self.key] {
             *file = folder.join(&*file);
@@ -146,14 +148,14 @@ impl Context {
     }
 }
 
-/// Where the configuration is when nobody says: `~/.config/concord/kmsctl.toml`.
+/// Returns the default path of the configuration, `~/.config/concord/kmsctl.toml`.
 pub(crate) fn default_path() -> Result<PathBuf, Failure> {
     let home = env::var_os("HOME")
         .ok_or_else(|| Failure::Usage("HOME is not set: use --config or set KMSCTL_CONFIG".to_owned()))?;
     Ok(Path::new(&home).join(".config/concord/kmsctl.toml"))
 }
 
-/// The text of a configuration with another `default_context`; all else, comments too, stays as it is.
+/// Returns `text` with `default_context` set to `name`. All other lines, including comments, are preserved.
 pub(crate) fn with_default_context(text: &str, name: &str) -> String {
     let setting = format!("default_context = {}", toml::Value::from(name));
     let is_setting = |line: &str| {

@@ -1,11 +1,12 @@
-//! Questions to the person at the terminal before something that is hard to undo.
+//! Confirmation prompts for operations that are hard to undo.
 
 use std::io::{self, BufRead, IsTerminal};
 
 use crate::failure::Failure;
 use crate::output;
 
-/// Shows `question` and goes on only after "yes". With `skip_prompt` it does not ask; without a terminal it refuses.
+/// Prints `question` and fails unless the user types "yes". With `skip_prompt` it succeeds immediately.
+/// Otherwise it fails if standard input is not a terminal.
 pub(crate) fn confirm(question: &str, skip_prompt: bool) -> Result<(), Failure> {
     if skip_prompt {
         return Ok(());
@@ -29,8 +30,10 @@ pub(crate) fn confirm(question: &str, skip_prompt: bool) -> Result<(), Failure> 
     }
 }
 
-/// Whether to ask, for a command that was released without a question: scripts have no `--yes`. A script
-/// that is started from a terminal inherits it, but usually captures the output.
+/// Returns whether to prompt in a command that earlier releases ran without confirmation.
+///
+/// Existing scripts do not pass `--yes`, so they must not be prompted. A script started from a terminal
+/// inherits standard input but usually captures the output, so both must be terminals.
 pub(crate) fn is_interactive(yes: bool) -> bool {
     !yes && io::stdin().is_terminal() && io::stdout().is_terminal()
 }

@@ -1,24 +1,24 @@
-//! What commands read from files: how long it may be, and what to say when a file holds something else. Checked
-//! before anything is sent, so that the message can name the file.
+//! Size limits and error messages for input files. Inputs are checked before the request is sent, so that the
+//! error can name the file.
 
 use std::path::Path;
 
 use crate::failure::Failure;
 
-/// What a file is to hold.
+/// The expected content of an input file.
 pub(crate) struct Input {
-    /// What messages call it, with its article.
+    /// The name of the content in error messages, with its article.
     name: &'static str,
-    /// The longest that the service takes, in bytes.
+    /// The maximum size that the service accepts, in bytes.
     pub(crate) bytes_max: usize,
-    /// What helps when the file holds more; may be empty.
+    /// The hint for a file that is too long; may be empty.
     if_longer: &'static str,
-    /// What helps when the file is not the base64 it should be.
+    /// The hint for a file that is not valid base64.
     if_not_base64: &'static str,
 }
 
 impl Input {
-    /// Up to 4,096 bytes that are always read as they are.
+    /// An input of up to 4,096 bytes that is never decoded.
     const fn plain(name: &'static str, if_longer: &'static str) -> Self {
         Self {
             name,
@@ -28,7 +28,7 @@ impl Input {
         }
     }
 
-    /// Up to 6,144 bytes that something has made, as base64 unless the caller says otherwise.
+    /// An input of up to 6,144 bytes, such as a ciphertext, that is base64 unless `--raw` is given.
     const fn blob(name: &'static str) -> Self {
         Self {
             name,
@@ -38,7 +38,7 @@ impl Input {
         }
     }
 
-    /// What to say when a file has more.
+    /// Returns the error for a file that exceeds the size limit.
     pub(crate) fn too_long(&self, path: &Path) -> Failure {
         let Self { name, bytes_max, .. } = self;
         let mut message = format!(
@@ -51,7 +51,7 @@ impl Input {
         Failure::Usage(message)
     }
 
-    /// What to say when a file has something else than base64. Not what it has, which may be secret.
+    /// Returns the error for invalid base64. It does not quote the content, which may be secret.
     pub(crate) fn not_base64(&self, path: &Path) -> Failure {
         Failure::Usage(format!(
             "{} is not base64: {}",
@@ -60,39 +60,40 @@ impl Input {
         ))
     }
 
-    /// What to say when a file has nothing.
+    /// Returns the error for an empty file.
     pub(crate) fn missing(&self, path: &Path) -> Failure {
         Failure::Usage(format!("{} is empty: expected {}", path.display(), self.name))
     }
 }
 
-/// What Encrypt takes.
+/// The input of Encrypt.
 pub(crate) const PLAINTEXT: Input =
     Input::plain("a plaintext", "encrypt it with a data key (`kmsctl data-key`)");
-/// What Sign and Verify take.
+/// The message of Sign and Verify.
 pub(crate) const SIGNED_MESSAGE: Input = Input::plain(
     "a message",
     "sign and verify its digest with --message-type DIGEST (EXTERNAL_MU for ML-DSA)",
 );
-/// What GenerateMac and VerifyMac take.
+/// The message of GenerateMac and VerifyMac.
 pub(crate) const AUTHENTICATED_MESSAGE: Input =
     Input::plain("a message", "generate and verify the MAC of its digest");
-/// What Decrypt and ReEncrypt take.
+/// The input of Decrypt and ReEncrypt.
 pub(crate) const CIPHERTEXT: Input = Input::blob("a ciphertext");
-/// What Verify checks.
+/// The signature of Verify.
 pub(crate) const SIGNATURE: Input = Input::blob("a signature");
-/// What VerifyMac checks.
+/// The MAC of VerifyMac.
 pub(crate) const MAC: Input = Input::blob("a MAC");
-/// What Decapsulate opens.
+/// The input of Decapsulate.
 pub(crate) const ENCAPSULATION: Input = Input::blob("an encapsulated shared secret");
-/// What ImportKeyMaterial imports.
+/// The wrapped material of ImportKeyMaterial.
 pub(crate) const ENCRYPTED_KEY_MATERIAL: Input = Input::blob("encrypted key material");
-/// What ImportKeyMaterial imports it by.
+/// The token of ImportKeyMaterial.
 pub(crate) const IMPORT_TOKEN: Input = Input {
     if_not_base64: "expected the file from `kmsctl import parameters --token-out`",
     ..Input::blob("an import token")
 };
-/// The other side of DeriveSharedSecret: 8,192 bytes of DER as PEM, and room for what may stand around it.
+/// The other party's key in DeriveSharedSecret. The limit fits 8,192 bytes of DER as PEM, plus surrounding
+/// text.
 pub(crate) const PUBLIC_KEY: Input = Input {
     bytes_max: 16_384,
     ..Input::blob("a public key")

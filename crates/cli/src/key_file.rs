@@ -1,5 +1,5 @@
-//! Key files: public keys (SubjectPublicKeyInfo, RFC 5280) and private keys (PKCS #8, RFC 5958), as PEM (RFC 7468)
-//! or as DER.
+//! Reads and writes key files as PEM (RFC 7468) or DER. Public keys are SubjectPublicKeyInfo (RFC 5280), and
+//! private keys are PKCS #8 (RFC 5958).
 
 use std::path::Path;
 
@@ -12,17 +12,17 @@ use zeroize::Zeroizing;
 use crate::failure::Failure;
 use crate::{input, payload};
 
-/// Base64 letters in a line of PEM.
+/// The number of base64 characters in a line of PEM.
 const PEM_LINE_LENGTH: usize = 64;
 /// The DER tag of SEQUENCE.
 const SEQUENCE: u8 = 0x30;
 
-/// How a key is written.
+/// The encoding of a key file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Form {
     /// Text between -----BEGIN and -----END lines.
     Pem,
-    /// The bytes themselves.
+    /// Binary, without any encoding.
     Der,
 }
 
@@ -50,8 +50,10 @@ fn write(path: Option<&Path>, label: &str, der: &[u8], form: Form) -> Result<(),
     }
 }
 
-/// Reads a public key, PEM or DER, from `path`, or from standard input if it is `-`, and gives its DER. Anything
-/// else is refused here: a private key must not travel because somebody took the wrong file.
+/// Reads a PEM or DER public key from `path` (`-` is standard input), and returns it as DER.
+///
+/// Any other content is rejected locally, so that a private key is never sent because the user chose the
+/// wrong file.
 pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>, Failure> {
     let bytes = payload::read_plain(path, &input::PUBLIC_KEY)?;
     let refuse = |reason: &str| Failure::Usage(format!("{} {reason}", path.display()));
@@ -76,7 +78,7 @@ const PRIVATE_KEY: &str = "holds a private key, which was not sent. Extract the 
 const CERTIFICATE: &str = "holds a certificate. Extract the public key with \
     `openssl x509 -in FILE -pubkey -noout`";
 
-/// The DER of the first section, which must be a public key; else why it is refused.
+/// Returns the DER of the first PEM section if it is a public key, and otherwise the reason for rejecting it.
 fn from_pem(pem: &[u8]) -> Result<Vec<u8>, &'static str> {
     match <(SectionKind, Vec<u8>)>::from_pem_slice(pem) {
         Ok((SectionKind::PublicKey, der)) => Ok(der),
@@ -90,8 +92,8 @@ fn from_pem(pem: &[u8]) -> Result<Vec<u8>, &'static str> {
     }
 }
 
-/// Whether `der` begins as a SubjectPublicKeyInfo does: a SEQUENCE whose first member is one, too. The first
-/// member of every kind of private key is an INTEGER. The rest is for the service to judge.
+/// Returns whether `der` starts like a SubjectPublicKeyInfo: a SEQUENCE whose first element is a SEQUENCE. In
+/// every private key format, the first element is an INTEGER. The service validates the rest.
 fn is_public_key(der: &[u8]) -> bool {
     let header_bytes = match der {
         [SEQUENCE, 0x81, ..] => 3,
@@ -102,7 +104,8 @@ fn is_public_key(der: &[u8]) -> bool {
     der.get(header_bytes) == Some(&SEQUENCE)
 }
 
-/// PEM of `der`, with room for everything at once: a text that grows leaves copies behind, and `der` may be secret.
+/// Encodes `der` as PEM. The buffer is allocated once, because reallocation would leave copies of a secret
+/// key in memory.
 fn to_pem(label: &str, der: &[u8]) -> Zeroizing<String> {
     let encoded = Zeroizing::new(STANDARD.encode(der));
     let lines = encoded.len().div_ceil(PEM_LINE_LENGTH);
@@ -131,16 +134,16 @@ mod tests {
     use super::{Form, read_public_key, to_pem, write_private_key, write_public_key};
     use crate::exit_code::ExitCode;
 
-    /// Ed25519 of RFC 8410, section 10.1.
+    /// The Ed25519 public key from RFC 8410, section 10.1.
     const SPKI: &str = "-----BEGIN PUBLIC KEY-----\n\
         MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n\
         -----END PUBLIC KEY-----\n";
-    /// Its private key, of section 10.3.
+    /// The Ed25519 private key from RFC 8410, section 10.3.
     const PKCS8: &str = "-----BEGIN PRIVATE KEY-----\n\
         MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n\
         -----END PRIVATE KEY-----\n";
 
-    /// What is read from a file with `content`, or the refusal's text.
+    /// Reads a public key from a file with `content`. Returns the DER or the error message.
     fn read(content: &[u8]) -> Result<Vec<u8>, String> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key");

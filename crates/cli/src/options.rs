@@ -1,4 +1,4 @@
-//! Options that every command takes.
+//! Global command-line options.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use clap::Args;
 use crate::output::Format;
 use crate::parse;
 
-/// Options that every command takes.
+/// The options that every command accepts.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Options {

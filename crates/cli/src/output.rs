@@ -1,5 +1,5 @@
-//! Standard output: readable tables for people, JSON for programs. Both are made from the same JSON value, so
-//! that a table never shows what the JSON does not have.
+//! Prints results as tables or JSON. Tables are built from the JSON value, so that they never show data that
+//! the JSON lacks.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -22,7 +22,8 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// Whether a command line that cannot be parsed asks for JSON.
+    /// Returns whether the raw arguments request JSON output. Used to format the error when clap cannot parse
+    /// them.
     pub(crate) fn is_json_asked_for(arguments: impl Iterator<Item = OsString>) -> bool {
         let words: Vec<_> = arguments
             .map(|word| word.to_string_lossy().into_owned())
@@ -37,7 +38,7 @@ impl Format {
 /// A column or line of a table: its heading and the JSON pointer of its value.
 pub(crate) type Column = (&'static str, &'static str);
 
-/// Prints the JSON of `value`, or `table` for people.
+/// Prints `value` as JSON, or the text that `table` returns, depending on `format`.
 pub(crate) fn print(format: Format, value: &Value, table: impl FnOnce() -> String) -> Result<(), Failure> {
     match format {
         Format::Json => print_text(&json_text(value)),
@@ -45,7 +46,7 @@ pub(crate) fn print(format: Format, value: &Value, table: impl FnOnce() -> Strin
     }
 }
 
-/// Prints the answer of a call that only does something: one sentence for people, `{}` for programs.
+/// Reports the success of a command that returns no data: `sentence` in table format, `{}` in JSON.
 pub(crate) fn done(format: Format, sentence: &str) -> Result<(), Failure> {
     print(format, &serde_json::json!({}), || sentence.to_owned())
 }
@@ -56,7 +57,7 @@ pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
     print_bytes(format!("{}\n", text.trim_end_matches('\n')).as_bytes())
 }
 
-/// Prints bytes as they are. A reader that went away is no failure.
+/// Prints bytes unchanged. A broken pipe is not an error.
 pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
@@ -67,18 +68,18 @@ pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
     }
 }
 
-/// Tells a person something on standard error, which is also where questions and failures go.
+/// Prints a line to standard error, with terminal controls escaped. Notes, prompts and errors use this.
 pub(crate) fn tell(text: &str) {
-    // Nobody is left to be told when standard error itself fails.
+    // A failure to write to standard error cannot be reported anywhere.
     let _ = writeln!(io::stderr().lock(), "{}", escape_for_terminal(text));
 }
 
-/// JSON as kmsctl prints it.
+/// Formats `value` as indented JSON.
 pub(crate) fn json_text(value: &Value) -> String {
     format!("{value:#}")
 }
 
-/// A table with a row for each of `rows`.
+/// Formats a table with a header and one row for each element of `rows`.
 pub(crate) fn list(rows: &[Value], columns: &[Column]) -> String {
     let mut table = new_table();
     table.set_header(columns.iter().map(|(heading, _)| *heading));
@@ -88,7 +89,7 @@ pub(crate) fn list(rows: &[Value], columns: &[Column]) -> String {
     text_of(&table)
 }
 
-/// A table with a line for each of `lines` that `record` has.
+/// Formats `record` as a two-column table of labels and values. Lines whose value is missing are omitted.
 pub(crate) fn record(record: &Value, lines: &[Column]) -> String {
     let mut table = new_table();
     for (heading, pointer) in lines {
@@ -130,7 +131,7 @@ fn new_table() -> Table {
     table
 }
 
-/// The table's lines without the padding around them.
+/// Renders the table without leading and trailing padding.
 fn text_of(table: &Table) -> String {
     let lines: Vec<String> = table
         .lines()

@@ -1,11 +1,11 @@
-//! Lists that come in pages: all of them, or the one that the caller asks for.
+//! Pagination for list commands.
 
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
 
-/// Which part of a list to show. Without options, all of it.
+/// The pagination options. Without them, a command fetches all pages.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Page {
     /// Show one page of at most this many entries, 1 to 1000 [default: show all entries]
@@ -17,14 +17,14 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// All of a list.
+    /// Selects all pages.
     pub(crate) const ALL: Self = Self {
         limit: None,
         marker: None,
     };
 
-    /// Fetches the page, or all pages into one whose list is `member`. `fetch` takes limit and marker and gives
-    /// the JSON of an answer.
+    /// Fetches the selected page, or fetches all pages and concatenates their `member` arrays. `fetch`
+    /// receives a limit and a marker, and returns one response as JSON.
     pub(crate) async fn fetch(
         &self,
         member: &str,
@@ -49,7 +49,7 @@ impl Page {
     }
 }
 
-/// The rows of a list, for a table.
+/// Returns the array `member` of a response, or an empty slice if it is missing.
 pub(crate) fn rows<'a>(response: &'a Value, member: &str) -> &'a [Value] {
     response[member].as_array().map_or(&[], Vec::as_slice)
 }

@@ -1,4 +1,4 @@
-//! Argument values that have a form of their own. Errors are for clap, which shows them with the argument.
+//! Parsers for argument values. Clap prints their errors together with the argument's name.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use kms_proto::admin::v1::NodeAddress;
 use kms_proto::kms::v1::Tag;
 use prost_types::Timestamp;
 
-/// The longest request id that the service takes, in characters.
+/// The maximum length of a request ID that the service accepts, in characters.
 const INVOCATION_ID_CHARACTERS_MAX: usize = 128;
 
-/// `KEY=VALUE`: the key ends at the first `=`.
+/// Parses `KEY=VALUE`. The key ends at the first `=`.
 pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
@@ -18,12 +18,12 @@ pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// `KEY=VALUE` as a tag.
+/// Parses `KEY=VALUE` as a tag.
 pub(crate) fn tag(text: &str) -> Result<Tag, String> {
     pair(text).map(|(tag_key, tag_value)| Tag { tag_key, tag_value })
 }
 
-/// An encryption context of pairs; a key given twice is an error, since only one of its values could count.
+/// Builds an encryption context. A repeated key is an error, because one of its values would be ignored.
 pub(crate) fn encryption_context(
     pairs: &[(String, String)],
 ) -> Result<BTreeMap<String, String>, crate::failure::Failure> {
@@ -38,7 +38,7 @@ pub(crate) fn encryption_context(
     Ok(context)
 }
 
-/// A duration: a number and `ms`, `s` or `m`; seconds without a unit. More than zero, at most an hour.
+/// Parses a number with the unit `ms`, `s` (the default) or `m`. The range is 1 ms to 1 hour.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let unit_at = text
         .find(|letter: char| !letter.is_ascii_digit())
@@ -59,7 +59,8 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// A time as RFC 3339 with its offset: a time without one would mean different things on different machines.
+/// Parses an RFC 3339 time. The UTC offset is required, so that the result does not depend on the machine's
+/// time zone.
 pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
     let time: jiff::Timestamp = text
         .parse()
@@ -70,7 +71,7 @@ pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
     })
 }
 
-/// A time, or how long ago it was: a number with `m`, `h` or `d`.
+/// Parses an RFC 3339 time, or an age relative to now: a number with the unit `m`, `h` or `d`.
 pub(crate) fn time_or_age(text: &str) -> Result<Timestamp, String> {
     let ago = text
         .split_at_checked(text.len().saturating_sub(1))
@@ -98,7 +99,7 @@ pub(crate) fn time_or_age(text: &str) -> Result<Timestamp, String> {
     }
 }
 
-/// `https://host:port`. Any other scheme would go there without TLS.
+/// Validates `https://host:port`. Other schemes are rejected, because they would connect without TLS.
 pub(crate) fn endpoint(text: &str) -> Result<String, String> {
     match text.strip_prefix("https://") {
         Some(rest) => address(rest).map(|_| text.to_owned()),
@@ -106,7 +107,7 @@ pub(crate) fn endpoint(text: &str) -> Result<String, String> {
     }
 }
 
-/// Where AWS clients go: `https://host:port`, or `http://host:port`.
+/// Validates an endpoint for AWS clients: `https://host:port` or `http://host:port`.
 pub(crate) fn http_endpoint(text: &str) -> Result<String, String> {
     let rest = text
         .strip_prefix("https://")
@@ -117,7 +118,7 @@ pub(crate) fn http_endpoint(text: &str) -> Result<String, String> {
     }
 }
 
-/// A request id: 1 to 128 visible ASCII characters.
+/// Validates a request ID: 1 to 128 visible ASCII characters.
 pub(crate) fn invocation_id(text: &str) -> Result<String, String> {
     if text.is_empty()
         || text.len() > INVOCATION_ID_CHARACTERS_MAX
@@ -130,7 +131,7 @@ pub(crate) fn invocation_id(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// A region's member: `ID=HOST:PORT`, or `ID=HOST:PORT,STORE_ID` to pin its store.
+/// Parses a Raft member: `ID=HOST:PORT`, or `ID=HOST:PORT,STORE_ID` to require a specific disk.
 pub(crate) fn member(text: &str) -> Result<NodeAddress, String> {
     let expected = "expected ID=HOST:PORT or ID=HOST:PORT,STORE_ID".to_owned();
     let (node_id, rest) = pair(text).map_err(|_| expected.clone())?;
@@ -154,7 +155,7 @@ pub(crate) fn member(text: &str) -> Result<NodeAddress, String> {
     })
 }
 
-/// `HOST:PORT`.
+/// Validates `HOST:PORT`.
 pub(crate) fn address(text: &str) -> Result<String, String> {
     match text.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => {

@@ -1,4 +1,4 @@
-//! Secrets and blobs: from files and standard input, to files and standard output, raw or as base64.
+//! Reads and writes secrets and blobs, as binary or base64, using files or the standard streams.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -17,7 +17,7 @@ use crate::output;
 pub(crate) enum Encoding {
     /// Base64 with one line end.
     Base64,
-    /// The bytes themselves.
+    /// Binary, without any encoding.
     Raw,
 }
 
@@ -28,7 +28,7 @@ impl Encoding {
     }
 }
 
-/// Reads `input` as it is from `path`, or from standard input if it is `-`.
+/// Reads `input` without decoding from `path`, or from standard input if `path` is `-`.
 pub(crate) fn read_plain(path: &Path, input: &Input) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let bytes = read(path, input.bytes_max)?.ok_or_else(|| input.too_long(path))?;
     if bytes.is_empty() {
@@ -37,10 +37,10 @@ pub(crate) fn read_plain(path: &Path, input: &Input) -> Result<Zeroizing<Vec<u8>
     Ok(bytes)
 }
 
-/// Reads `input` in its encoding from `path`, or from standard input if it is `-`.
+/// Reads and decodes `input` from `path`, or from standard input if `path` is `-`.
 pub(crate) fn read_blob(path: &Path, input: &Input, encoding: Encoding) -> Result<Vec<u8>, Failure> {
     let bytes_max = match encoding {
-        // With room for line ends, and for UTF-16.
+        // Allows for line breaks and for UTF-16.
         Encoding::Base64 => 4 * input.bytes_max,
         Encoding::Raw => input.bytes_max,
     };
@@ -56,7 +56,7 @@ pub(crate) fn read_blob(path: &Path, input: &Input, encoding: Encoding) -> Resul
     }
 }
 
-/// Refuses to read two things from standard input. `inputs` are the options and where they read from.
+/// Fails if both inputs are standard input. Each element is an option's name and its path.
 pub(crate) fn not_both_from_standard_input(inputs: [(&str, &Path); 2]) -> Result<(), Failure> {
     let [(first, one), (second, other)] = inputs;
     if is_standard(one) && is_standard(other) {
@@ -67,7 +67,7 @@ pub(crate) fn not_both_from_standard_input(inputs: [(&str, &Path); 2]) -> Result
     Ok(())
 }
 
-/// Writes a blob that is no secret to `path`, or to standard output if there is none or it is `-`.
+/// Writes a non-secret blob to `path`, or to standard output if `path` is `None` or `-`.
 pub(crate) fn write_blob(path: Option<&Path>, blob: &[u8], encoding: Encoding) -> Result<(), Failure> {
     match encoding {
         Encoding::Raw => write(path, blob),
@@ -75,8 +75,8 @@ pub(crate) fn write_blob(path: Option<&Path>, blob: &[u8], encoding: Encoding) -
     }
 }
 
-/// Writes secret bytes as they are, or as base64, to `path` with mode 0600, or to standard output if there is
-/// none or it is `-`.
+/// Writes a secret to `path` with mode 0600, or to standard output if `path` is `None` or `-`. The base64
+/// buffer is zeroized.
 pub(crate) fn write_secret(path: Option<&Path>, secret: &[u8], encoding: Encoding) -> Result<(), Failure> {
     match encoding {
         Encoding::Raw => write(path, secret),
@@ -88,8 +88,8 @@ pub(crate) fn write_secret(path: Option<&Path>, secret: &[u8], encoding: Encodin
     }
 }
 
-/// Writes a secret to the place that the caller named for it: to a file as it is, with mode 0600; to standard
-/// output, if `path` is `-`, as `encoding` says.
+/// Writes a secret to a file as binary with mode 0600. If `path` is `-`, writes it to standard output in
+/// `encoding`.
 pub(crate) fn place_secret(path: &Path, secret: &[u8], encoding: Encoding) -> Result<(), Failure> {
     let encoding = if is_standard(path) {
         encoding
@@ -104,7 +104,7 @@ pub(crate) fn is_standard(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-/// Reads all of `path`; `None` if that is more than `bytes_max`.
+/// Reads all of `path`. Returns `None` if it is longer than `bytes_max`.
 fn read(path: &Path, bytes_max: usize) -> Result<Option<Zeroizing<Vec<u8>>>, Failure> {
     let action = || format!("cannot read {}", path.display());
     let source: Box<dyn Read> = if is_standard(path) {
@@ -112,7 +112,7 @@ fn read(path: &Path, bytes_max: usize) -> Result<Option<Zeroizing<Vec<u8>>>, Fai
     } else {
         Box::new(File::open(path).map_err(Failure::local(action()))?)
     };
-    // Room for everything at once: a vector that grows leaves copies behind.
+    // Allocate once: reallocation would leave copies of a secret in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
     source
         .take(bytes_max as u64 + 1)
@@ -121,8 +121,8 @@ fn read(path: &Path, bytes_max: usize) -> Result<Option<Zeroizing<Vec<u8>>>, Fai
     Ok((bytes.len() <= bytes_max).then_some(bytes))
 }
 
-/// Writes a new file with mode 0600 in place of `path`, so that nobody ever sees half of it. What is there and
-/// is no ordinary file (a pipe, a device) is written to.
+/// Atomically replaces `path` with a new file of mode 0600. An existing pipe or device is written to
+/// directly. If `path` is `None` or `-`, writes to standard output.
 pub(crate) fn write(path: Option<&Path>, bytes: &[u8]) -> Result<(), Failure> {
     let Some(path) = path.filter(|path| !is_standard(path)) else {
         return output::print_bytes(bytes);
@@ -142,7 +142,8 @@ pub(crate) fn write(path: Option<&Path>, bytes: &[u8]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Refuses a `path` that [`write()`] could not write to, before there is a secret that would be lost by that.
+/// Fails if [`write()`] could not write to `path`. Call this before requesting a secret that would otherwise
+/// be lost.
 pub(crate) fn check_place(path: &Path) -> Result<(), Failure> {
     if is_standard(path) {
         return Ok(());
@@ -157,7 +158,7 @@ pub(crate) fn check_place(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// An empty file with mode 0600 in the folder of `path`; gone when it is dropped.
+/// Creates a temporary file with mode 0600 in the directory of `path`. It is deleted when dropped.
 fn temp_file_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
     let folder = path
         .parent()
@@ -167,7 +168,7 @@ fn temp_file_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
         .map_err(Failure::local(format!("cannot write {}", path.display())))
 }
 
-/// Decodes base64, whatever white space and text encoding it has.
+/// Decodes base64 from UTF-8 or UTF-16 text, ignoring white space.
 fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     let encoded: Vec<u8> = kms_text::decode(text)
         .ok()?

@@ -1,4 +1,4 @@
-//! A long file that is there under its name only when it is whole.
+//! Atomic creation of large files, such as backups and audit exports.
 
 use std::fs::File;
 use std::io;
@@ -9,10 +9,12 @@ use tempfile::NamedTempFile;
 
 use crate::failure::Failure;
 
-/// Priority from then on, as nice(2) counts: where a node runs on the same machine, its callers go first.
+/// The nice(2) increment for the rest of the process, so that a node on the same machine keeps priority for
+/// its requests.
 const NICE: i32 = 15;
 
-/// Whatever ends the writing early leaves no file of that name.
+/// Writes to a temporary file and moves it into place on completion. An interrupted write leaves no file at
+/// the final path.
 pub(crate) struct AtomicFile<'a> {
     path: &'a Path,
     folder: &'a Path,
@@ -20,7 +22,8 @@ pub(crate) struct AtomicFile<'a> {
 }
 
 impl<'a> AtomicFile<'a> {
-    /// Begins one that does not exist, under a name with this beginning.
+    /// Creates the temporary file, whose name starts with `prefix`, and lowers the process's priority. Fails
+    /// if `path` already exists.
     pub(crate) fn create(path: &'a Path, prefix: &str) -> Result<Self, Failure> {
         if path.exists() {
             return Err(Failure::Usage(format!(
@@ -34,7 +37,7 @@ impl<'a> AtomicFile<'a> {
         };
         let file = tempfile::Builder::new().prefix(prefix).tempfile_in(folder);
         let file = file.map_err(cannot_write(path))?;
-        // It works at any priority.
+        // Lowering the priority is optional.
         let _ = rustix::process::nice(NICE);
         Ok(Self { path, folder, file })
     }
@@ -43,12 +46,12 @@ impl<'a> AtomicFile<'a> {
         Steady::new(self.file.as_file())
     }
 
-    /// Where it is meanwhile.
+    /// Returns the path of the temporary file.
     pub(crate) fn path(&self) -> &Path {
         self.file.path()
     }
 
-    /// Gives it its name, durably.
+    /// Syncs the file and durably renames it to its final path. Never overwrites an existing file.
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let finish = || {
             self.file.as_file().sync_all()?;

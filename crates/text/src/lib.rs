@@ -1,4 +1,4 @@
-//! Text at the edges of the programs: files as editors and shells save them, and output for terminals.
+//! Text helpers shared by the binaries: decoding of text and PEM files, terminal escaping, and plurals.
 //!
 //! Files may hold secrets, so intermediate buffers are zeroized and errors never quote a file's content.
 

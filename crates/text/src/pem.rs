@@ -26,7 +26,7 @@ pub fn read_pem(path: impl AsRef<Path>) -> io::Result<Zeroizing<String>> {
 /// Returns the sections of a PEM file in a form that every parser accepts, without the text between them.
 ///
 /// # Errors
-/// When the file is DER, or has a section that is incomplete or that the programs cannot use.
+/// When the file is DER, or has a section that is incomplete or unsupported.
 pub fn normalize_pem(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     if DER_PREFIXES.iter().any(|prefix| bytes.starts_with(prefix)) {
         return Err(TextError::Der);

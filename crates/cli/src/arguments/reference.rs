@@ -23,7 +23,8 @@ fn render() -> String {
     let mut blocks = vec![
         "# kmsctl".to_owned(),
         format!("<!-- Generated from the help texts in crates/cli. To update: {UPDATE_COMMAND} -->"),
-        "`kmsctl` is the command line of Concord KMS. `kmsctl COMMAND --help` prints the same text as this page."
+        "`kmsctl` is the command line of Concord KMS. `kmsctl COMMAND --help` prints the \
+         same text as this page."
             .to_owned(),
     ];
     let index = GROUPS.iter().map(|group| {

@@ -1,5 +1,5 @@
-//! `kmsctl access-keys`: operators make, list, disable, enable and delete access keys. A secret is written once, where
-//! the caller says, and shown nowhere else.
+//! `kmsctl access-keys`: creates, lists, disables, enables and deletes access keys. A new secret is written
+//! only to the destination that the operator chose.
 
 use std::path::{Path, PathBuf};
 
@@ -99,7 +99,6 @@ const LINES: &[Column] = &[
 ];
 
 impl AccessKeysCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(session).await,
@@ -112,7 +111,7 @@ impl AccessKeysCommand {
 }
 
 impl Create {
-    /// What can be refused is refused before there is an access key whose secret nobody has.
+    /// Checks the destination before creating the access key, because its secret cannot be retrieved again.
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let credentials = self.credentials_file()?;
         let request = CreateAccessKeyRequest {
@@ -149,7 +148,8 @@ impl Create {
     }
 }
 
-/// The secret has standard output for itself, as a line for people; programs find it in the answer.
+/// Prints the secret. In table format it is the only line on standard output. In JSON it is a member of the
+/// response.
 fn show_with_secret(session: &Session, access_key: AccessKey, secret: &str) -> Result<(), Failure> {
     match session.format() {
         Format::Table => {

@@ -1,4 +1,4 @@
-//! `kmsctl accounts`: operators make, list, disable, enable and delete accounts.
+//! `kmsctl accounts`: creates, lists, disables, enables and deletes accounts.
 
 use clap::Subcommand;
 use kms_proto::admin::v1::admin_client::AdminClient;
@@ -74,7 +74,6 @@ const LINES: &[Column] = &[
 ];
 
 impl AccountsCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create { account_id, name } => create(session, account_id, name).await,
@@ -145,7 +144,8 @@ fn show(session: &Session, account: Option<Account>) -> Result<(), Failure> {
     })
 }
 
-/// A row with the regions that have not acknowledged it, and why not if they have said so.
+/// Adds the member `NotYetIn` to a row: the regions that have not acknowledged the record, each with its
+/// reason if it rejected the record.
 pub(super) fn with_regions(row: &Value) -> Value {
     let mut row = row.clone();
     let regions: Vec<String> = pages::rows(&row, "UnacknowledgedBy")

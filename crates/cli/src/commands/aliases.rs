@@ -1,4 +1,4 @@
-//! `kmsctl aliases`: names of keys.
+//! `kmsctl aliases`: creates, updates, deletes and lists key aliases.
 
 use clap::Subcommand;
 use kms_proto::kms::v1::kms_client::KmsClient;
@@ -51,7 +51,6 @@ const LIST: &[Column] = &[
 ];
 
 impl AliasesCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create { alias, key } => create(session, alias, key).await,

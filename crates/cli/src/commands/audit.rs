@@ -1,4 +1,4 @@
-//! `kmsctl audit`: what became of calls, and whether the trails that say so are whole.
+//! `kmsctl audit`: searches, follows, exports and verifies audit trails.
 
 pub(crate) mod checking;
 pub(crate) mod copying;
@@ -20,16 +20,16 @@ use crate::output::Column;
 use crate::session::Session;
 use crate::{output, parse};
 
-/// Nodes look into files, and may have to ask each other.
+/// The request timeout. It is long because a node reads files and may query the other nodes.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often `tail` looks.
+/// The polling interval of `tail`.
 const TAIL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Events that are asked for at once.
+/// The number of events requested per page.
 const PAGE_EVENTS: u32 = 1_000;
 
-/// The longest part of a trail or listing, in bytes.
+/// The maximum size of one response, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// Commands on audit trails.
@@ -101,7 +101,7 @@ Examples:
     },
 }
 
-/// Which calls.
+/// The options that select audit events.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct EventFilter {
     /// Only requests by this user, or in a role session with this name
@@ -141,7 +141,7 @@ const EVENTS: &[Column] = &[
 ];
 
 impl AuditCommand {
-    /// Runs the command. Checking files needs no region.
+    /// Runs the command. `main` verifies files without a session, because that needs no configuration.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Search {
@@ -155,7 +155,7 @@ impl AuditCommand {
                     ..criteria.filter()
                 };
                 match lines {
-                    // They may be millions: each page is let go once it is shown.
+                    // There may be millions of events, so each page is dropped once it is printed.
                     true => search(session, &filter, *limit, |page| show(session, &page, true)).await,
                     false => show(session, &collect_events(session, &filter, *limit).await?, false),
                 }
@@ -213,7 +213,7 @@ async fn page(
     Ok(response)
 }
 
-/// Hands on the newest events that are wanted, page by page.
+/// Passes up to `remaining` matching events to `on_page`, one page at a time and newest first.
 async fn search(
     session: &Session,
     filter: &AuditFilter,
@@ -241,7 +241,7 @@ async fn search(
     }
 }
 
-/// The same, all together.
+/// Returns up to `limit` matching events, newest first.
 async fn collect_events(
     session: &Session,
     filter: &AuditFilter,
@@ -256,7 +256,8 @@ async fn collect_events(
     Ok(events)
 }
 
-/// Shows new events once each, oldest first. What a node writes later than others is not lost: each look goes back a little.
+/// Prints each new event once, oldest first. Consecutive searches overlap by 10 seconds, so that an event is
+/// not missed if its node writes it late.
 async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<(), Failure> {
     let seconds_ago = |seconds| Timestamp {
         seconds: jiff::Timestamp::now().as_second() - seconds,
@@ -267,19 +268,20 @@ async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<
     loop {
         let filter = AuditFilter {
             from: Some(from),
-            // What a wrong clock has dated ahead is not new.
+            // Exclude events that a wrong clock dated more than an hour ahead.
             to: Some(seconds_ago(-3_600)),
             ..criteria.filter()
         };
         from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
         let mut events = collect_events(session, &filter, u32::MAX).await?;
-        // Each node has its own copy of an automatic event. Notes have no id.
+        // Deduplicate by event ID, because every node records its own copy of an automatic event. Records
+        // without an ID are identified by their content.
         let id = |event: &AuditEvent| match event_of(event).event_id {
             id if id.is_empty() => kms_trail::digest_of(event.record.as_bytes()),
             id => kms_trail::digest_of(id.as_bytes()),
         };
         let before = std::mem::replace(&mut shown, events.iter().map(id).collect());
-        // Each look is on record itself, and shown only to who asks for that.
+        // Each poll is itself audited. Hide those events unless `--event` selects them.
         let is_search =
             |event: &AuditEvent| criteria.event.is_none() && event_of(event).event_name == "SearchAuditTrail";
         events.retain(|event| !before.contains(&id(event)) && !is_search(event));
@@ -311,7 +313,7 @@ fn show(session: &Session, events: &[AuditEvent], lines: bool) -> Result<(), Fai
     })
 }
 
-/// What people look for in a record, and the record.
+/// Returns the summary columns of an event, together with its complete record.
 fn row(event: &AuditEvent) -> Value {
     let record: Value = serde_json::from_str(&event.record).unwrap_or_default();
     let (node, event) = (event.node_id, event_of(event));
@@ -324,7 +326,7 @@ fn row(event: &AuditEvent) -> Value {
         Some(name) => format!("{}/{name}", identity.account_id),
         None => format!("node {node}"),
     };
-    // What stands before it in an ARN says the same in every line.
+    // Show only the resource part of an ARN, because the prefix is the same on every line.
     let name = |arn: &str| arn.splitn(6, ':').nth(5).unwrap_or(arn).to_owned();
     let resources = event.resources.iter().map(|resource| name(&resource.arn));
     json!({

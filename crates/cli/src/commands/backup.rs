@@ -1,4 +1,4 @@
-//! `kmsctl backup`: a region's state in a file, and whether such a file is whole.
+//! `kmsctl backup`: creates and verifies backup files.
 
 use std::fs::File;
 use std::io::{BufReader, Write};
@@ -20,7 +20,7 @@ use crate::session::Session;
 use crate::whole_file::{AtomicFile, cannot_write};
 use crate::{json as message, output};
 
-/// The time until the first piece comes.
+/// The time limit for the backup stream to start.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Commands on backups.
@@ -62,7 +62,7 @@ const BACKUP: &[Column] = &[
 ];
 
 impl BackupCommand {
-    /// Runs the command. Only making a backup needs a session.
+    /// Runs the command. Only `create` contacts the region.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let checked = match self {
             Self::Create { out } => create(session, out).await?,
@@ -75,7 +75,7 @@ impl BackupCommand {
     }
 }
 
-/// Makes a backup, and answers what has been found in it.
+/// Downloads a backup and verifies it before moving it to `out`. Returns the result of the verification.
 async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     let file = AtomicFile::create(out, ".backup-")?;
     let mut writer = file.writer();

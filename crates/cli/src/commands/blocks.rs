@@ -1,4 +1,4 @@
-//! `kmsctl blocks`: operators take everything away from somebody in one region, at once.
+//! `kmsctl blocks`: manages a region's deny list of accounts, access keys, users and roles.
 
 use clap::Subcommand;
 use kms_proto::admin::v1::admin_client::AdminClient;
@@ -46,7 +46,6 @@ const COLUMNS: &[Column] = &[
 ];
 
 impl BlocksCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let connection = session.admin(TIMEOUT)?;
         match self {
@@ -59,7 +58,8 @@ impl BlocksCommand {
                 let response = connection.call(Repeat::Safe, request, send).await?;
                 if !response.peers_without_copy.is_empty() {
                     output::tell(&format!(
-                        "note: no copy of this block is stored yet in {}. It survives a restore of this region once \
+                        "note: no copy of this block is stored yet in {}. It survives a \
+                         restore of this region once \
                          a peer has one; copying is retried automatically.",
                         response.peers_without_copy.join(", ")
                     ));

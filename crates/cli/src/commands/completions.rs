@@ -1,4 +1,4 @@
-//! `kmsctl completions`: a shell's completion script on standard output.
+//! `kmsctl completions`: prints a shell's completion script.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -18,7 +18,6 @@ pub(crate) struct Completions {
 }
 
 impl Completions {
-    /// Prints the script.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Arguments::command(), "kmsctl", &mut script);

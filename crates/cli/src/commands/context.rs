@@ -1,4 +1,4 @@
-//! `kmsctl context`: which regions the configuration knows, and which is used when none is named.
+//! `kmsctl context`: lists the configured contexts and sets the default.
 
 use std::path::Path;
 use std::{fs, io};
@@ -25,7 +25,6 @@ pub(crate) enum ContextCommand {
 }
 
 impl ContextCommand {
-    /// Runs the command.
     pub(crate) fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::List => list(session),
@@ -64,7 +63,7 @@ fn list(session: &Session) -> Result<(), Failure> {
     })
 }
 
-/// Changes the default in the file, in one step, keeping its mode and all else in it.
+/// Atomically sets `default_context` in the file, preserving its mode and all other content.
 fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
     let action = || format!("cannot change {}", path.display());
     let text = kms_text::read(path).map_err(Failure::local(action()))?;

@@ -1,4 +1,4 @@
-//! `kmsctl data-key`: GenerateDataKey, and GenerateDataKeyWithoutPlaintext when nobody asks for the plaintext.
+//! `kmsctl data-key`: GenerateDataKey, or GenerateDataKeyWithoutPlaintext if `--plaintext-out` is not given.
 
 use std::path::{Path, PathBuf};
 
@@ -59,7 +59,6 @@ const LINES: &[Column] = &[
 ];
 
 impl DataKey {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let parts = Parts::new(self.parts())?;
         let value = match &self.plaintext_out {
@@ -69,7 +68,7 @@ impl DataKey {
         parts.show_rest(session.format(), value, LINES)
     }
 
-    /// The data key is no part of the answer when nobody asks for it.
+    /// Lists the blobs of the response, which has no plaintext unless `--plaintext-out` is given.
     fn parts(&self) -> Vec<Part<'_>> {
         let plaintext = self.plaintext_out.as_deref().map(|path| Part {
             member: "Plaintext",
@@ -84,7 +83,7 @@ impl DataKey {
         plaintext.into_iter().chain([ciphertext]).collect()
     }
 
-    /// AES_256 unless the caller says otherwise.
+    /// Returns the key spec to request: none with `--bytes`, and otherwise `--spec` or AES_256.
     fn spec(&self) -> Option<String> {
         match self.bytes {
             Some(_) => None,
@@ -92,7 +91,7 @@ impl DataKey {
         }
     }
 
-    /// Makes a data key, writes it to `path`, and gives the rest of the answer.
+    /// Generates a data key, writes it to `path`, and returns the rest of the response.
     async fn with_plaintext(&self, session: &Session, path: &Path) -> Result<Value, Failure> {
         let request = GenerateDataKeyRequest {
             key_id: self.key.clone(),
@@ -106,7 +105,7 @@ impl DataKey {
         let send = async |channel, request| KmsClient::new(channel).generate_data_key(request).await;
         let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let plaintext = Zeroizing::new(std::mem::take(&mut response.plaintext));
-        // The ciphertext first: a data key that is used but whose ciphertext is lost loses what it encrypts.
+        // Write the ciphertext first: if it were lost, data encrypted with this key could never be decrypted.
         self.write_ciphertext(&response.ciphertext_blob)?;
         payload::place_secret(path, &plaintext, Encoding::new(self.raw))?;
         Ok(json::of(&response))

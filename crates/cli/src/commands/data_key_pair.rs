@@ -1,5 +1,5 @@
-//! `kmsctl data-key-pair`: GenerateDataKeyPair, and GenerateDataKeyPairWithoutPlaintext when nobody asks for the
-//! private key.
+//! `kmsctl data-key-pair`: GenerateDataKeyPair, or GenerateDataKeyPairWithoutPlaintext if `--private-key-out`
+//! is not given.
 
 use std::path::{Path, PathBuf};
 
@@ -68,7 +68,6 @@ const LINES: &[Column] = &[
 ];
 
 impl DataKeyPair {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let parts = Parts::new(self.parts())?;
         let value = match &self.private_key_out {
@@ -78,7 +77,8 @@ impl DataKeyPair {
         parts.show_rest(session.format(), value, LINES)
     }
 
-    /// The private key is no part of the answer when nobody asks for it.
+    /// Lists the blobs of the response, which has no plaintext private key unless `--private-key-out` is
+    /// given.
     fn parts(&self) -> Vec<Part<'_>> {
         let private_key = self.private_key_out.as_deref().map(|path| Part {
             member: "PrivateKeyPlaintext",
@@ -98,7 +98,7 @@ impl DataKeyPair {
         private_key.into_iter().chain([ciphertext, public_key]).collect()
     }
 
-    /// Makes a pair, writes its private key to `path`, and gives the rest of the answer.
+    /// Generates a key pair, writes its private key to `path`, and returns the rest of the response.
     async fn with_plaintext(&self, session: &Session, path: &Path) -> Result<Value, Failure> {
         let request = GenerateDataKeyPairRequest {
             encryption_context: parse::encryption_context(&self.encryption_context)?,
@@ -111,7 +111,7 @@ impl DataKeyPair {
         let send = async |channel, request| KmsClient::new(channel).generate_data_key_pair(request).await;
         let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let private_key = Zeroizing::new(std::mem::take(&mut response.private_key_plaintext));
-        // The private key last: one that is used but whose ciphertext is lost loses what it is needed for.
+        // Write the private key last, so that it is never used unless its encrypted copy was saved.
         self.write_others(&response.private_key_ciphertext_blob, &response.public_key)?;
         key_file::write_private_key(path, &private_key, Form::new(self.der))?;
         Ok(json::of(&response))
@@ -135,7 +135,7 @@ impl DataKeyPair {
         Ok(json::of(&response))
     }
 
-    /// Writes what is no secret where the caller wants it.
+    /// Writes the encrypted private key and the public key to their destinations, if any.
     fn write_others(&self, ciphertext: &[u8], public_key: &[u8]) -> Result<(), Failure> {
         if let Some(path) = &self.ciphertext_out {
             payload::write_blob(Some(path), ciphertext, Encoding::new(self.raw))?;

@@ -44,7 +44,6 @@ pub(crate) struct Decapsulate {
 }
 
 impl Decapsulate {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let encoding = Encoding::new(self.raw);
         let request = DecapsulateRequest {

@@ -53,7 +53,6 @@ pub(crate) struct Decrypt {
 }
 
 impl Decrypt {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = DecryptRequest {
             ciphertext_blob: Some(payload::read_blob(

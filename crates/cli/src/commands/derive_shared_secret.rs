@@ -43,7 +43,6 @@ pub(crate) struct DeriveSharedSecret {
 }
 
 impl DeriveSharedSecret {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = DeriveSharedSecretRequest {
             key_id: self.key.clone(),

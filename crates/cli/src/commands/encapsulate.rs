@@ -52,7 +52,6 @@ const LINES: &[Column] = &[
 ];
 
 impl Encapsulate {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let parts = Parts::new(self.parts())?;
         let request = EncapsulateRequest {
@@ -64,7 +63,7 @@ impl Encapsulate {
         let send = async |channel, request| KmsClient::new(channel).encapsulate(request).await;
         let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let secret = Zeroizing::new(std::mem::take(&mut response.shared_secret));
-        // The encapsulation first: a secret that is used but whose encapsulation is lost is shared with nobody.
+        // Write the encapsulation first: without it, the other party cannot recover the secret.
         if let Some(path) = &self.ciphertext_out {
             let blob = &response.shared_secret_ciphertext_blob;
             payload::write_blob(Some(path), blob, Encoding::new(self.raw))?;
@@ -75,7 +74,7 @@ impl Encapsulate {
         parts.show_rest(session.format(), json::of(&response), LINES)
     }
 
-    /// A dry run may do without a place for the secret, which it does not make.
+    /// Lists the blobs of the response. Only a dry run may omit the destination of the secret.
     fn parts(&self) -> Vec<Part<'_>> {
         let secret = self.shared_secret_out.as_deref().map(|path| Part {
             member: "SharedSecret",

@@ -48,7 +48,6 @@ pub(crate) struct Encrypt {
 }
 
 impl Encrypt {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = EncryptRequest {
             key_id: self.key.clone(),

@@ -1,4 +1,4 @@
-//! `kmsctl grants`: what somebody may do with a key beside its policy.
+//! `kmsctl grants`: creates, lists, revokes and retires grants.
 
 use clap::{Args, Subcommand};
 use kms_proto::kms::v1::kms_client::KmsClient;
@@ -90,7 +90,6 @@ const LIST: &[Column] = &[
 ];
 
 impl GrantsCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(session).await,

@@ -1,5 +1,5 @@
-//! `kmsctl iam`: users, groups, roles and managed policies of the account. Every operation of AWS IAM that the service has, by its name
-//! and with its parameters' names, so that AWS's documentation is this command's, too.
+//! `kmsctl iam`: calls any supported AWS IAM operation. Operations and parameters keep their AWS names, so
+//! that AWS's documentation applies to this command.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,6 @@ fn parameter(text: &str) -> Result<(String, String), String> {
 }
 
 impl Iam {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let response = call(
             session,
@@ -49,12 +48,12 @@ impl Iam {
             self.parameters.iter().cloned().collect(),
         )
         .await?;
-        // What an operation answers has as many shapes as there are operations: people read the same as programs.
+        // Every operation has a different response, so the table format prints JSON too.
         output::print(session.format(), &response, || output::json_text(&response))
     }
 }
 
-/// What an operation answers.
+/// Calls an IAM operation and returns its response as JSON.
 pub(super) async fn call(
     session: &Session,
     action: &str,

@@ -1,4 +1,4 @@
-//! `kmsctl import`: key material made elsewhere, for keys of origin EXTERNAL.
+//! `kmsctl import`: imports and deletes the key material of keys with origin EXTERNAL.
 
 use std::path::PathBuf;
 
@@ -120,7 +120,7 @@ pub(crate) enum ImportType {
 }
 
 impl ImportType {
-    /// The spelling of the API.
+    /// Returns the value's name in the API.
     fn name(self) -> &'static str {
         match self {
             Self::New => "NEW_KEY_MATERIAL",
@@ -139,7 +139,6 @@ const PARAMETERS: &[Column] = &[
 const MATERIAL: &[Column] = &[("key", "/KeyId"), ("key material", "/KeyMaterialId")];
 
 impl ImportCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Parameters(arguments) => parameters(session, arguments).await,

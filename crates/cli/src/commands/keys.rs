@@ -1,4 +1,4 @@
-//! `kmsctl keys`: the life of a key.
+//! `kmsctl keys`: manages keys from creation to deletion.
 
 use std::path::PathBuf;
 
@@ -125,7 +125,7 @@ pub(crate) struct CreateKey {
     xks_key_id: Option<String>,
 }
 
-/// The lines of a key's table.
+/// The lines of the table that describes a key.
 pub(crate) const KEY: &[Column] = &[
     ("key id", "/KeyId"),
     ("arn", "/Arn"),
@@ -175,7 +175,7 @@ const LAST_USAGE: &[Column] = &[
     ("key created", "/KeyCreationDate"),
 ];
 
-/// A key's table from the JSON of its metadata.
+/// Formats a key's JSON metadata as a table.
 pub(crate) fn table(metadata: &Value) -> String {
     let mut metadata = metadata.clone();
     let replicas = metadata["MultiRegionConfiguration"]["ReplicaKeys"].as_array();
@@ -188,7 +188,6 @@ pub(crate) fn table(metadata: &Value) -> String {
 }
 
 impl KeysCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create(arguments) => create(session, arguments).await,
@@ -210,7 +209,7 @@ impl KeysCommand {
     }
 }
 
-/// Reads a key policy's file.
+/// Reads a policy file, if a path is given.
 pub(crate) fn read_policy(path: Option<&PathBuf>) -> Result<Option<String>, Failure> {
     path.map(|path| {
         kms_text::read(path).map_err(Failure::local(format!(
@@ -308,7 +307,7 @@ async fn last_usage(session: &Session, key: &str) -> Result<(), Failure> {
     output::print(session.format(), &value, || last_usage_table(&value))
 }
 
-/// A key's last use, which a table names even when there was none.
+/// Formats a key's last use as a table, showing `never` for an unused key.
 fn last_usage_table(response: &Value) -> String {
     let mut response = response.clone();
     let time = &response["KeyLastUsage"]["Timestamp"];

@@ -1,4 +1,5 @@
-//! `kmsctl replication link` and `unlink`: aliases, policy, tags and enabled state of a key's replicas follow its primary's.
+//! `kmsctl replication link` and `unlink`. A linked replica follows its primary's aliases, policy, tags and
+//! enabled state.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::failure::Failure;
 use crate::output::{self, Column};
 use crate::session::{Session, TIMEOUT};
 
-/// How long a replica may take to follow.
+/// The time limit for a replica to receive the primary's settings.
 const LINK_TIMEOUT: Duration = Duration::from_secs(30);
 
 const REPLICAS: &[Column] = &[
@@ -21,7 +22,8 @@ const REPLICAS: &[Column] = &[
     ("ALIASES IN USE BY OTHER KEYS", "/AliasesTaken"),
 ];
 
-/// Links every copy of a key, each through the context that is named like its region. The primary is last: it then tells all.
+/// Links every copy of a key, using the context named after each copy's region. The primary is linked last,
+/// because that makes it send its settings to all replicas.
 pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), Failure> {
     let here = session.admin(TIMEOUT)?;
     let primary = describe_copy(&here, key).await?;

@@ -21,7 +21,7 @@ pub(crate) enum MacCommand {
     Verify(VerifyMac),
 }
 
-/// What both commands take.
+/// The arguments shared by `mac generate` and `mac verify`.
 #[derive(Args, Debug)]
 struct Authenticated {
     /// Key ID, key ARN, alias name or alias ARN
@@ -81,7 +81,6 @@ pub(crate) struct VerifyMac {
 }
 
 impl MacCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Generate(arguments) => generate(session, arguments).await,
@@ -134,7 +133,8 @@ async fn verify(session: &Session, arguments: &VerifyMac) -> Result<(), Failure>
     };
     let send = async |channel, request| KmsClient::new(channel).verify_mac(request).await;
     let response = session.kms()?.call(Repeat::Reads, request, send).await?;
-    // The service never answers false; a script must not take an answer without the word for a valid one.
+    // The service reports an invalid MAC as an error. Still check the flag, so that a script never mistakes
+    // an incomplete response for success.
     if !response.mac_valid {
         return Err(Failure::Incomplete("MacValid"));
     }

@@ -1,4 +1,4 @@
-//! `kmsctl man-pages`: a manual page for each command.
+//! `kmsctl man-pages`: writes a manual page for each command.
 
 use std::path::PathBuf;
 
@@ -16,7 +16,6 @@ pub(crate) struct ManPages {
 }
 
 impl ManPages {
-    /// Writes them.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         clap_mangen::generate_to(Arguments::command(), &self.folder).map_err(Failure::local(format!(
             "cannot write manual pages to {}",

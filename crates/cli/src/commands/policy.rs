@@ -1,4 +1,4 @@
-//! `kmsctl policy`: the policies of keys.
+//! `kmsctl policy`: reads, replaces, checks and resets key policies.
 
 mod check;
 
@@ -59,7 +59,6 @@ pub(crate) enum PolicyCommand {
 }
 
 impl PolicyCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Get { key } => get(session, key).await,

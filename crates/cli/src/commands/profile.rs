@@ -1,4 +1,5 @@
-//! `kmsctl profile`: what AWS clients need to know of a region. Their access keys are made by `kmsctl access-keys`.
+//! `kmsctl profile`: exports a region's connection settings for AWS clients. Their credentials come from
+//! `kmsctl access-keys`.
 
 use std::path::PathBuf;
 
@@ -33,7 +34,6 @@ pub(crate) enum ProfileCommand {
 }
 
 impl ProfileCommand {
-    /// Runs the command.
     pub(crate) fn run(&self, session: &Session) -> Result<(), Failure> {
         let Self::Export {
             profile,

@@ -28,7 +28,6 @@ pub(crate) struct Promote {
 }
 
 impl Promote {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let connection = session.kms()?;
         let request = UpdatePrimaryRegionRequest {
@@ -55,7 +54,7 @@ impl Promote {
     }
 }
 
-/// The region of the key's primary; empty if the key is not multi-Region.
+/// Returns the region of the key's primary, or an empty string for a single-Region key.
 fn primary_region(key: &KeyMetadata) -> &str {
     key.multi_region_configuration
         .as_ref()

@@ -36,7 +36,6 @@ pub(crate) struct PublicKey {
 }
 
 impl PublicKey {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = GetPublicKeyRequest {
             key_id: self.key.clone(),

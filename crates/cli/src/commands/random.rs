@@ -29,7 +29,6 @@ pub(crate) struct Random {
 }
 
 impl Random {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = GenerateRandomRequest {
             number_of_bytes: Some(self.bytes),

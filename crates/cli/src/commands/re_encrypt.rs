@@ -60,7 +60,6 @@ pub(crate) struct ReEncrypt {
 }
 
 impl ReEncrypt {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let encoding = Encoding::new(self.raw);
         let request = ReEncryptRequest {

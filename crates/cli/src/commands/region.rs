@@ -1,4 +1,4 @@
-//! `kmsctl region`: operators' commands on a region, its nodes and its pairs.
+//! `kmsctl region`: manages a region's nodes and its pairing with other regions.
 
 mod narrow;
 mod nodes;
@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::parse;
 use crate::session::Session;
 
-/// The time limit of calls that return when nodes have caught up.
+/// The time limit for requests that wait for nodes to catch up.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Commands on a region.
@@ -113,7 +113,6 @@ what the region writes afterwards. Without this command, the region raises the l
 }
 
 impl RegionCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Status => status::run(session).await,

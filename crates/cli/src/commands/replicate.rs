@@ -43,9 +43,8 @@ pub(crate) struct Replicate {
 }
 
 impl Replicate {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        // Found out before the replica is made, not after.
+        // Fail on a missing context before the replica is created.
         let target = self
             .wait
             .is_requested()
@@ -61,7 +60,7 @@ impl Replicate {
         };
         let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
         let mut response = match session.kms()?.call(Repeat::Safe, request, send).await {
-            // It is asked for, and whoever waits sees whether it comes.
+            // The request is committed in this region. `--wait` shows whether the replica appears.
             Err(failure) if target.is_some() && failure.is_unconfirmed_change() => {
                 ReplicateKeyResponse::default()
             }

@@ -1,4 +1,4 @@
-//! `kmsctl rotation`: new key material, by schedule or on demand.
+//! `kmsctl rotation`: automatic and on-demand rotation of key material.
 
 use clap::Subcommand;
 use kms_proto::kms::v1::kms_client::KmsClient;
@@ -71,7 +71,6 @@ const LIST: &[Column] = &[
 ];
 
 impl RotationCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Enable { key, days } => enable(session, key, *days).await,

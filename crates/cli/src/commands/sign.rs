@@ -51,7 +51,6 @@ pub(crate) struct Sign {
 }
 
 impl Sign {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = SignRequest {
             key_id: self.key.clone(),

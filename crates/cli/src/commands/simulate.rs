@@ -1,4 +1,4 @@
-//! `kmsctl policy simulate`: whether somebody could do something with a key, and why.
+//! `kmsctl policy simulate`: shows whether a principal may perform actions on a key, and why.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,6 @@ pub(crate) struct Simulate {
 }
 
 impl Simulate {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let response = iam::call(session, "SimulatePrincipalPolicy", self.parameters()).await?;
         let results = response["EvaluationResults"]

@@ -40,7 +40,6 @@ pub(crate) enum TagsCommand {
 }
 
 impl TagsCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Add { key, tags } => add(session, key, tags).await,

@@ -47,7 +47,6 @@ pub(crate) struct Verify {
 }
 
 impl Verify {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         payload::not_both_from_standard_input([("--in", &self.input), ("--signature", &self.signature)])?;
         let request = VerifyRequest {
@@ -61,7 +60,8 @@ impl Verify {
         };
         let send = async |channel, request| KmsClient::new(channel).verify(request).await;
         let response = session.kms()?.call(Repeat::Reads, request, send).await?;
-        // The service never answers false; a script must not take an answer without the word for a valid one.
+        // The service reports an invalid signature as an error. Still check the flag, so that a script never
+        // mistakes an incomplete response for success.
         if !response.signature_valid {
             return Err(Failure::Incomplete("SignatureValid"));
         }

@@ -1,4 +1,4 @@
-//! Waiting for what the service does after it has answered.
+//! Waits for changes that the service completes asynchronously, after it has responded.
 
 mod other_region;
 
@@ -18,29 +18,31 @@ use crate::session::Session;
 
 pub(crate) use other_region::OtherRegion;
 
-/// How often to look.
+/// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a command that does not wait looks whether another region answers. One that is there has done so much sooner.
+/// How long a command without `--wait` checks whether the other region is reachable. A healthy region
+/// responds much sooner.
 const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `--wait[=TIME]`.
+/// The `--wait[=TIME]` option.
 #[derive(Args, Debug)]
 pub(crate) struct Wait {
     /// Wait until the change is complete, and exit with status 6 if it takes longer than TIME (30s if
     /// omitted)
-    #[arg(long = "wait", value_name = "TIME", value_parser = parse::duration, num_args = 0..=1, require_equals = true, default_missing_value = "30s")]
+    #[arg(long = "wait", value_name = "TIME", value_parser = parse::duration)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "30s")]
     limit: Option<Duration>,
 }
 
 impl Wait {
-    /// Whether waiting was asked for.
+    /// Returns whether `--wait` was given.
     pub(crate) fn is_requested(&self) -> bool {
         self.limit.is_some()
     }
 
-    /// Carries out `waiting`, which ends only once another region has answered, and says as soon as it is known that that
-    /// region does not. If waiting was not asked for, only that is found out.
+    /// Awaits `waiting`, which depends on another region, and prints a note as soon as that region is found
+    /// to be unreachable. Without `--wait`, only checks reachability.
     pub(crate) async fn for_region(
         &self,
         other: &OtherRegion<'_>,
@@ -49,7 +51,7 @@ impl Wait {
     ) -> Result<(), Failure> {
         let warning = other.warn_if_unreachable(session);
         if !self.is_requested() {
-            // That it takes longer is no failure: the change was accepted.
+            // A timeout is not an error, because the change was accepted.
             let _ = timeout(REACHABILITY_TIMEOUT, warning).await;
             return Ok(());
         }
@@ -61,8 +63,8 @@ impl Wait {
         waiting.await
     }
 
-    /// Looks at the key until `settled`; a key that is not there yet, or a region that does not answer, is looked
-    /// at again. Does nothing if waiting was not asked for.
+    /// Polls the key until `settled` returns true. Errors, such as a missing key or an unreachable region,
+    /// are retried. Without `--wait`, returns immediately.
     pub(crate) async fn for_key(
         &self,
         connection: &Connection,
@@ -79,7 +81,8 @@ impl Wait {
     }
 }
 
-/// Looks until that succeeds; fails with the last reason when the time is over.
+/// Repeats `check` until it succeeds. After `limit`, fails with a message that names `what` and the last
+/// error.
 pub(crate) async fn until<T>(
     what: &str,
     limit: Duration,
@@ -100,7 +103,7 @@ pub(crate) async fn until<T>(
     }
 }
 
-/// DescribeKey.
+/// Calls DescribeKey and returns the key's metadata.
 pub(crate) async fn describe(connection: &Connection, key_id: &str) -> Result<KeyMetadata, Failure> {
     let request = DescribeKeyRequest {
         key_id: key_id.to_owned(),

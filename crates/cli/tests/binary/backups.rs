@@ -1,11 +1,11 @@
-//! A backup has its name when it is whole, and never before.
+//! Tests that a backup file appears under its final name only when it is complete.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
 use crate::nodes::{Behaviour, Regions};
 
-/// Files that a backup has left in the folder.
+/// Returns the names of the final and temporary backup files in the test directory.
 fn leftover_files(regions: &Regions) -> Vec<String> {
     let entries = fs::read_dir(regions.folder()).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());

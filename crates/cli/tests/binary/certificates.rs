@@ -1,8 +1,8 @@
-//! A CA, and certificates that it signs.
+//! A certificate authority for tests.
 
 use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, Issuer, KeyPair};
 
-/// A certificate authority.
+/// A self-signed CA.
 pub(crate) struct Authority {
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
@@ -20,12 +20,12 @@ impl Authority {
         }
     }
 
-    /// PEM of its own certificate.
+    /// Returns the CA certificate as PEM.
     pub(crate) fn pem(&self) -> String {
         self.certificate.pem()
     }
 
-    /// PEM of a new certificate for `name`, and of its key.
+    /// Issues a certificate for `name`. Returns the certificate and its private key as PEM.
     pub(crate) fn issue(&self, name: &str) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();

@@ -1,5 +1,5 @@
-//! What the commands on signatures, MACs, public keys and ciphertexts ask for and show, and what they refuse to
-//! send.
+//! Tests the requests, output and local input checks of the commands for signatures, MACs, public keys and
+//! ciphertexts.
 
 use std::fs;
 

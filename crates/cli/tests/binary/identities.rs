@@ -1,4 +1,4 @@
-//! Accounts and access keys: what is asked for, and where the secret of an access key goes.
+//! Tests the commands for accounts, access keys and profiles, including where secrets are written.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What the commands on imported key material ask for and show.
+//! Tests the requests and output of `kmsctl import`.
 
 use std::fs;
 

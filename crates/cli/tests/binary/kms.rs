@@ -1,4 +1,4 @@
-//! The Kms service of a node: answers with which a command can be seen to print what it was answered.
+//! The mock node's `Kms` service. Its responses contain values that tests can recognize in the output.
 
 use kms_proto::kms::v1::kms_server::Kms;
 use kms_proto::kms::v1::{
@@ -13,18 +13,19 @@ use crate::plain::plain;
 
 pub(crate) const ARN: &str = "arn:aws:kms:us-east-1:111122223333:key/1";
 
-/// Every secret that is answered.
+/// The value of every shared secret and private key in a response.
 pub(crate) const SECRET: &[u8] = b"secret-canary";
 
-/// A signature or MAC of which the answer does not say that it is valid, as no service should answer.
+/// A signature or MAC for which the mock succeeds but reports it as not valid. The real service never does
+/// that.
 pub(crate) const UNCONFIRMED: &[u8] = b"doubtful";
 
-/// Every public key that is answered: Ed25519 of RFC 8410, section 10.1.
+/// The value of every public key in a response: the Ed25519 key from RFC 8410, section 10.1.
 pub(crate) const PUBLIC_KEY: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00\
     \x19\xbf\x44\x09\x69\x84\xcd\xfe\x85\x41\xba\xc1\x67\xdc\x3b\x96\
     \xc8\x50\x86\xaa\x30\xb6\xb6\xcb\x0c\x5c\x38\xad\x70\x31\x66\xe1";
 
-/// The same as PEM.
+/// [`PUBLIC_KEY`] as PEM.
 pub(crate) const PUBLIC_KEY_PEM: &str = "-----BEGIN PUBLIC KEY-----\n\
     MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n\
     -----END PUBLIC KEY-----\n";

@@ -1,4 +1,4 @@
-//! What kmsctl promises whoever runs it, tested on the real binary against nodes that answer as they are told.
+//! Tests the real `kmsctl` binary against mock nodes.
 
 #![allow(clippy::unwrap_used)]
 

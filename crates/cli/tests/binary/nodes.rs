@@ -1,4 +1,4 @@
-//! Nodes of a region that answer as they are told, behind real mutual TLS, and a configuration that names them.
+//! Mock nodes behind real mutual TLS, and a kmsctl.toml that points to them.
 
 use std::net::TcpListener as StdListener;
 use std::path::{Path, PathBuf};
@@ -24,32 +24,32 @@ use tonic_types::{ErrorDetails, StatusExt};
 use crate::certificates::Authority;
 use crate::plain::plain;
 
-/// What a node does with every call.
+/// How a mock node handles every request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Behaviour {
-    /// Answers.
+    /// Responds normally.
     Serve,
     /// Fails with this code and AWS exception name; an empty name means no details.
     Fail(Code, &'static str),
-    /// Never answers.
+    /// Never responds.
     Hang,
-    /// Answers, but sends nothing more after the first piece of a file.
+    /// Responds normally, but stalls a stream after its first message.
     Stall,
 }
 
-/// One node: what it does, and the calls it has seen.
+/// A mock node and the requests that it has received.
 pub(crate) struct Node {
     name: &'static str,
     behaviour: Behaviour,
-    /// Operation, request id and grpc-timeout of each call.
+    /// The operation, request ID and grpc-timeout of each request.
     calls: Mutex<Vec<(&'static str, String, String)>>,
-    /// What was asked for last, encoded.
+    /// The latest request, encoded.
     last_request: Mutex<Vec<u8>>,
     pinned: Mutex<Vec<String>>,
 }
 
 impl Node {
-    /// Notes a call and does what the node does.
+    /// Records the request, and then responds, fails or hangs according to the node's behaviour.
     pub(crate) async fn respond<Q: Message, R>(
         &self,
         operation: &'static str,
@@ -85,7 +85,7 @@ impl Node {
         self.calls.lock().unwrap().clone()
     }
 
-    /// What the last call asked for, which was this operation.
+    /// Asserts that the latest request was for `operation`, and returns it.
     pub(crate) fn last_request<Q: Message + Default>(&self, operation: &str) -> Q {
         assert_eq!(self.calls().last().map(|call| call.0), Some(operation));
         Q::decode(self.last_request.lock().unwrap().as_slice()).unwrap()
@@ -96,7 +96,7 @@ impl Node {
     }
 }
 
-/// The service of a node.
+/// The gRPC services of a mock node.
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
 #[tonic::async_trait]
@@ -140,7 +140,7 @@ impl Admin for Service {
 
     type CreateBackupStream = Pin<Box<dyn Stream<Item = Result<admin::BackupPiece, Status>> + Send>>;
 
-    /// A file that ends too early.
+    /// Streams a truncated backup.
     async fn create_backup(
         &self,
         request: Request<admin::CreateBackupRequest>,
@@ -317,7 +317,7 @@ fn access_key() -> admin::AccessKey {
     }
 }
 
-/// Regions for one test: their nodes, and a folder with certificates and kmsctl.toml.
+/// The fixture of one test: mock nodes, and a directory with certificates and kmsctl.toml.
 pub(crate) struct Regions {
     runtime: Runtime,
     folder: TempDir,
@@ -346,7 +346,7 @@ impl Regions {
         }
     }
 
-    /// Starts a node; its services, Kms and Admin, are on one listener. Gives the node and its URL.
+    /// Starts a node that serves `Kms` and `Admin` on one listener. Returns the node and its URL.
     pub(crate) fn node(&self, name: &'static str, behaviour: Behaviour) -> (Arc<Node>, String) {
         let node = Arc::new(Node {
             name,
@@ -371,13 +371,14 @@ impl Regions {
         (node, url)
     }
 
-    /// A URL where nobody listens.
+    /// Returns the URL of a closed local port.
     pub(crate) fn nobody() -> String {
         let listener = StdListener::bind("127.0.0.1:0").unwrap();
         format!("https://localhost:{}", listener.local_addr().unwrap().port())
     }
 
-    /// Adds a context of these nodes, with `client` or `stranger` as the caller.
+    /// Adds a context for `urls`. `caller` selects the certificate: `client` is trusted, and `stranger` is
+    /// not.
     pub(crate) fn context(&mut self, name: &str, caller: &str, urls: &[&str]) {
         self.config.push_str(&format!(
             "[contexts.{name}]\nendpoints = {urls:?}\nadmin_endpoints = {urls:?}\n\
@@ -401,7 +402,7 @@ impl Regions {
         self.folder.path()
     }
 
-    /// Starts kmsctl.
+    /// Starts kmsctl in the test directory, with its standard streams piped.
     pub(crate) fn start_kmsctl(&self, arguments: &[&str]) -> Child {
         Command::new(env!("CARGO_BIN_EXE_kmsctl"))
             .args(arguments)
@@ -418,7 +419,7 @@ impl Regions {
     /// Runs kmsctl with `input` on its standard input.
     pub(crate) fn kmsctl(&self, arguments: &[&str], input: &[u8]) -> Output {
         let mut child = self.start_kmsctl(arguments);
-        // A command that fails before it reads closes the pipe; that is not what these tests look at.
+        // A command that fails early closes the pipe, so write errors are expected.
         let _ = child.stdin.take().unwrap().write_all(input);
         child.wait_with_output().unwrap()
     }
@@ -426,7 +427,7 @@ impl Regions {
 
 impl Drop for Regions {
     fn drop(&mut self) {
-        // Nodes that hang must not hold up the end of the test.
+        // Do not wait for hanging nodes at the end of the test.
         let runtime = std::mem::replace(&mut self.runtime, Runtime::new().unwrap());
         runtime.shutdown_timeout(Duration::from_millis(10));
     }

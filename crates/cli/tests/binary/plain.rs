@@ -1,7 +1,7 @@
-//! Operations whose answer does not depend on what was asked.
+//! Mock operations with fixed responses.
 
-/// Operations that answer with the given message whatever they are asked, or with an empty one. Written out as
-/// `tonic::async_trait` would, which does not see into macros.
+/// Implements operations that always return the given message, or an empty one. The signatures are spelled
+/// out as `tonic::async_trait` would expand them, because that attribute cannot see inside macros.
 macro_rules! plain {
     ($($name:ident: $request:path => $response:path $({ $($member:ident: $value:expr),* $(,)? })?),* $(,)?) => { $(
         fn $name<'node, 'call>(

@@ -1,4 +1,4 @@
-//! One promise a test.
+//! Tests the general guarantees of `kmsctl`: retries, deadlines, exit statuses, confirmations and output.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

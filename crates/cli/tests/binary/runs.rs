@@ -1,4 +1,4 @@
-//! Runs of kmsctl: what they ended with and wrote.
+//! Helpers for inspecting the exit status, output and files of a `kmsctl` run.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -27,7 +27,7 @@ pub(crate) fn stdout_json(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// One region with one node that does `behaviour`.
+/// Sets up one region with one mock node.
 pub(crate) fn one_node(behaviour: Behaviour) -> (Regions, Arc<Node>) {
     let mut regions = Regions::new();
     let (node, url) = regions.node("us-east-1", behaviour);
@@ -35,12 +35,12 @@ pub(crate) fn one_node(behaviour: Behaviour) -> (Regions, Arc<Node>) {
     (regions, node)
 }
 
-/// A file of the test's folder.
+/// Returns the path of a file in the test directory.
 pub(crate) fn file(regions: &Regions, name: &str) -> PathBuf {
     regions.folder().join(name)
 }
 
-/// The content of a file that nobody else may read.
+/// Asserts that a file has mode 0600, and returns its content.
 pub(crate) fn private_file(regions: &Regions, name: &str) -> Vec<u8> {
     let path = file(regions, name);
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);

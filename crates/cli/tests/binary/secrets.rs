@@ -1,4 +1,4 @@
-//! Commands that are answered with secrets show them where they were asked for, and nowhere else.
+//! Tests that secrets in responses are written only to the destination that the user chose.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What kmsctl says when something is wrong: in the format that was asked for, and no more than it knows.
+//! Tests that errors use the requested output format and are accurate about possible changes.
 
 use serde_json::Value;
 

@@ -1,4 +1,5 @@
-//! `kmsctl audit verify` and `export`: reading whole trails, and saying whether something is missing.
+//! `kmsctl audit verify`, `export` and `acknowledge-loss`: read complete trails and report altered or missing
+//! records.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -33,7 +34,7 @@ const TRAILS: &[Column] = &[
     ("SIGNED BY", "/SignedBy"),
 ];
 
-/// Which trails of a region are read, and what they are held against.
+/// The options that select the nodes to read and the witness region to compare with.
 #[derive(Args, Debug, Default)]
 pub(crate) struct Sources {
     /// Skip a node that is down or lost, such as us-east-1/2; may be repeated, and may name a witness node
@@ -55,7 +56,7 @@ impl Sources {
         !self.without.contains(&(region.to_owned(), node_of(trail)))
     }
 
-    /// Drops what was found about the nodes that are left out.
+    /// Removes the findings about nodes that `--without` excludes.
     fn filter(&self, mut report: Report) -> Report {
         for findings in [
             &mut report.findings,
@@ -68,7 +69,7 @@ impl Sources {
     }
 }
 
-/// The part of a trail that is still to be read.
+/// The range of a trail's lines that remains to be read, and the node that stores them.
 struct Unread {
     holder: u64,
     from: u64,
@@ -95,7 +96,8 @@ pub(super) async fn acknowledge_loss(
             .any(is_lost)
         {
             return Err(Failure::Usage(format!(
-                "`kmsctl audit verify` does not report the trail of node {node} as lost; nothing was acknowledged"
+                "`kmsctl audit verify` does not report the trail of node {node} as lost; \
+                 nothing was acknowledged"
             )));
         }
     }
@@ -115,7 +117,7 @@ pub(super) async fn acknowledge_loss(
     output::done(session.format(), "the loss is acknowledged")
 }
 
-/// Checks the trails of all nodes.
+/// Verifies the trails of all nodes of the region.
 pub(super) async fn verify_region(session: &Session, sources: &Sources) -> Result<(), Failure> {
     print_report(
         session.format(),
@@ -123,7 +125,7 @@ pub(super) async fn verify_region(session: &Session, sources: &Sources) -> Resul
     )
 }
 
-/// Checks files; needs neither a region nor a configuration.
+/// Verifies exported files. This needs neither a region nor a configuration.
 pub(crate) fn verify_files(
     format: Format,
     files: &[PathBuf],
@@ -149,13 +151,14 @@ pub(crate) fn verify_files(
     }
 }
 
-/// What is found in the region's trails, and in those of its witness.
+/// Verifies the trails of the region and of its witness. Passes each of the region's lines to `on_line`.
 async fn check_trails(
     session: &Session,
     sources: &Sources,
     on_line: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Report, Failure> {
-    // First, so that it has seen nothing that is written later than the others are read.
+    // Read the witness first. Otherwise it could refer to lines that were written after the region's trails
+    // were read.
     let witness = match &sources.witness {
         Some(context) => {
             let connection = session.admin_of(context, TIMEOUT)?;
@@ -173,7 +176,7 @@ async fn check_trails(
     Ok(sources.filter(report))
 }
 
-/// Reads the trails of a region's nodes, line by line, up to where they went when it began.
+/// Feeds the trails of a region's nodes to a verifier, up to the lengths they had when reading started.
 async fn read_all(
     connection: &Connection,
     sources: &Sources,
@@ -194,12 +197,14 @@ async fn read_all(
     let region = &status.region;
     if witness.is_some_and(|witness| !verifier.hear(witness, region)) {
         return Err(Failure::Usage(format!(
-            "the witness has no record of the audit trails of {region}: choose another region that is paired with it"
+            "the witness has no record of the audit trails of {region}: choose another \
+             region that is paired with it"
         )));
     }
     let members = || status.members.iter().map(|member| member.node_id);
     verifier.set_members(region, members().collect());
-    // Members first, then former nodes from the newest on: a trail may name the key that signed older ones.
+    // Read current members first, then former nodes from newest to oldest: a trail may name the key that
+    // signed older ones.
     let order = |trail: u64, holder: u64| {
         let former = (node_of(trail) != holder).then_some(Reverse(node_of(trail)));
         (former, trail)
@@ -237,7 +242,7 @@ async fn read_all(
     {
         let response = read(connection, *holder, place.1, *from).await?;
         for line in response.lines.split(|byte| *byte == b'\n') {
-            // What is written meanwhile is none of it, this command's own traces among it.
+            // Ignore lines written since reading started, including this command's own audit records.
             if !line.is_empty() && link_of(line).is_none_or(|link| link.sequence <= *last) {
                 verifier.line(line);
                 on_line(line)?;
@@ -248,7 +253,8 @@ async fn read_all(
             let ended = *place;
             left.remove(&ended);
         }
-        // A node that was asked later may have seen more of another: without those lines that would look cut off.
+        // One node's trail may refer to lines that another node wrote later. Read those too, or the other
+        // trail would appear truncated.
         for ((_, trail), unread) in &mut left {
             unread.last = verifier.seen_up_to(region, *trail).max(unread.last);
         }
@@ -302,7 +308,7 @@ fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Shows what was found.
+/// Prints the report, and fails if it contains findings or unacknowledged losses.
 fn print_report(format: Format, report: &Report) -> Result<(), Failure> {
     let trails = report.trails.iter().map(|(place, trail)| {
         json!({

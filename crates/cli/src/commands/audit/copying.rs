@@ -1,4 +1,4 @@
-//! Has a remaining member copy the audit trail of a node that is being removed.
+//! Copies the audit trail of a node that is being removed to a remaining member.
 
 use std::io;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Polls in a row that a holder may miss before the next member is tried.
 const HOLDER_ATTEMPTS: usize = 2;
 
-/// A copy that lacks only the lines that the node writes until it is removed.
+/// A trail copy in progress. It lacks only the lines that the node writes until it is removed.
 pub(crate) struct TrailCopy {
     connection: Connection,
     request: CopyAuditTrailRequest,
@@ -66,14 +66,16 @@ impl TrailCopy {
         if is_unwritable {
             return Err(Failure::Local {
                 doing: format!(
-                    "node {node_id} was not removed, because its audit trail cannot be copied. Free some space, or \
+                    "node {node_id} was not removed, because its audit trail cannot be \
+                     copied. Free some space, or \
                      run `kmsctl audit export` and stop the node first"
                 ),
                 source: io::Error::other(problems),
             });
         }
         output::tell(&format!(
-            "warning: the audit trail of node {node_id} was not copied ({problems}). `kmsctl audit verify` will \
+            "warning: the audit trail of node {node_id} was not copied ({problems}). \
+             `kmsctl audit verify` will \
              report it as lost"
         ));
         Ok(None)
@@ -103,7 +105,8 @@ impl TrailCopy {
             }
         }
         output::tell(&format!(
-            "warning: node {holder_id} has not confirmed the last lines of node {node_id}'s audit trail ({}). Run \
+            "warning: node {holder_id} has not confirmed the last lines of node \
+             {node_id}'s audit trail ({}). Run \
              `kmsctl audit verify` before you stop node {node_id}",
             problem.as_deref().unwrap_or("it is still copying")
         ));

@@ -34,7 +34,6 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let (findings, columns) = match read_policy(self.file.as_ref())? {
             Some(text) => (self.check_file(session, text).await?, FINDING_COLUMNS.to_vec()),
@@ -83,7 +82,8 @@ async fn check_account(session: &Session) -> Result<Vec<Value>, Failure> {
     }
 }
 
-/// Only key and trust policies name principals, and only trust policies are about STS actions.
+/// Infers the type of a policy. Only key and trust policies name principals, and only key policies also have
+/// resources or KMS actions.
 fn infer_kind(text: &str) -> &'static str {
     let document: Value = serde_json::from_str(text).unwrap_or_default();
     let statements = match &document["Statement"] {

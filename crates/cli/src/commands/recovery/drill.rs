@@ -1,5 +1,5 @@
-//! `kmsctl disaster drill`: a region that lives is named lost by real votes, others take its keys, and it gets them back. Keys of
-//! the drill's own show how long that takes, and that nothing is lost.
+//! `kmsctl disaster drill`: declares a healthy region lost by a real council vote, fails its keys over, and
+//! fails them back. Test keys (probes) measure the duration and verify that no change is lost.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -24,19 +24,19 @@ use crate::failure::Failure;
 use crate::output::{self, Column};
 use crate::session::Session;
 
-/// Keys that a drill makes.
+/// The number of test keys.
 const PROBES: usize = 20;
 
-/// Their description, and the reason of the resolution.
+/// The description of the test keys, and the reason stored in the resolution.
 const DRILL: &str = "disaster drill";
 
-/// The change that each gets last before the loss.
+/// The rotation period set on each test key just before the failover, to check that the change survives.
 const PERIOD_DAYS: i32 = 123;
 
-/// The shortest waiting period.
+/// The waiting period for deleting the test keys, which is the shortest that the API allows.
 const DELETED_AFTER_DAYS: i32 = 7;
 
-/// How long one step may take.
+/// The time limit for each step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 const REPORT: &[Column] = &[
@@ -48,7 +48,7 @@ const REPORT: &[Column] = &[
     ("keys failed back", "/GivenBack"),
 ];
 
-/// One call of the key service.
+/// Calls one KMS operation on a connection.
 macro_rules! kms {
     ($region:expr, $method:ident, $request:expr) => {
         $region.call(Repeat::Safe, $request, async |channel, request| {
@@ -57,7 +57,7 @@ macro_rules! kms {
     };
 }
 
-/// Whose loss is tried.
+/// Arguments of `kmsctl disaster drill`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 The drill moves all primary keys of the --lost region, not only the 20 test keys that it creates and
@@ -81,20 +81,19 @@ pub(crate) struct Drill {
     yes: bool,
 }
 
-/// A drill under way.
+/// The state of a running drill.
 struct DrillRun<'a> {
     drill: &'a Drill,
     session: &'a Session,
-    /// For callers of the two regions, and for operators of the second.
+    /// Client connections to the lost and the successor region, and an admin connection to the successor.
     lost: Connection,
     successor: Connection,
     admin: Connection,
-    /// The drill's keys, each with its own id as a ciphertext.
+    /// The test keys by ID, each with a ciphertext of that ID.
     probes: BTreeMap<String, Vec<u8>>,
 }
 
 impl Drill {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let mut drill_run = DrillRun {
             drill: self,
@@ -151,7 +150,8 @@ impl DrillRun<'_> {
         Ok(())
     }
 
-    /// Gives the resolution, and who takes how many keys.
+    /// Fails over, or simulates it. Returns the resolution number and the number of keys for each successor
+    /// region.
     async fn promote(&self, dry_run: bool) -> Result<(u64, BTreeMap<String, u64>), Failure> {
         let request = PromoteAfterLossRequest {
             lost: vec![self.drill.lost.clone()],
@@ -199,13 +199,14 @@ impl DrillRun<'_> {
         let (mut given_back, mut refused) = (0, Vec::new());
         for region in successors.keys() {
             let admin = self.session.admin_of(region, PROMOTION_TIMEOUT)?;
-            // A key goes back once the region has acknowledged all of it; one that is disabled never does.
+            // Retry, because a key can move only after the region has acknowledged all of its state. A
+            // disabled key never moves.
             let mut left = None;
             let give_back_all = async || {
                 let outcome = give_back(&admin, lost).await?;
                 given_back += outcome.moving;
                 left = Some(outcome.refused.iter().map(crate::json::of).collect::<Vec<_>>());
-                // Offering a declined key again would not change the region's answer.
+                // Retrying a key that the region declined would give the same result.
                 match outcome.refused.len() as u64 == outcome.declined {
                     true => Ok(()),
                     false => Err(Failure::NotYet(String::new())),
@@ -256,7 +257,7 @@ impl DrillRun<'_> {
         kms!(self.lost, replicate_key, request).await.map(drop)
     }
 
-    /// Waits until a region shows all of the drill's keys enabled, with their primaries in `primary`.
+    /// Waits until `region` shows every test key as enabled, with its primary in `primary`.
     async fn wait_for_primaries(&self, region: &Connection, primary: &str) -> Result<(), Failure> {
         for key_id in self.probes.keys() {
             let is_there = async || {
@@ -279,7 +280,7 @@ impl DrillRun<'_> {
         Ok(())
     }
 
-    /// Of how many keys the heir lacks the last change, or does not open the ciphertext.
+    /// Counts the test keys for which the successor lacks the last change or returns the wrong plaintext.
     async fn changes_lost(&self) -> Result<usize, Failure> {
         let mut lost = 0;
         for (key_id, ciphertext) in &self.probes {
@@ -297,7 +298,8 @@ impl DrillRun<'_> {
         Ok(lost)
     }
 
-    /// Has the drill's keys deleted, however it went; names those that are left.
+    /// Schedules the deletion of the test keys, whether or not the drill succeeded. Prints a note for each
+    /// failure.
     async fn clean_up(&self) {
         for (name, region) in [(&self.drill.to, &self.successor), (&self.drill.lost, &self.lost)] {
             for key_id in self.probes.keys() {

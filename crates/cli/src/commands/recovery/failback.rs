@@ -1,4 +1,5 @@
-//! `kmsctl disaster settle`, `review`, `adopt`, `discard` and `give-back`: what comes after a lost region has returned.
+//! `kmsctl disaster settle`, `review`, `adopt`, `discard` and `give-back`: the steps after a lost region has
+//! returned.
 
 use std::time::Duration;
 
@@ -21,13 +22,13 @@ use crate::pages::{self, Page};
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
-/// All resolutions are fetched and verified.
+/// The time limit for `settle`, which fetches and verifies all resolutions.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Some hundreds of moves begin in one call.
+/// The time limit for one `give-back` request, which starts several hundred moves.
 const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Which keys are settled.
+/// The keys whose rolled-back changes are adopted or discarded.
 #[derive(Args, Debug)]
 pub(crate) struct KeySelection {
     /// Keys as `kmsctl disaster review` shows them
@@ -88,7 +89,7 @@ const UNDONE: &[Column] = &[
     ("ROLLED BACK", "/Undone"),
 ];
 
-/// Lists what the loss of the region has undone.
+/// Lists the changes that a failover or restore rolled back in this region.
 pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure> {
     let response = fetch(session, page).await?;
     output::print(session.format(), &response, || {
@@ -115,7 +116,7 @@ async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
     fetched.await
 }
 
-/// A row with one sentence for each change.
+/// Adds the member `Undone` to a row: a short description of each rolled-back change.
 fn describe_changes(row: &Value) -> Value {
     let mut undone = Vec::new();
     match row["RotationPeriodDays"].as_u64() {
@@ -144,7 +145,7 @@ fn describe_changes(row: &Value) -> Value {
     row
 }
 
-/// Asks for changes again, or forgets them.
+/// Applies the selected keys' rolled-back changes again if `adopt` is true, and otherwise discards them.
 pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
     let all = match selection.all {
         true => fetch(session, &Page::ALL).await?,
@@ -160,7 +161,7 @@ pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: b
         let send = async |channel, request| AdminClient::new(channel).settle_undone_changes(request).await;
         match connection.call(Repeat::Safe, request, send).await {
             Ok(response) => left.extend(response.left),
-            // One key that is refused holds up no other.
+            // Continue with the other keys when the service rejects one.
             Err(failure @ Failure::Service { .. }) => {
                 if let Some(earlier) = refused.replace(failure) {
                     output::tell(&earlier.to_string());
@@ -184,7 +185,7 @@ pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: b
 }
 
 impl Discard {
-    /// Forgets rolled-back changes.
+    /// Discards the selected keys' rolled-back changes.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         if is_interactive(self.yes) {
             confirm(
@@ -197,11 +198,12 @@ impl Discard {
 }
 
 impl Settle {
-    /// Has this region take over what the other one has decided.
+    /// Resolves a split brain: this region replaces its own resolutions with those of the `--keep` region.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let keep = &self.keep;
         let question = format!(
-            "This region will take over the state of keys, accounts and access keys from {keep}. Key settings \
+            "This region will take over the state of keys, accounts and access keys from \
+             {keep}. Key settings \
              that were changed only here are rolled back (see `kmsctl disaster review`), and access keys \
              that were created only here become inactive. Data encrypted here can still be decrypted, but \
              the owner of an imported key may have to reimport its material."
@@ -221,7 +223,7 @@ impl Settle {
 }
 
 impl GiveBack {
-    /// Moves all keys that came from the region, and fails unless all have arrived.
+    /// Moves back all primary keys that were taken over from the region. Fails unless all have moved.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let region = &self.region;
         let question =
@@ -254,7 +256,7 @@ impl GiveBack {
     }
 }
 
-/// Moves all keys, and returns the sum of the responses.
+/// Requests the failback of all keys, page by page, and returns the totals of the responses.
 pub(crate) async fn give_back(
     connection: &Connection,
     region: &str,

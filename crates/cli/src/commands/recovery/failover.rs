@@ -1,4 +1,4 @@
-//! `kmsctl disaster`: a region is lost, and others take the primary roles of its keys.
+//! `kmsctl disaster`: defines the subcommands, and implements failover, readmission and status.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use crate::pages::{self, Page};
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
-/// The server waits for a minute at most until the keys have a primary again, and for votes before.
+/// The time limit for a failover. The server collects votes, and then waits up to a minute for the keys to
+/// have a primary.
 pub(crate) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Commands after the loss of a region.
@@ -62,7 +63,7 @@ backup. The owner cannot cancel that deletion. Run this in the restored region i
     Drill(Drill),
 }
 
-/// Which regions, and how.
+/// Arguments of `kmsctl disaster promote`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Run this in a surviving region. A majority of the council must be reachable, and its vote cannot be
@@ -107,7 +108,7 @@ pub(crate) struct Promote {
     readmits: bool,
 }
 
-/// Which region, and why.
+/// Arguments of `kmsctl disaster readmit`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 First pair the restored region with every other region again, then run this in a surviving region. The
@@ -137,7 +138,8 @@ pub(crate) struct Readmit {
 }
 
 impl Readmit {
-    /// It is named lost, whatever it was before, and its place is given to its new life.
+    /// Expresses the readmission as a failover that declares the region lost, even if it already was, and
+    /// gives its council seat to the restored incarnation.
     fn promote(&self) -> Promote {
         Promote {
             lost: vec![self.region.clone()],
@@ -175,7 +177,6 @@ const REGIONS: &[Column] = &[
 ];
 
 impl DisasterCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Promote(promote) => promote.run(session).await,
@@ -220,7 +221,8 @@ impl Promote {
                         .to_owned()
                 }
                 None => format!(
-                    "The primary keys of {lost} will fail over to other regions, even if they are still being \
+                    "The primary keys of {lost} will fail over to other regions, even if \
+                     they are still being \
                      served there. Unacknowledged changes may be rolled back. The vote cannot be undone."
                 ),
             };
@@ -247,7 +249,8 @@ impl Promote {
     fn text(&self, response: &PromoteAfterLossResponse, value: &Value) -> String {
         if let Some(approval) = &response.approval {
             return format!(
-                "The council has no majority, so this region will continue alone. Warning: other regions that \
+                "The council has no majority, so this region will continue alone. \
+                 Warning: other regions that \
                  are still running keep accepting writes (split brain) until you run \
                  `kmsctl disaster settle` in each.\n{}",
                 to_be_repeated(approval)

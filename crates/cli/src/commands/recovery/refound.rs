@@ -1,4 +1,4 @@
-//! `kmsctl council refound`: regions that were all restored decide together again.
+//! `kmsctl council refound`: re-forms the council after all regions were restored from backups.
 
 use std::time::Duration;
 
@@ -14,10 +14,11 @@ use crate::output::Column;
 use crate::session::Session;
 use crate::{json as message, output, pages};
 
-/// The server waits for votes, and for a minute at most until the keys have a primary again.
+/// The request timeout. The server collects votes, and then waits up to a minute for the keys to have a
+/// primary.
 const REFOUND_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// How the council is to be founded.
+/// Arguments of `kmsctl council refound`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 First restore the regions and pair each of them with all others again. Changes made after the latest
@@ -56,7 +57,6 @@ const DATA_LOSS_WARNING: &str = "These regions will continue from the combined s
     after the latest backup are permanently lost. Never start a node from a disk that predates the restore.";
 
 impl Refound {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
         if !changes_nothing {
@@ -79,13 +79,14 @@ impl Refound {
         })
     }
 
-    /// What is to be done now.
+    /// Describes the outcome and the operator's next step.
     fn next_steps(&self, response: &RefoundCouncilResponse) -> String {
         match &response.approval {
             Some(approval) => format!("{DATA_LOSS_WARNING}\n{}", to_be_repeated(approval)),
             None if self.dry_run => {
                 format!(
-                    "{DATA_LOSS_WARNING}\nRe-forming the council takes two operators. The first one runs this command with \
+                    "{DATA_LOSS_WARNING}\nRe-forming the council takes two operators. The \
+                     first one runs this command with \
                      --break-glass."
                 )
             }

@@ -1,4 +1,4 @@
-//! Shows what a restored region got from its backup that may have been revoked since.
+//! Reports access that a region restored from its backup and that may have been revoked since.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ const COLUMNS: &[Column] = &[
     ("REMEDY", "/Remedy"),
 ];
 
-/// The report for a response with `AsOf` and `RestoredAccess`; `None` if it lists nothing.
+/// Formats the `AsOf` and `RestoredAccess` members of a response. Returns `None` if there are no items.
 pub(crate) fn report(response: &Value) -> Option<String> {
     let mut kinds = pages::rows(response, "RestoredAccess").to_vec();
     if kinds.is_empty() {

@@ -1,4 +1,4 @@
-//! `kmsctl region unfence`: a restored region serves again.
+//! `kmsctl region unfence`: lets a restored region use its keys again.
 
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
@@ -14,7 +14,7 @@ use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
-/// How the fence is to end.
+/// Arguments of `kmsctl region unfence`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 A fenced region uses no keys. It lifts the fence automatically once it has been readmitted and has caught
@@ -43,7 +43,6 @@ const FENCE: &[Column] = &[
 ];
 
 impl Unfence {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let before = self.send(session, true).await?;
         if !self.dry_run && before.fenced && self.break_glass.as_deref() != Some("") {
@@ -73,7 +72,7 @@ impl Unfence {
     }
 }
 
-/// What nobody can know here.
+/// Describes the changes that may be lost if the region resumes from its restored state.
 fn warning(response: &LiftFenceResponse) -> String {
     let value = message::of(response);
     let text = format!(

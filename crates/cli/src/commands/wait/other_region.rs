@@ -1,4 +1,4 @@
-//! What a change needs of another region, and saying so when that region is away.
+//! Warns the user when a change is waiting for an unreachable region.
 
 use std::time::Duration;
 
@@ -13,23 +13,25 @@ use crate::json;
 use crate::output::{self, Format};
 use crate::session::Session;
 
-/// How often to look.
+/// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Another region, without which a change of a key does not settle.
+/// A region that must respond before a change to a key can complete.
 pub(crate) struct OtherRegion<'a> {
-    /// Its name.
+    /// The region's name.
     pub(crate) name: &'a str,
-    /// Key id or key ARN.
+    /// The key ID or key ARN.
     pub(crate) key: &'a str,
-    /// What is the case until that region answers, as a sentence.
+    /// A sentence that explains the key's state while the region is unreachable.
     pub(crate) consequence: &'a str,
 }
 
 impl OtherRegion<'_> {
-    /// Returns when the region has all that it must be told, or has been found not to answer, which is said on standard
-    /// error. The leader here knows, but tells operators only; to others it is said when kmsctl itself does not reach
-    /// the region.
+    /// Returns when the region has acknowledged the key's changes, or after printing to standard error that
+    /// it is unreachable.
+    ///
+    /// This region's leader knows the peer's state, but reports it only to operators. For other callers,
+    /// `kmsctl` contacts the region itself.
     pub(super) async fn warn_if_unreachable(&self, session: &Session) {
         let outage = match leader_first(session).await {
             Ok(leader) => self.poll_leader(&leader).await,
@@ -44,7 +46,7 @@ impl OtherRegion<'_> {
         }
     }
 
-    /// Looks until the leader has reached the region, or has failed to.
+    /// Polls the leader until the region has caught up (`None`) or a request to it has failed.
     async fn poll_leader(&self, leader: &Connection) -> Option<String> {
         loop {
             let request = DescribeReplicationRequest {
@@ -52,7 +54,7 @@ impl OtherRegion<'_> {
                 ..Default::default()
             };
             let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
-            // Nothing is known then, and the change itself was accepted.
+            // Ignore errors: the change itself was accepted, and the region's state is just unknown.
             let response = leader.call(Repeat::Reads, request, send).await.ok()?;
             if let Some(outage) = outage(&response, self.name) {
                 return Some(outage);
@@ -77,7 +79,7 @@ fn peer<'a>(response: &'a DescribeReplicationResponse, region: &str) -> Option<&
     response.peers.iter().find(|peer| peer.region == region)
 }
 
-/// Why and since when a region is not reached, if it is not.
+/// Describes the last failure and the last contact, if the leader's latest request to `region` failed.
 fn outage(response: &DescribeReplicationResponse, region: &str) -> Option<String> {
     let peer = peer(response, region)?;
     let reason = peer.last_failure.as_ref()?;
@@ -91,7 +93,7 @@ fn outage(response: &DescribeReplicationResponse, region: &str) -> Option<String
     ))
 }
 
-/// Whether nothing waits to be told to a region of this key.
+/// Returns whether `region` has acknowledged every change to the key.
 fn is_caught_up(response: &DescribeReplicationResponse, region: &str) -> bool {
     let mut peers = response.keys.iter().flat_map(|key| &key.peers);
     peers.all(|peer| peer.region != region || peer.dirty_since.is_none())
@@ -126,7 +128,8 @@ mod tests {
         let text = outage(&response, "eu-west-1").unwrap();
         assert_eq!(
             text,
-            "eu-west-1 is unreachable from us-east-1 (refused); it has not responded to the current leader yet"
+            "eu-west-1 is unreachable from us-east-1 (refused); it has not responded to \
+             the current leader yet"
         );
         response.peers[0].last_contact_at = Some(Timestamp {
             seconds: 1_764_000_000,
