@@ -11,13 +11,13 @@
 
 mod encoding;
 mod error;
+mod restore;
 // What peers send is decoded only inside a running node, after its admission.
 #[doc(hidden)]
 pub mod fuzzing;
 mod log_store;
 mod network;
 mod node;
-mod restoring;
 mod settings;
 mod state_machine;
 mod type_config;
@@ -39,7 +39,7 @@ pub use node::{
     Applied, Clock, Leadership, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus, Role,
     Started,
 };
-pub use restoring::{first_free_node_id, lay_down, member_ids, state_hash, surviving_state};
+pub use restore::{first_free_node_id, lay_down, member_ids, state_hash, surviving_state};
 pub use settings::RaftSettings;
 pub use state_machine::{AppliedId, EmittedEffect, View};
 pub use type_config::NodeId;

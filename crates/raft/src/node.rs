@@ -1,20 +1,20 @@
 //! A node of a region: the state, the log and the group, behind one handle.
 
-mod backing_up;
+mod address_check;
+mod backup;
+mod boot_count;
 mod bootstrap;
 mod change;
 mod clocks;
 mod confirm;
-mod introducing;
+mod introduction;
 mod joining;
-mod lead;
+mod leadership;
 pub(crate) mod levels;
 mod membership;
 mod observe;
-mod presence;
 mod propose;
 mod quorum;
-mod reach;
 mod read;
 mod read_queue;
 mod snapshot_now;
@@ -40,13 +40,13 @@ pub use membership::NewNode;
 pub use observe::Leadership;
 pub(crate) use observe::Observed;
 pub use propose::Applied;
-pub(crate) use quorum::{QuorumHeard, is_quorum};
-pub(crate) use read::LeaderAnswer;
+pub(crate) use quorum::{QuorumContact, is_quorum};
+pub(crate) use read::ReadIndexError;
 pub use start::{NodeOptions, Started};
 pub use status::{MemberStatus, NodeStatus, Role};
 
 use crate::error::{ProposeError, ReadError};
-use crate::network::{Admission, Exclusion, LocalNode, Peer, Peers, RaftService, SnapshotInbox, VoteLine};
+use crate::network::{Admission, Exclusion, LocalNode, Peer, Peers, RaftService, SnapshotInbox, VoteStream};
 use crate::settings::RaftSettings;
 use crate::state_machine::{StateMachine, View};
 use crate::type_config::{NodeId, TypeConfig, removed_from};
@@ -63,7 +63,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The longest that a shutdown waits for another node to take the lead.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node of a region. Cheap to clone; all clones are one node.
 #[derive(Clone)]
@@ -92,8 +92,8 @@ pub(crate) struct Core {
     views: watch::Receiver<Arc<View>>,
     readers: read_queue::ReadQueue,
     /// Which of the others a leader asks for its vote: counted up when one did not confirm.
-    confirming_turn: AtomicUsize,
-    pub(crate) vote_line: VoteLine,
+    confirming_voter_turn: AtomicUsize,
+    pub(crate) vote_stream: VoteStream,
     log: LogStore,
     proposals_waiting: Semaphore,
     proposals_waiting_bytes: Semaphore,
@@ -105,7 +105,7 @@ pub(crate) struct Core {
     pub(crate) feature_level: u32,
     started_at: Instant,
     /// When there was last a sign of a quorum.
-    pub(crate) quorum_heard: QuorumHeard,
+    pub(crate) quorum_contact: QuorumContact,
 }
 
 impl Core {
@@ -119,7 +119,7 @@ impl Core {
         let node_id = self.local.node_id();
         let was_removed =
             || removed_from(self.observed.membership.borrow().membership()).contains_key(&node_id);
-        let heard = self.local.word.exclusion();
+        let heard = self.local.reports.exclusion();
         heard.or_else(|| was_removed().then_some(Exclusion::Removed { node_id }))
     }
 
@@ -173,7 +173,7 @@ impl Node {
         proposal: &Proposal,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        self.inner.core.must_be_readable(proposal)?;
+        self.inner.core.check_proposal_level(proposal)?;
         let bytes: Bytes = crate::encoding::encode_proposal(proposal);
         self.inner.core.propose_as_leader(bytes, deadline).await
     }
@@ -266,7 +266,8 @@ impl Node {
     /// disk and the data folder can be closed once all clones of this handle are gone.
     pub async fn shutdown(&self) {
         if self.is_leader() {
-            self.hand_over(Instant::now() + HANDOVER_TIMEOUT).await;
+            self.transfer_to_successor(Instant::now() + TRANSFER_TIMEOUT)
+                .await;
         }
         self.inner.cancel.cancel();
         // What was acknowledged is durable already, so a core that hangs must not keep the process alive.

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_valid_and_leave_time_for_a_failover_within_two_seconds() {
+    fn defaults_are_valid_and_allow_failover_within_two_seconds() {
         let settings = RaftSettings::default();
         let config = settings.to_config("us-east-1").unwrap();
         assert_eq!(config.enable_pre_vote, Some(true));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn contradicting_times_are_refused_at_start() {
+    fn inconsistent_timeouts_are_rejected() {
         let settings = RaftSettings {
             election_ms_min: 50,
             ..RaftSettings::default()

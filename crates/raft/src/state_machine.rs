@@ -30,7 +30,7 @@ pub(crate) use snapshot::{
 };
 pub use view::{AppliedId, View};
 
-use crate::node::levels::must_be_known;
+use crate::node::levels::check_level_supported;
 use crate::type_config::{
     Entry, EntryReply, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, term_of,
 };
@@ -135,8 +135,8 @@ impl StateMachine {
                     io::Error::new(io::ErrorKind::InvalidData, text)
                 })?;
                 let applied = self.state.apply(index, &proposal);
-                must_be_known(&self.state, self.feature_level).map_err(too_old)?;
-                changes = self.note_changes(&applied.changes);
+                check_level_supported(&self.state, self.feature_level).map_err(unsupported_level)?;
+                changes = self.hash_and_encode_changes(&applied.changes);
                 let mut effects = applied.effects;
                 let events = key_events(&self.state, &proposal, &applied.changes);
                 effects.extend(events.into_iter().map(Effect::Record));
@@ -149,7 +149,7 @@ impl StateMachine {
     }
 
     /// Brings the state hash up to date and gives the changed rows as storage keeps them.
-    fn note_changes(&mut self, changes: &[RowChange]) -> Vec<(Bytes, Option<Bytes>)> {
+    fn hash_and_encode_changes(&mut self, changes: &[RowChange]) -> Vec<(Bytes, Option<Bytes>)> {
         let mut encoded = Vec::with_capacity(changes.len());
         for change in changes {
             let key = kms_encoding::encode_row_key(&change.key);
@@ -164,7 +164,7 @@ impl StateMachine {
     async fn load(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let snapshots = self.snapshots.clone();
         let (info, (state, hash)) = blocking(move || {
-            snapshot::keep(&snapshots, snapshot)?;
+            snapshot::persist(&snapshots, snapshot)?;
             let reader = snapshot::open_current(&snapshots)?.ok_or_else(|| {
                 StorageError::Corrupt("the snapshot that was just installed is missing".to_owned())
             })?;
@@ -180,7 +180,7 @@ impl StateMachine {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        must_be_known(&state, self.feature_level).map_err(too_old)?;
+        check_level_supported(&state, self.feature_level).map_err(unsupported_level)?;
         self.state = state;
         self.hash = hash;
         self.applied = found.last_log_id;
@@ -191,7 +191,7 @@ impl StateMachine {
 }
 
 /// The node stops: from here on the log may hold what this program does not read.
-fn too_old(problem: String) -> io::Error {
+fn unsupported_level(problem: String) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, problem)
 }
 
@@ -211,14 +211,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut batches = entries.ready_chunks(ENTRIES_PER_VIEW_MAX);
         while let Some(batch) = batches.next().await {
-            let mut answers = Vec::new();
+            let mut replies = Vec::new();
             for item in batch {
                 let (entry, responder) = item?;
                 let reply = self.apply_entry(entry)?;
-                answers.extend(responder.map(|responder| (responder, reply)));
+                replies.extend(responder.map(|responder| (responder, reply)));
             }
             self.publish();
-            for (responder, reply) in answers {
+            for (responder, reply) in replies {
                 responder.send(EntryReply(reply));
             }
         }

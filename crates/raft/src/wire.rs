@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_entry_comes_back_as_it_went() {
+    fn every_entry_kind_round_trips() {
         let payloads = [
             Payload::Blank,
             Payload::Normal(ProposalBytes(Bytes::from_static(b"bytes"))),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_and_stored_memberships_come_back_as_they_went() {
+    fn votes_and_stored_memberships_round_trip() {
         let vote = Vote {
             leader_id: LeaderId::new(7, 2),
             committed: true,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     /// What versions wrote that did not remember who was removed: voter 1 and learner 2, each on its disk.
-    fn forgetful_membership() -> Vec<u8> {
+    fn first_release_membership() -> Vec<u8> {
         let member = |node_id: u8| {
             let mut bytes = vec![0x12, 0x1f, 0x08, node_id, 0x12, 0x10];
             bytes.extend([node_id; 16]);
@@ -265,8 +265,8 @@ mod tests {
     }
 
     #[test]
-    fn a_membership_of_the_first_release_reads_as_one_from_which_nobody_was_removed() {
-        let bytes = forgetful_membership();
+    fn first_release_membership_has_no_removed_nodes() {
+        let bytes = first_release_membership();
         let read = membership_from_pb(&pb::Membership::decode(bytes.as_slice()).unwrap()).unwrap();
         assert_eq!(
             read.get_node(&2),
@@ -277,25 +277,25 @@ mod tests {
     }
 
     #[test]
-    fn who_was_removed_is_appended_to_what_the_first_release_reads() {
-        let bytes = forgetful_membership();
-        let mut remembering = pb::Membership::decode(bytes.as_slice()).unwrap();
-        remembering.removed.push(pb::Member {
+    fn removed_nodes_are_encoded_after_first_release_fields() {
+        let bytes = first_release_membership();
+        let mut with_removed = pb::Membership::decode(bytes.as_slice()).unwrap();
+        with_removed.removed.push(pb::Member {
             node_id: 3,
             store_id: vec![3; 16].into(),
             address: String::new(),
         });
-        let written = remembering.encode_to_vec();
+        let written = with_removed.encode_to_vec();
         // A field that it does not know, after all that it does: prost passes over it.
         assert_eq!(written[..bytes.len()], bytes);
         assert_eq!(written[bytes.len()], 0x1a);
-        let read = membership_from_pb(&remembering).unwrap();
+        let read = membership_from_pb(&with_removed).unwrap();
         assert_eq!(removed_from(&read).get(&3), Some(&StoreId([3; 16])));
-        assert_eq!(membership_to_pb(&read), remembering);
+        assert_eq!(membership_to_pb(&read), with_removed);
     }
 
     #[test]
-    fn an_entry_of_a_kind_that_this_version_does_not_know_is_refused() {
+    fn unknown_entry_kind_is_rejected() {
         // Field 9, length-delimited, as a later version might write it.
         assert!(decode_payload(Bytes::from_static(&[0x4a, 0x01, 0x00])).is_err());
         assert!(decode_payload(Bytes::from_static(&[0xff])).is_err());

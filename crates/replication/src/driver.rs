@@ -10,10 +10,10 @@ mod board;
 mod catch_up;
 mod connection;
 pub(crate) mod council;
-mod greeting;
+mod heartbeat;
+mod hpke_key;
 mod peer_task;
 mod schedule;
-mod sealing_key;
 mod sending;
 mod unknown_material;
 
@@ -29,14 +29,14 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 pub use board::{Failure, PeerStatus};
-pub(crate) use connection::{answer_within, client};
+pub(crate) use connection::{call_with_timeout, client};
 pub use council::CouncilError;
-pub use greeting::{Greeting, GreetingAnswer};
+pub use heartbeat::{Greeting, HeartbeatResponse};
 pub(crate) use sending::outcome_name;
 #[cfg(test)]
 pub(crate) use {
     back_off::BackOff,
-    batch::{Shipped, make_batch},
+    batch::{Shipped, build_batch},
     schedule::{RecordResult, Schedule, Version},
 };
 
@@ -45,8 +45,8 @@ use crate::key_ring::KeyRing;
 use crate::limits::Limits;
 use crate::local_region::LocalRegion;
 use crate::witness::Witness;
-use board::Board;
-use greeting::Greetings;
+use board::StatusBoard;
+use heartbeat::Heartbeats;
 use peer_task::PeerTask;
 
 /// How soon a change of leader or of the pinned regions is noticed.
@@ -79,8 +79,8 @@ pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) limits: Limits,
     witness: Option<Arc<dyn Witness>>,
-    board: Board,
-    pub(crate) greetings: Greetings,
+    board: StatusBoard,
+    pub(crate) heartbeats: Heartbeats,
     inquiries: Semaphore,
     /// Told when something is dirty for a peer; only of peers that have a task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
@@ -122,20 +122,20 @@ pub fn start(options: Options) -> Handle {
         clock,
         limits,
         witness,
-        board: Board::default(),
-        greetings: Greetings::default(),
+        board: StatusBoard::default(),
+        heartbeats: Heartbeats::default(),
         inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
         wakes: Mutex::default(),
         caught_up: CancellationToken::new(),
     });
     let cancel = CancellationToken::new();
     let shipping = supervise(Arc::clone(&shared), cancel.clone());
-    let greeting = greeting::greet_all(Arc::clone(&shared), cancel.clone());
+    let heartbeats = heartbeat::run_all(Arc::clone(&shared), cancel.clone());
     let council = council::follow(Arc::clone(&shared), cancel.clone());
-    let losses = crate::recovery::claims::look_after(Arc::clone(&shared), cancel.clone());
+    let losses = crate::recovery::claims::run_failover_tasks(Arc::clone(&shared), cancel.clone());
     let blocks = block_copies::maintain(Arc::clone(&shared), cancel.clone());
     let supervisor = tokio::spawn(async {
-        tokio::join!(shipping, greeting, council, losses, blocks);
+        tokio::join!(shipping, heartbeats, council, losses, blocks);
     });
     Handle {
         shared,
@@ -169,12 +169,12 @@ impl Handle {
 
     /// How a pinned region has answered this node's greetings; `None` before the first.
     pub fn greeting(&self, region: &RegionName) -> Option<Greeting> {
-        self.shared.greetings.of(region)
+        self.shared.heartbeats.of(region)
     }
 
     /// Whether a pinned region ran on old copies of its disks when it last answered this node.
-    pub(crate) fn is_old_copy(&self, peer: &kms_domain::rows::PeerRegion) -> bool {
-        self.shared.greetings.is_old_copy(peer)
+    pub(crate) fn is_rolled_back(&self, peer: &kms_domain::rows::PeerRegion) -> bool {
+        self.shared.heartbeats.is_rolled_back(peer)
     }
 
     /// The feature level of a pinned region, once it has answered this node.
@@ -247,12 +247,12 @@ fn start_missing(
             .insert(peer.name.clone(), Arc::clone(&wake));
         let cancel = cancel.child_token();
         let task = PeerTask::new(Arc::clone(shared), peer.name.clone(), wake).run(cancel.clone());
-        let asking = sealing_key::keep_fresh(Arc::clone(shared), peer.name.clone());
+        let key_refresh = hpke_key::keep_fresh(Arc::clone(shared), peer.name.clone());
         // Shipping ends by itself; asking ends with it.
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = task => {}
-                () = asking => {}
+                () = key_refresh => {}
             }
         });
         running.insert(peer.name.clone(), Running { task, cancel });

@@ -17,7 +17,7 @@ pub enum ReplicationError {
     Answer(&'static str),
     /// What the peer region acknowledges would be gone when its newest disks are put back.
     #[error("the peer region was rolled back to old copies of its disks, so replication to it is paused")]
-    OldCopy,
+    RolledBack,
     /// This region did not read or write in time.
     #[error("a read or write in this region failed: {0}")]
     Region(String),
@@ -29,7 +29,7 @@ pub enum ReplicationError {
     Signature,
     /// A peer's new HPKE key is malformed, out of its validity, or not signed by the pinned signing key.
     #[error("rejected the peer region's new HPKE key: {0}")]
-    SealingKey(String),
+    HpkeKey(String),
     /// A shipment does not decode.
     #[error("cannot decode the shipment: {0}")]
     Shipment(String),

@@ -62,7 +62,7 @@ impl Route {
     }
 
     /// The request that asks for the addressee's sealing key.
-    pub(crate) fn sealing_key_request(&self) -> pb::SealingKeyRequest {
+    pub(crate) fn hpke_key_request(&self) -> pb::SealingKeyRequest {
         pb::SealingKeyRequest {
             cluster: self.cluster.clone(),
             from: Some(life_message(&self.from)),
@@ -101,14 +101,14 @@ impl Route {
     }
 
     /// Says in a request that is handed on between whom it travels.
-    pub(crate) fn name_in(&self, request: &mut pb::HandOnRequest) {
+    pub(crate) fn set_route_of(&self, request: &mut pb::HandOnRequest) {
         request.cluster.clone_from(&self.cluster);
         request.from = Some(life_message(&self.from));
         request.to = Some(life_message(&self.to));
     }
 
     /// Whether a request that names `cluster`, `from` and `to` goes this way.
-    pub(crate) fn is_named_by(
+    pub(crate) fn matches(
         &self,
         cluster: &str,
         from: Option<&pb::RegionLife>,

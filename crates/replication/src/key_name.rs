@@ -4,7 +4,7 @@ use kms_domain::key::KeyName;
 use kms_proto::internal::replication::v1 as pb;
 
 /// A key as regions name it to each other.
-pub(crate) fn name_of(key: &KeyName) -> pb::KeyOfAccount {
+pub(crate) fn encode_key_name(key: &KeyName) -> pb::KeyOfAccount {
     pb::KeyOfAccount {
         account: key.account.to_string(),
         key_id: key.key_id.to_string(),
@@ -12,7 +12,7 @@ pub(crate) fn name_of(key: &KeyName) -> pb::KeyOfAccount {
 }
 
 /// The key that is named, if it is one.
-pub(crate) fn key_of(name: Option<&pb::KeyOfAccount>) -> Option<KeyName> {
+pub(crate) fn decode_key_name(name: Option<&pb::KeyOfAccount>) -> Option<KeyName> {
     let name = name?;
     Some(KeyName {
         account: name.account.parse().ok()?,

@@ -11,7 +11,7 @@ use kms_proto::internal::replication::v1 as pb;
 use tonic::Status;
 
 use crate::ReplicationError;
-use crate::driver::{Handle, answer_within, client};
+use crate::driver::{Handle, call_with_timeout, client};
 use crate::frame::Route;
 use crate::reseal::{life_of_peer, life_of_region};
 
@@ -34,8 +34,8 @@ impl Handle {
         let (Some(peer), Some(own)) = (state.peer(region), state.region()) else {
             return Err(last_error);
         };
-        if self.is_old_copy(peer) {
-            return Err(ReplicationError::OldCopy);
+        if self.is_rolled_back(peer) {
+            return Err(ReplicationError::RolledBack);
         }
         let route = Route {
             cluster: own.cluster.clone(),
@@ -45,7 +45,7 @@ impl Handle {
         let request = route.last_uses_request(uses.iter().map(to_message).collect());
         for endpoint in &peer.endpoints {
             let mut client = client(peer, endpoint, shared.dial.as_ref())?;
-            match answer_within(REPORT_TIMEOUT, client.report_last_uses(request.clone())).await {
+            match call_with_timeout(REPORT_TIMEOUT, client.report_last_uses(request.clone())).await {
                 Ok(_) => return Ok(()),
                 Err(error) => last_error = error,
             }

@@ -15,14 +15,14 @@ mod calling_region;
 mod dial;
 mod driver;
 mod error;
+mod forwarding;
 mod frame;
-mod hand_on;
 mod key_name;
 mod key_ring;
 mod last_uses;
 mod limits;
 mod local_region;
-mod measures;
+mod peer_metrics;
 mod receiver;
 mod recovery;
 mod reseal;
@@ -34,10 +34,10 @@ mod tests;
 pub use calling_region::CallingRegion;
 pub use dial::{DialError, DialRegion};
 pub use driver::{
-    Clock, CouncilError, Failure, Greeting, GreetingAnswer, Handle, Options, PeerStatus, start,
+    Clock, CouncilError, Failure, Greeting, Handle, HeartbeatResponse, Options, PeerStatus, start,
 };
 pub use error::ReplicationError;
-pub use hand_on::AnswerHandedOn;
+pub use forwarding::AnswerHandedOn;
 pub use key_ring::{KeyRing, KeyRingError};
 pub use limits::{Limits, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, RESPONSE_BYTES_MAX};
 pub use local_region::{Later, LocalRegion, Outcome};

@@ -9,10 +9,10 @@ pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The longest answer to the question for a sealing key that is read, in bytes; it has 1,308.
-pub(crate) const SEALING_KEY_RESPONSE_BYTES_MAX: usize = 4 << 10;
+pub(crate) const HPKE_KEY_RESPONSE_BYTES_MAX: usize = 4 << 10;
 
 /// The longest answer to a greeting that is read, in bytes; it has some 100, and one resolution where a life has ended.
-pub(crate) const GREETING_RESPONSE_BYTES_MAX: usize = 16 << 10;
+pub(crate) const HEARTBEAT_RESPONSE_BYTES_MAX: usize = 16 << 10;
 
 /// Shipments in one request that a receiver takes.
 pub const REQUEST_SHIPMENTS_MAX: usize = 256;
@@ -32,16 +32,16 @@ pub struct Limits {
     /// How long the receiver and the noting of a receipt wait for this region.
     pub region_timeout: Duration,
     /// How often a peer's dirty rows are looked for when nobody says that there are any.
-    pub look_interval: Duration,
+    pub poll_interval: Duration,
     /// First and longest wait after a failure.
     pub back_off: (Duration, Duration),
     /// How often a peer is asked whether it has a new HPKE key. Regions renew theirs when half of its validity has
     /// passed, so this may be long.
-    pub sealing_key_interval: Duration,
+    pub hpke_key_interval: Duration,
     /// How often a peer is greeted: by a leader, and by other nodes.
-    pub greeting_interval: (Duration, Duration),
+    pub heartbeat_interval: (Duration, Duration),
     /// How long the answer to a greeting may take.
-    pub greeting_timeout: Duration,
+    pub heartbeat_timeout: Duration,
     /// Requests that a receiver works on at the same time; more are refused at once.
     pub requests_at_once_max: usize,
 }
@@ -54,11 +54,11 @@ impl Default for Limits {
             in_flight_bytes_max: 4 << 20,
             call_timeout: Duration::from_secs(5),
             region_timeout: Duration::from_secs(4),
-            look_interval: Duration::from_millis(500),
+            poll_interval: Duration::from_millis(500),
             back_off: (Duration::from_millis(100), Duration::from_secs(5)),
-            sealing_key_interval: Duration::from_secs(600),
-            greeting_interval: (Duration::from_secs(1), Duration::from_secs(5)),
-            greeting_timeout: Duration::from_secs(2),
+            hpke_key_interval: Duration::from_secs(600),
+            heartbeat_interval: (Duration::from_secs(1), Duration::from_secs(5)),
+            heartbeat_timeout: Duration::from_secs(2),
             requests_at_once_max: 32,
         }
     }

@@ -4,8 +4,8 @@
 mod accept;
 mod block_copies;
 mod council;
-mod greeting;
-mod sealing_key;
+mod heartbeat;
+mod hpke_key;
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ use tonic::{Request, Response, Status};
 
 use crate::calling_region::{CallingRegion, pinned_region};
 use crate::driver::{Clock, Handle};
+use crate::forwarding::AnswerHandedOn;
 use crate::frame::Route;
-use crate::hand_on::AnswerHandedOn;
 use crate::key_ring::KeyRing;
 use crate::limits::{Limits, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
 use crate::local_region::LocalRegion;
@@ -58,9 +58,9 @@ pub struct Receiver {
     handed_on: Option<Arc<dyn AnswerHandedOn>>,
     witness: Option<Arc<dyn Witness>>,
     driver: Option<Handle>,
-    places: Semaphore,
+    permits: Semaphore,
     /// Requests of AWS clients take long: they wait in no other's place.
-    handed_on_places: Semaphore,
+    forwarded_permits: Semaphore,
 }
 
 /// The service for the replication listener. The server's TLS layer must put a [`CallingRegion`] into every
@@ -82,8 +82,8 @@ impl Receiver {
             witness,
             driver,
         } = options;
-        let places = Semaphore::new(limits.requests_at_once_max);
-        let handed_on_places = Semaphore::new(limits.requests_at_once_max);
+        let permits = Semaphore::new(limits.requests_at_once_max);
+        let forwarded_permits = Semaphore::new(limits.requests_at_once_max);
         Self {
             region,
             key_ring,
@@ -92,8 +92,8 @@ impl Receiver {
             handed_on,
             witness,
             driver,
-            places,
-            handed_on_places,
+            permits,
+            forwarded_permits,
         }
     }
 
@@ -115,7 +115,7 @@ impl Receiver {
             to: life_of_region(region),
         };
         let (cluster, from, to) = named(request.get_ref());
-        if !route.is_named_by(cluster, from, to) {
+        if !route.matches(cluster, from, to) {
             return Err(Status::failed_precondition(
                 "the request does not match the current incarnations of the two regions; pair them again",
             ));
@@ -123,7 +123,7 @@ impl Receiver {
         if self
             .driver
             .as_ref()
-            .is_some_and(|driver| driver.is_old_copy(&peer))
+            .is_some_and(|driver| driver.is_rolled_back(&peer))
         {
             let text = format!(
                 "{} was rolled back to old copies of its disks and must be restored",
@@ -149,14 +149,14 @@ impl Receiver {
         region.ok_or_else(|| Status::failed_precondition("this region has not been bootstrapped"))
     }
 
-    fn place(&self) -> Result<SemaphorePermit<'_>, Status> {
-        place_in(&self.places)
+    fn permit(&self) -> Result<SemaphorePermit<'_>, Status> {
+        acquire_permit(&self.permits)
     }
 }
 
-fn place_in(places: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
-    let place = places.try_acquire();
-    place.map_err(|_| Status::resource_exhausted("too many concurrent replication requests"))
+fn acquire_permit(permits: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
+    let permit = permits.try_acquire();
+    permit.map_err(|_| Status::resource_exhausted("too many concurrent replication requests"))
 }
 
 /// A request of an authenticated, pinned region that is meant for this one.
@@ -169,7 +169,7 @@ struct Admitted {
 #[tonic::async_trait]
 impl ReplicationInternal for Receiver {
     async fn ship(&self, request: Request<pb::ShipRequest>) -> Result<Response<pb::ShipResponse>, Status> {
-        let _place = self.place()?;
+        let _permit = self.permit()?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
@@ -191,12 +191,12 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::SealingKeyRequest>,
     ) -> Result<Response<pb::SealingKeyResponse>, Status> {
-        let _place = self.place()?;
+        let _permit = self.permit()?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
-        let signed = sealing_key::signed_hpke_key(&admitted.await?.state)?;
+        let signed = hpke_key::signed_hpke_key(&admitted.await?.state)?;
         Ok(Response::new(pb::SealingKeyResponse {
             signed_hpke_key: signed.to_bytes(),
         }))
@@ -206,14 +206,14 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::CouncilRequest>,
     ) -> Result<Response<pb::CouncilResponse>, Status> {
-        let _place = self.place()?;
+        let _permit = self.permit()?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
         let admitted = admitted.await?;
         let question = request.into_inner().question;
-        let answered = self.answer_council(admitted, question, deadline).await;
+        let answered = self.handle_council(admitted, question, deadline).await;
         answered.map(Response::new)
     }
 
@@ -221,7 +221,7 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::CopyBlocksRequest>,
     ) -> Result<Response<pb::CopyBlocksResponse>, Status> {
-        let _place = self.place()?;
+        let _permit = self.permit()?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
@@ -235,7 +235,7 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::HandOnRequest>,
     ) -> Result<Response<pb::HandOnResponse>, Status> {
-        let _place = place_in(&self.handed_on_places)?;
+        let _permit = acquire_permit(&self.forwarded_permits)?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
@@ -251,7 +251,7 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::ReportLastUsesRequest>,
     ) -> Result<Response<pb::ReportLastUsesResponse>, Status> {
-        let _place = self.place()?;
+        let _permit = self.permit()?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
@@ -267,7 +267,7 @@ impl ReplicationInternal for Receiver {
     }
 
     async fn greet(&self, request: Request<pb::GreetRequest>) -> Result<Response<pb::GreetResponse>, Status> {
-        let _place = self.place()?;
-        self.answer_greeting(&request).await.map(Response::new)
+        let _permit = self.permit()?;
+        self.handle_heartbeat(&request).await.map(Response::new)
     }
 }

@@ -35,7 +35,7 @@ impl<'a> HpkeReseal<'a> {
     }
 
     /// This region's signature under a step of a key from one holder of the primary role to the next.
-    pub(crate) fn sign_step(
+    pub(crate) fn sign_handover(
         &self,
         key: &KeyName,
         from: &Epoch,

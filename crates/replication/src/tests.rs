@@ -6,8 +6,8 @@
 mod block_copies;
 mod fixture;
 mod framing;
-mod greeting;
+mod heartbeats;
+mod hpke_keys;
 mod receiving;
 mod scheduling;
-mod sealing_keys;
 mod shipping;

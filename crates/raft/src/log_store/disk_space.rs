@@ -10,46 +10,46 @@ use kms_storage::{LogStore, Writable};
 use crate::type_config::NodeId;
 
 /// The time between two tries to give up the lead.
-const HAND_OVER_INTERVAL: Duration = Duration::from_secs(5);
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What this node's peers have said last of their disks.
 #[derive(Default)]
 pub(crate) struct PeerDisks {
-    known: Mutex<Known>,
+    reports: Mutex<Reports>,
 }
 
 #[derive(Default)]
-struct Known {
+struct Reports {
     disks: BTreeMap<NodeId, (Instant, Option<pb::FullDisk>)>,
-    handed_over_at: Option<Instant>,
+    last_transfer_attempt: Option<Instant>,
 }
 
 impl PeerDisks {
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Reports> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes what a peer says; nothing means that it has space.
-    pub(crate) fn hear(&self, from: NodeId, disk: Option<pb::FullDisk>) {
+    pub(crate) fn record(&self, from: NodeId, disk: Option<pb::FullDisk>) {
         self.lock().disks.insert(from, (Instant::now(), disk));
     }
 
     /// What was said within this time. A node that is silent is not among them.
-    pub(crate) fn heard_within(&self, time: Duration) -> BTreeMap<NodeId, Option<pb::FullDisk>> {
-        let mut known = self.lock();
-        known.disks.retain(|_, (at, _)| at.elapsed() < time);
-        let disks = known.disks.iter();
+    pub(crate) fn responded_within(&self, time: Duration) -> BTreeMap<NodeId, Option<pb::FullDisk>> {
+        let mut reports = self.lock();
+        reports.disks.retain(|_, (at, _)| at.elapsed() < time);
+        let disks = reports.disks.iter();
         disks.map(|(id, (_, disk))| (*id, disk.clone())).collect()
     }
 
     /// Whether it is time to try to give up the lead, which counts as tried then.
-    pub(crate) fn is_hand_over_due(&self) -> bool {
-        let mut known = self.lock();
-        let due = known
-            .handed_over_at
-            .is_none_or(|last| last.elapsed() >= HAND_OVER_INTERVAL);
+    pub(crate) fn begin_transfer_attempt(&self) -> bool {
+        let mut reports = self.lock();
+        let due = reports
+            .last_transfer_attempt
+            .is_none_or(|last| last.elapsed() >= TRANSFER_INTERVAL);
         if due {
-            known.handed_over_at = Some(Instant::now());
+            reports.last_transfer_attempt = Some(Instant::now());
         }
         due
     }

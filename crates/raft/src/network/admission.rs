@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tonic::{Code, Request, Status};
 
 use super::local_node::{CallingNode, LocalNode};
-use super::vouching::{Stranger, Vouching};
+use super::unknown_callers::{CallerStatus, CallerVerifier};
 use crate::type_config::{NodeId, StoredMembership};
 use crate::wire::{store_id_from_pb, stored_membership_from_pb};
 
@@ -49,7 +49,7 @@ calls!(
 
 /// What a call may ask of a caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MustBe {
+pub(crate) enum CallerRequirement {
     /// A member, learners included; or any node of the region while this node has no membership.
     Member,
     /// Any node of the region.
@@ -60,28 +60,28 @@ pub(crate) enum MustBe {
 pub(crate) struct Admission {
     local: Arc<LocalNode>,
     membership: watch::Receiver<Arc<StoredMembership>>,
-    vouching: Arc<Vouching>,
+    verifier: Arc<CallerVerifier>,
 }
 
 impl Admission {
     pub(crate) fn new(
         local: Arc<LocalNode>,
         membership: watch::Receiver<Arc<StoredMembership>>,
-        vouching: Vouching,
+        verifier: CallerVerifier,
     ) -> Self {
         Self {
             local,
             membership,
-            vouching: Arc::new(vouching),
+            verifier: Arc::new(verifier),
         }
     }
 
     /// Lets a call in, or answers why not.
-    pub(crate) async fn admit<Asked: Call>(
+    pub(crate) async fn admit<T: Call>(
         &self,
-        request: Request<Asked>,
-        caller: MustBe,
-    ) -> Result<(NodeId, Asked), Status> {
+        request: Request<T>,
+        caller: CallerRequirement,
+    ) -> Result<(NodeId, T), Status> {
         let identity = identity_of(&request)?;
         let message = request.into_inner();
         self.admit_message(&identity, &message, caller).await?;
@@ -93,7 +93,7 @@ impl Admission {
         &self,
         identity: &CallingNode,
         message: &impl Call,
-        caller: MustBe,
+        caller: CallerRequirement,
     ) -> Result<(), Status> {
         if self.local.is_superseded() {
             return Err(Status::unavailable(
@@ -107,7 +107,7 @@ impl Admission {
     }
 
     /// A stranger is told that it is one, whatever it sends.
-    fn refuse_without_header(&self, identity: &CallingNode, caller: MustBe) -> Status {
+    fn refuse_without_header(&self, identity: &CallingNode, caller: CallerRequirement) -> Status {
         let membership = Arc::clone(&self.membership.borrow());
         let knows_members = membership.nodes().next().is_some();
         let is_member = membership.get_node(&identity.node_id).is_some();
@@ -117,7 +117,7 @@ impl Admission {
                 identity.region
             ));
         }
-        if caller == MustBe::Member && knows_members && !is_member {
+        if caller == CallerRequirement::Member && knows_members && !is_member {
             return denied(format!(
                 "node {} is not a member of this region",
                 identity.node_id
@@ -130,7 +130,7 @@ impl Admission {
         &self,
         identity: &CallingNode,
         header: &pb::CallHeader,
-        caller: MustBe,
+        caller: CallerRequirement,
     ) -> Result<(), Status> {
         if identity.region != self.local.region() {
             return Err(denied(format!(
@@ -145,21 +145,21 @@ impl Admission {
             )));
         }
         self.local
-            .check_place(header, self.local.node_id())
+            .check_header_scope(header, self.local.node_id())
             .map_err(|error| denied(error.text))?;
         let expected = match caller {
-            MustBe::Member => self.expected_store(header).await?,
-            MustBe::RegionNode => None,
+            CallerRequirement::Member => self.expected_store(header).await?,
+            CallerRequirement::RegionNode => None,
         };
-        if caller == MustBe::RegionNode {
+        if caller == CallerRequirement::RegionNode {
             return Ok(());
         }
-        let checked = self.local.check_life(header, expected).await;
+        let checked = self.local.check_boot(header, expected).await;
         checked.map(|_| ()).map_err(|error| {
             tracing::warn!(peer = header.node_id, %error, "rejected a call from a peer");
             match error.seen_boot_count {
                 Some(seen) => {
-                    let details = self.local.life_refused(header, seen).encode_to_vec();
+                    let details = self.local.stale_boot_rejection(header, seen).encode_to_vec();
                     Status::with_details(Code::PermissionDenied, error.text, details.into())
                 }
                 None if error.other_disk => self.refuse(Reason::OtherDisk, error.text),
@@ -179,62 +179,68 @@ impl Admission {
             return Ok(Some(member.store_id));
         }
         let store_id = store_id_of(header)?;
-        let stranger = self.vouching.stranger(&membership, header.node_id, store_id);
-        self.admit_stranger(header, stranger.await).map(Some)
+        let caller_status = self.verifier.classify(&membership, header.node_id, store_id);
+        self.admit_by_status(header, caller_status.await).map(Some)
     }
 
-    fn admit_stranger(&self, header: &pb::CallHeader, stranger: Stranger) -> Result<StoreId, Status> {
+    fn admit_by_status(
+        &self,
+        header: &pb::CallHeader,
+        caller_status: CallerStatus,
+    ) -> Result<StoreId, Status> {
         let node_id = header.node_id;
-        match stranger {
-            Stranger::Member(store_id) => Ok(store_id),
-            Stranger::Removed => {
+        match caller_status {
+            CallerStatus::Member(store_id) => Ok(store_id),
+            CallerStatus::Removed => {
                 let text = format!("node {node_id} is not a member any more: it was permanently removed");
                 Err(self.refuse(Reason::Removed, text))
             }
-            Stranger::Unknown => Err(self.refuse(Reason::Unknown, format!("node {node_id} is not a member"))),
+            CallerStatus::Unknown => {
+                Err(self.refuse(Reason::Unknown, format!("node {node_id} is not a member")))
+            }
         }
     }
 
     /// Refuses a caller in a way that it understands.
     fn refuse(&self, reason: Reason, text: String) -> Status {
-        let details = self.local.caller_refused(reason).encode_to_vec();
+        let details = self.local.rejection_details(reason).encode_to_vec();
         Status::with_details(Code::PermissionDenied, text, details.into())
     }
 
     /// Hears the membership of a caller that this node did not know, and tells whether it is believed.
     pub(crate) async fn introduce(&self, request: Request<pb::IntroduceRequest>) -> Result<bool, Status> {
-        let (node_id, message) = self.admit(request, MustBe::RegionNode).await?;
-        let (Some(header), Some(brought)) = (&message.header, &message.membership) else {
+        let (node_id, message) = self.admit(request, CallerRequirement::RegionNode).await?;
+        let (Some(header), Some(presented)) = (&message.header, &message.membership) else {
             return Err(Status::invalid_argument(
                 "the introduction contains no membership",
             ));
         };
-        let brought = stored_membership_from_pb(brought);
-        let brought = brought.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let stranger = self.vouching.introduce(node_id, store_id_of(header)?, brought);
-        match stranger.await {
-            Stranger::Unknown => Ok(false),
-            stranger => self.admit_stranger(header, stranger).map(|_| true),
+        let presented = stored_membership_from_pb(presented);
+        let presented = presented.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let caller_status = self.verifier.introduce(node_id, store_id_of(header)?, presented);
+        match caller_status.await {
+            CallerStatus::Unknown => Ok(false),
+            caller_status => self.admit_by_status(header, caller_status).map(|_| true),
         }
     }
 
     /// Answers another member that asks about a caller it does not know.
     pub(crate) async fn confirm(&self, question: &pb::ConfirmMemberRequest) -> pb::ConfirmMemberResponse {
         let header = Some(self.local.header(0));
-        self.vouching.confirm(question, header).await
+        self.verifier.confirm(question, header).await
     }
 
     /// Refuses what is meant for another disk than this node's: the one that the region knows it with.
-    pub(crate) fn check_disk_meant(&self, store_id: &[u8]) -> Result<(), Status> {
+    pub(crate) fn check_target_store(&self, store_id: &[u8]) -> Result<(), Status> {
         // Callers of earlier versions do not say.
         if store_id.is_empty() || store_id == self.local.store_id().0 {
             return Ok(());
         }
-        let meant =
+        let target =
             store_id_from_pb(store_id).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.local.hear_of_other_disk(Some(meant));
+        self.local.record_disk_mismatch(Some(target));
         Err(denied(format!(
-            "the call is for store {meant}, but this node has store {}",
+            "the call is for store {target}, but this node has store {}",
             self.local.store_id()
         )))
     }
@@ -245,7 +251,7 @@ fn store_id_of(header: &pb::CallHeader) -> Result<StoreId, Status> {
 }
 
 /// Who the peer is by its certificate.
-pub(crate) fn identity_of<Asked>(request: &Request<Asked>) -> Result<CallingNode, Status> {
+pub(crate) fn identity_of<T>(request: &Request<T>) -> Result<CallingNode, Status> {
     let identity = request.extensions().get::<CallingNode>().cloned();
     identity.ok_or_else(|| Status::unauthenticated("the caller presented no node certificate"))
 }

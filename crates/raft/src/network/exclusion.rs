@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use crate::type_config::NodeId;
 
 /// How long a member's word counts. A node that is excluded hears it again all the time.
-const WORD_COUNTS_FOR: Duration = Duration::from_secs(10);
+const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Why the region does not count this node in. The text says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,39 +52,40 @@ fn disk(expected: &Option<StoreId>) -> String {
 
 /// What has been heard.
 #[derive(Default)]
-pub(crate) struct Word {
+pub(crate) struct MembershipReports {
     exclusion: Mutex<Option<(Exclusion, Instant)>>,
     /// Members whose log does not name this node yet.
     unknown_to: Mutex<BTreeSet<NodeId>>,
     unknown: Notify,
 }
 
-impl Word {
+impl MembershipReports {
     /// Notes why this node is not wanted; says so in the log when it is news.
-    pub(crate) fn exclude(&self, why: Exclusion) {
+    pub(crate) fn exclude(&self, reason: Exclusion) {
         let mut known = lock(&self.exclusion);
-        let is_news = known.as_ref().is_none_or(|(known, at)| {
-            at.elapsed() >= WORD_COUNTS_FOR || std::mem::discriminant(known) != std::mem::discriminant(&why)
+        let is_new = known.as_ref().is_none_or(|(known, at)| {
+            at.elapsed() >= REPORT_LIFETIME
+                || std::mem::discriminant(known) != std::mem::discriminant(&reason)
         });
-        if is_news {
-            tracing::error!("{why}");
+        if is_new {
+            tracing::error!("{reason}");
         }
         match &mut *known {
             // One who does not tell the disk says no more than was known.
             Some((Exclusion::OtherDisk { .. }, at))
-                if matches!(why, Exclusion::OtherDisk { expected: None, .. }) =>
+                if matches!(reason, Exclusion::OtherDisk { expected: None, .. }) =>
             {
                 *at = Instant::now();
             }
-            known => *known = Some((why, Instant::now())),
+            known => *known = Some((reason, Instant::now())),
         }
     }
 
     /// Why this node is not wanted, as somebody has said lately.
     pub(crate) fn exclusion(&self) -> Option<Exclusion> {
         let known = lock(&self.exclusion);
-        let lately = known.as_ref().filter(|(_, at)| at.elapsed() < WORD_COUNTS_FOR);
-        lately.map(|(why, _)| why.clone())
+        let recent = known.as_ref().filter(|(_, at)| at.elapsed() < REPORT_LIFETIME);
+        recent.map(|(reason, _)| reason.clone())
     }
 
     /// Notes that a member does not know this node, which has to introduce itself.
@@ -94,11 +95,11 @@ impl Word {
     }
 
     /// Those who do not know this node, as soon as there are any.
-    pub(crate) async fn strangers(&self) -> BTreeSet<NodeId> {
+    pub(crate) async fn unaware_members(&self) -> BTreeSet<NodeId> {
         loop {
-            let strangers = std::mem::take(&mut *lock(&self.unknown_to));
-            if !strangers.is_empty() {
-                return strangers;
+            let unaware_members = std::mem::take(&mut *lock(&self.unknown_to));
+            if !unaware_members.is_empty() {
+                return unaware_members;
             }
             self.unknown.notified().await;
         }
@@ -115,18 +116,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_disk_that_the_region_expects_is_not_forgotten_for_a_word_that_does_not_name_it() {
+    fn expected_store_survives_a_report_without_one() {
         let other_disk = |expected| Exclusion::OtherDisk {
             node_id: 3,
             expected,
             found: StoreId([1; 16]),
         };
-        let word = Word::default();
-        assert_eq!(word.exclusion(), None);
-        word.exclude(other_disk(Some(StoreId([2; 16]))));
-        word.exclude(other_disk(None));
-        assert_eq!(word.exclusion(), Some(other_disk(Some(StoreId([2; 16])))));
-        word.exclude(Exclusion::Removed { node_id: 3 });
-        assert_eq!(word.exclusion(), Some(Exclusion::Removed { node_id: 3 }));
+        let reports = MembershipReports::default();
+        assert_eq!(reports.exclusion(), None);
+        reports.exclude(other_disk(Some(StoreId([2; 16]))));
+        reports.exclude(other_disk(None));
+        assert_eq!(reports.exclusion(), Some(other_disk(Some(StoreId([2; 16])))));
+        reports.exclude(Exclusion::Removed { node_id: 3 });
+        assert_eq!(reports.exclusion(), Some(Exclusion::Removed { node_id: 3 }));
     }
 }

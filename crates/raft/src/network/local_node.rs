@@ -10,7 +10,7 @@ use kms_proto::internal::raft::v1 as pb;
 use kms_storage::{DataFolder, PeerPresence, PeerRefused, StoreId};
 use tokio::sync::watch;
 
-use super::exclusion::{Exclusion, Word};
+use super::exclusion::{Exclusion, MembershipReports};
 use crate::type_config::NodeId;
 use crate::wire::store_id_from_pb;
 
@@ -27,7 +27,7 @@ pub struct CallingNode {
 /// Why a peer is not spoken with. The text is safe to send: it names ids and counts only.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
-pub(crate) struct Refused {
+pub(crate) struct PeerRejection {
     pub(crate) text: String,
     /// The boot count that was seen of the same disk, if it is the life that is refused: the disk is an old copy.
     pub(crate) seen_boot_count: Option<u64>,
@@ -35,7 +35,7 @@ pub(crate) struct Refused {
     pub(crate) other_disk: bool,
 }
 
-impl Refused {
+impl PeerRejection {
     fn plain(text: impl Into<String>) -> Self {
         Self {
             text: text.into(),
@@ -45,7 +45,7 @@ impl Refused {
     }
 }
 
-impl From<PeerRefused> for Refused {
+impl From<PeerRefused> for PeerRejection {
     fn from(error: PeerRefused) -> Self {
         let seen_boot_count = match error {
             PeerRefused::OlderBoot { highest, .. } => Some(highest),
@@ -64,30 +64,30 @@ impl From<PeerRefused> for Refused {
 
 /// How long a life still counts that its successor has overtaken: a call or an answer that was under
 /// way when its node raised the boot count.
-const OVERTAKEN_FOR: Duration = Duration::from_secs(5);
+const PREVIOUS_BOOT_GRACE: Duration = Duration::from_secs(5);
 
 /// The last two lives of a peer that were accepted since this process started.
-struct Lives {
+struct RecentBoots {
     current: PeerPresence,
-    overtaken: Option<(PeerPresence, Instant)>,
+    previous: Option<(PeerPresence, Instant)>,
 }
 
 /// The local side of every internal call.
 pub(crate) struct LocalNode {
     disk: Arc<DataFolder>,
-    met: Mutex<BTreeMap<NodeId, Lives>>,
+    recent_boots: Mutex<BTreeMap<NodeId, RecentBoots>>,
     superseded: watch::Sender<Option<String>>,
     /// What members say of this node's place in the region.
-    pub(crate) word: Word,
+    pub(crate) reports: MembershipReports,
 }
 
 impl LocalNode {
     pub(crate) fn new(disk: Arc<DataFolder>) -> Self {
         Self {
             disk,
-            met: Mutex::new(BTreeMap::new()),
+            recent_boots: Mutex::new(BTreeMap::new()),
             superseded: watch::Sender::new(None),
-            word: Word::default(),
+            reports: MembershipReports::default(),
         }
     }
 
@@ -119,22 +119,26 @@ impl LocalNode {
     }
 
     /// Checks that `header` comes from this cluster and region and is meant for `target`.
-    pub(crate) fn check_place(&self, header: &pb::CallHeader, target: NodeId) -> Result<(), Refused> {
+    pub(crate) fn check_header_scope(
+        &self,
+        header: &pb::CallHeader,
+        target: NodeId,
+    ) -> Result<(), PeerRejection> {
         let identity = self.disk.identity();
         if header.cluster_id != identity.cluster {
-            return Err(Refused::plain(format!(
+            return Err(PeerRejection::plain(format!(
                 "the peer is from a different cluster, {:?}",
                 header.cluster_id
             )));
         }
         if header.region != identity.region {
-            return Err(Refused::plain(format!(
+            return Err(PeerRejection::plain(format!(
                 "the peer is from a different region, {:?}",
                 header.region
             )));
         }
         if header.target_node_id != target {
-            return Err(Refused::plain(format!(
+            return Err(PeerRejection::plain(format!(
                 "the call is for node {}, not {target}",
                 header.target_node_id
             )));
@@ -144,30 +148,34 @@ impl LocalNode {
 
     /// Checks the disk and the life that speak for a node, against `expected` if membership names a
     /// store for it. What is learned is durable when this returns.
-    pub(crate) async fn check_life(
+    pub(crate) async fn check_boot(
         &self,
         header: &pb::CallHeader,
         expected: Option<StoreId>,
-    ) -> Result<StoreId, Refused> {
+    ) -> Result<StoreId, PeerRejection> {
         let store_id =
-            store_id_from_pb(&header.store_id).map_err(|error| Refused::plain(error.to_string()))?;
+            store_id_from_pb(&header.store_id).map_err(|error| PeerRejection::plain(error.to_string()))?;
         let boot_nonce = header.boot_nonce.as_ref().try_into();
         let presence = PeerPresence {
             store_id,
             boot_count: header.boot_count,
-            boot_nonce: boot_nonce.map_err(|_| Refused::plain("malformed boot nonce"))?,
+            boot_nonce: boot_nonce.map_err(|_| PeerRejection::plain("malformed boot nonce"))?,
         };
         match self.disk.check_peer(header.node_id, presence, expected).await {
-            Ok(()) => self.note(header.node_id, presence),
+            Ok(()) => self.record_boot(header.node_id, presence),
             // The nonce lives in the peer's memory alone, so an old copy of its disk cannot show it.
-            Err(PeerRefused::OlderBoot { .. }) if self.was_just_overtaken(header.node_id, presence) => {}
+            Err(PeerRefused::OlderBoot { .. }) if self.is_previous_boot(header.node_id, presence) => {}
             Err(error) => return Err(error.into()),
         }
         Ok(store_id)
     }
 
     /// The details of the status that refuses the life in `header`, for the caller to judge.
-    pub(crate) fn life_refused(&self, header: &pb::CallHeader, seen_boot_count: u64) -> pb::CallerRefused {
+    pub(crate) fn stale_boot_rejection(
+        &self,
+        header: &pb::CallHeader,
+        seen_boot_count: u64,
+    ) -> pb::CallerRefused {
         pb::CallerRefused {
             header: Some(self.header(0)),
             store_id: header.store_id.clone(),
@@ -179,7 +187,7 @@ impl LocalNode {
     }
 
     /// The details of the status that refuses a caller for another reason than its life.
-    pub(crate) fn caller_refused(&self, reason: pb::caller_refused::Reason) -> pb::CallerRefused {
+    pub(crate) fn rejection_details(&self, reason: pb::caller_refused::Reason) -> pb::CallerRefused {
         pb::CallerRefused {
             header: Some(self.header(0)),
             reason: reason.into(),
@@ -188,8 +196,8 @@ impl LocalNode {
     }
 
     /// Notes that the region knows this node with disk `expected`, which is not the one that it has.
-    pub(crate) fn hear_of_other_disk(&self, expected: Option<StoreId>) {
-        self.word.exclude(Exclusion::OtherDisk {
+    pub(crate) fn record_disk_mismatch(&self, expected: Option<StoreId>) {
+        self.reports.exclude(Exclusion::OtherDisk {
             node_id: self.node_id(),
             expected,
             found: self.store_id(),
@@ -198,15 +206,20 @@ impl LocalNode {
 
     /// Hears why `member`, which TLS has authenticated, refuses this node. Only its word on this disk's life can stop the
     /// node; what it says of the node's place in the region is passed on to the operator.
-    pub(crate) async fn hear_refusal(&self, from: NodeId, store_id: StoreId, refusal: &pb::CallerRefused) {
+    pub(crate) async fn handle_rejection(
+        &self,
+        from: NodeId,
+        store_id: StoreId,
+        refusal: &pb::CallerRefused,
+    ) {
         use pb::caller_refused::Reason;
         match refusal.reason() {
-            Reason::Life => self.hear_of_newer_life(from, store_id, refusal).await,
-            Reason::Unknown => self.word.unknown_to(from),
-            Reason::Removed => self.word.exclude(Exclusion::Removed {
+            Reason::Life => self.handle_stale_boot_rejection(from, store_id, refusal).await,
+            Reason::Unknown => self.reports.unknown_to(from),
+            Reason::Removed => self.reports.exclude(Exclusion::Removed {
                 node_id: self.node_id(),
             }),
-            Reason::OtherDisk => self.hear_of_other_disk(None),
+            Reason::OtherDisk => self.record_disk_mismatch(None),
         }
     }
 
@@ -220,17 +233,22 @@ impl LocalNode {
     /// - a member, on the disk that this node's membership names, in a life that this node does not know to be old;
     ///   not a removed node, an emptied disk or an old copy;
     /// - of the life that this node lives now; a call that an earlier life of the same disk left behind proves nothing.
-    async fn hear_of_newer_life(&self, from: NodeId, store_id: StoreId, refusal: &pb::CallerRefused) {
+    async fn handle_stale_boot_rejection(
+        &self,
+        from: NodeId,
+        store_id: StoreId,
+        refusal: &pb::CallerRefused,
+    ) {
         let boot = self.disk.boot();
-        let is_present_life = refusal.store_id[..] == self.disk.store_id().0[..]
+        let is_current_boot = refusal.store_id[..] == self.disk.store_id().0[..]
             && refusal.boot_count == boot.count
             && refusal.boot_nonce[..] == boot.nonce[..];
         let Some(header) = &refusal.header else { return };
-        if !is_present_life
+        if !is_current_boot
             || refusal.seen_boot_count < boot.count
             || header.node_id != from
-            || self.check_place(header, 0).is_err()
-            || self.check_life(header, Some(store_id)).await.is_err()
+            || self.check_header_scope(header, 0).is_err()
+            || self.check_boot(header, Some(store_id)).await.is_err()
         {
             tracing::debug!(
                 peer = from,
@@ -259,27 +277,29 @@ impl LocalNode {
         self.superseded.borrow().is_some()
     }
 
-    fn note(&self, node_id: NodeId, presence: PeerPresence) {
-        let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-        match met.get_mut(&node_id) {
-            Some(lives) if lives.current == presence => {}
-            Some(lives) => {
-                lives.overtaken = Some((lives.current, Instant::now()));
-                lives.current = presence;
+    fn record_boot(&self, node_id: NodeId, presence: PeerPresence) {
+        let mut recent_boots = self.recent_boots.lock().unwrap_or_else(PoisonError::into_inner);
+        match recent_boots.get_mut(&node_id) {
+            Some(boots) if boots.current == presence => {}
+            Some(boots) => {
+                boots.previous = Some((boots.current, Instant::now()));
+                boots.current = presence;
             }
             None => {
-                let lives = Lives {
+                let boots = RecentBoots {
                     current: presence,
-                    overtaken: None,
+                    previous: None,
                 };
-                met.insert(node_id, lives);
+                recent_boots.insert(node_id, boots);
             }
         }
     }
 
-    fn was_just_overtaken(&self, node_id: NodeId, presence: PeerPresence) -> bool {
-        let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-        let overtaken = met.get(&node_id).and_then(|lives| lives.overtaken);
-        overtaken.is_some_and(|(life, since)| life == presence && since.elapsed() < OVERTAKEN_FOR)
+    fn is_previous_boot(&self, node_id: NodeId, presence: PeerPresence) -> bool {
+        let recent_boots = self.recent_boots.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = recent_boots.get(&node_id).and_then(|boots| boots.previous);
+        previous.is_some_and(|(previous_boot, since)| {
+            previous_boot == presence && since.elapsed() < PREVIOUS_BOOT_GRACE
+        })
     }
 }

@@ -27,22 +27,22 @@ pub(crate) enum CallError {
     RefusedByPeer(NodeId, String),
     /// It may have been carried out.
     #[error("no response from node {0}: {1}")]
-    NoAnswer(NodeId, String),
+    NoResponse(NodeId, String),
     /// The answer came from something that is not the peer.
     #[error("rejected a response that claims to be from node {0}: {1}")]
-    AnswerRefused(NodeId, String),
+    ResponseRejected(NodeId, String),
     /// The peer is of a version that does not know the call.
     #[error("node {0} runs a version that does not support this call")]
-    NotKnown(NodeId),
+    Unsupported(NodeId),
 }
 
 impl From<CallError> for RPCError<TypeConfig> {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::NotSent(..) | CallError::RefusedByPeer(..) | CallError::NotKnown(_) => {
+            CallError::NotSent(..) | CallError::RefusedByPeer(..) | CallError::Unsupported(_) => {
                 Self::Unreachable(Unreachable::new(&error))
             }
-            CallError::NoAnswer(..) | CallError::AnswerRefused(..) => {
+            CallError::NoResponse(..) | CallError::ResponseRejected(..) => {
                 Self::Network(NetworkError::new(&error))
             }
         }
@@ -50,13 +50,13 @@ impl From<CallError> for RPCError<TypeConfig> {
 }
 
 /// An answer that says who gave it.
-pub(crate) trait Answer {
+pub(crate) trait PeerResponse {
     fn header(&self) -> Option<&pb::CallHeader>;
 }
 
-macro_rules! answers {
+macro_rules! responses {
     ($($message:ident),+ $(,)?) => {
-        $(impl Answer for pb::$message {
+        $(impl PeerResponse for pb::$message {
             fn header(&self) -> Option<&pb::CallHeader> {
                 self.header.as_ref()
             }
@@ -64,7 +64,7 @@ macro_rules! answers {
     };
 }
 
-answers!(
+responses!(
     IdentifyResponse,
     AppendEntriesResponse,
     VoteResponse,
@@ -127,7 +127,7 @@ impl Peer {
         rpc: impl FnOnce(RaftInternalClient<Channel>, Request<Message>) -> Calling,
     ) -> Result<Reply, CallError>
     where
-        Reply: Answer,
+        Reply: PeerResponse,
         Calling: Future<Output = Result<Response<Reply>, Status>>,
     {
         let failed =
@@ -157,7 +157,7 @@ impl Peer {
         rpc: impl FnOnce(RaftInternalClient<Channel>, Request<Message>) -> Calling,
     ) -> Result<(Reply, pb::CallHeader), CallError>
     where
-        Reply: Answer,
+        Reply: PeerResponse,
         Calling: Future<Output = Result<Response<Reply>, Status>>,
     {
         let client = self.client()?;
@@ -165,7 +165,7 @@ impl Peer {
         let reply = match calling.await {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return Err(self.failed(&status).await),
-            Err(_) => return Err(self.no_answer_within(timeout)),
+            Err(_) => return Err(self.timeout_error(timeout)),
         };
         let header = self.header_of(&reply)?;
         Ok((reply, header))
@@ -176,8 +176,8 @@ impl Peer {
         client.map_err(|error| CallError::NotSent(self.node_id, error.to_string()))
     }
 
-    pub(super) fn no_answer_within(&self, timeout: Duration) -> CallError {
-        CallError::NoAnswer(self.node_id, format!("timed out after {timeout:?}"))
+    pub(super) fn timeout_error(&self, timeout: Duration) -> CallError {
+        CallError::NoResponse(self.node_id, format!("timed out after {timeout:?}"))
     }
 
     /// Whether both mean the same node, disk and address.
@@ -191,25 +191,25 @@ impl Peer {
     }
 
     /// Checks that an answer is given by the disk that membership names.
-    pub(super) async fn check(&self, reply: &impl Answer) -> Result<(), CallError> {
+    pub(super) async fn check(&self, reply: &impl PeerResponse) -> Result<(), CallError> {
         self.check_disk(&self.header_of(reply)?).await
     }
 
     async fn check_disk(&self, header: &pb::CallHeader) -> Result<(), CallError> {
-        let checked = self.local.check_life(header, Some(self.member.store_id)).await;
-        checked.map_err(|error| CallError::AnswerRefused(self.node_id, error.text))?;
+        let checked = self.local.check_boot(header, Some(self.member.store_id)).await;
+        checked.map_err(|error| CallError::ResponseRejected(self.node_id, error.text))?;
         Ok(())
     }
 
     /// The header of an answer that comes from this peer's cluster, region and node.
-    fn header_of(&self, reply: &impl Answer) -> Result<pb::CallHeader, CallError> {
-        let refused = |text: String| CallError::AnswerRefused(self.node_id, text);
+    fn header_of(&self, reply: &impl PeerResponse) -> Result<pb::CallHeader, CallError> {
+        let refused = |text: String| CallError::ResponseRejected(self.node_id, text);
         let header = reply
             .header()
             .cloned()
             .ok_or_else(|| refused("it has no header".to_owned()))?;
         self.local
-            .check_place(&header, 0)
+            .check_header_scope(&header, 0)
             .map_err(|error| refused(error.text))?;
         if header.node_id != self.node_id {
             return Err(refused(format!("it is from node {}", header.node_id)));
@@ -219,18 +219,18 @@ impl Peer {
 
     /// What a failed call means; a refusal is listened to first.
     pub(super) async fn failed(&self, status: &Status) -> CallError {
-        self.hear_refusal(status).await;
+        self.handle_rejection(status).await;
         self.error_of(status)
     }
 
     /// A peer that calls this node's disk an old copy is listened to, before anything else is done.
-    async fn hear_refusal(&self, status: &Status) {
+    async fn handle_rejection(&self, status: &Status) {
         if status.code() != Code::PermissionDenied || status.details().is_empty() {
             return;
         }
         if let Ok(refusal) = pb::CallerRefused::decode(status.details()) {
             self.local
-                .hear_refusal(self.node_id, self.member.store_id, &refusal)
+                .handle_rejection(self.node_id, self.member.store_id, &refusal)
                 .await;
         }
     }
@@ -240,11 +240,11 @@ impl Peer {
             return CallError::NotSent(self.node_id, reason);
         }
         match status.code() {
-            Code::Unimplemented => CallError::NotKnown(self.node_id),
+            Code::Unimplemented => CallError::Unsupported(self.node_id),
             Code::PermissionDenied | Code::Unauthenticated => {
                 CallError::RefusedByPeer(self.node_id, status.message().to_owned())
             }
-            code => CallError::NoAnswer(self.node_id, format!("{code:?}: {}", status.message())),
+            code => CallError::NoResponse(self.node_id, format!("{code:?}: {}", status.message())),
         }
     }
 }

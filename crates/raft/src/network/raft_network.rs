@@ -132,7 +132,9 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
                 client.append_entries(request).await
             })
             .await?;
-        self.peers.disks.hear(self.replication.node_id(), reply.full_disk);
+        self.peers
+            .disks
+            .record(self.replication.node_id(), reply.full_disk);
         use pb::append_entries_response::Outcome;
         match reply.outcome {
             Some(Outcome::Success(_)) => Ok(AppendEntriesResponse::Success),

@@ -16,11 +16,11 @@ use openraft::raft::{
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::admission::{MustBe, identity_of};
+use super::admission::{CallerRequirement, identity_of};
 use super::local_node::CallingNode;
 use crate::encoding;
 use crate::error::ProposeError;
-use crate::node::{Inner, LeaderAnswer};
+use crate::node::{Inner, ReadIndexError};
 use crate::settings::MESSAGE_BYTES_MAX;
 use crate::state_machine::{RaftSnapshot, SnapshotData};
 use crate::type_config::{NodeId, SnapshotMeta, TypeConfig, Vote};
@@ -58,7 +58,11 @@ impl RaftService {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<VoteRequest<TypeConfig>, Status> {
-        let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (caller, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let vote = vote_from_pb(message.vote.as_ref()).map_err(malformed)?;
         if vote.leader_id.voted_for != caller {
             return Err(Status::permission_denied(
@@ -81,14 +85,16 @@ impl RaftService {
 }
 
 impl Inner {
-    async fn tell_vote(
+    async fn report_vote(
         &self,
-        asker: &CallingNode,
-        question: pb::ReadVoteRequest,
+        caller: &CallingNode,
+        request: pb::ReadVoteRequest,
     ) -> Result<pb::ReadVoteResponse, Status> {
-        let admitted = self.admission.admit_message(asker, &question, MustBe::Member);
+        let admitted = self
+            .admission
+            .admit_message(caller, &request, CallerRequirement::Member);
         admitted.await?;
-        let vote = self.core.vote_now();
+        let vote = self.core.durable_vote();
         let vote = vote.ok_or_else(|| Status::unavailable("this node has not voted yet"))?;
         Ok(pb::ReadVoteResponse {
             header: Some(self.core.local.header(0)),
@@ -107,7 +113,7 @@ fn stopped(error: impl std::fmt::Display) -> Status {
 }
 
 /// What only a leader may ask for, it asks for in its own name.
-fn must_lead(caller: NodeId, vote: &Vote) -> Result<(), Status> {
+fn require_leader(caller: NodeId, vote: &Vote) -> Result<(), Status> {
     if vote.leader_id.voted_for == caller && vote.committed {
         return Ok(());
     }
@@ -133,7 +139,10 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::IdentifyRequest>,
     ) -> Result<Response<pb::IdentifyResponse>, Status> {
-        self.node.admission.admit(request, MustBe::RegionNode).await?;
+        self.node
+            .admission
+            .admit(request, CallerRequirement::RegionNode)
+            .await?;
         let initialized = self.node.core.raft.is_initialized().await.map_err(stopped)?;
         Ok(Response::new(pb::IdentifyResponse {
             header: self.header(),
@@ -149,10 +158,14 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::AppendEntriesRequest>,
     ) -> Result<Response<pb::AppendEntriesResponse>, Status> {
-        let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
-        self.node.admission.check_disk_meant(&message.target_store_id)?;
+        let (caller, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
+        self.node.admission.check_target_store(&message.target_store_id)?;
         let vote = vote_from_pb(message.vote.as_ref()).map_err(malformed)?;
-        must_lead(caller, &vote)?;
+        require_leader(caller, &vote)?;
         let entries: Result<Vec<_>, _> = message.entries.into_iter().map(entry_from_pb).collect();
         let rpc = AppendEntriesRequest {
             vote,
@@ -160,9 +173,14 @@ impl RaftInternal for RaftService {
             entries: entries.map_err(malformed)?,
             leader_commit: commit_of_own_term(&vote, message.leader_committed.as_ref().map(log_id_from_pb)),
         };
-        let answer = self.node.core.take_entries(rpc).await.map_err(stopped)?;
+        let answer = self
+            .node
+            .core
+            .append_entries_that_fit(rpc)
+            .await
+            .map_err(stopped)?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.node.core.quorum_heard.now();
+            self.node.core.quorum_contact.now();
         }
         let outcome = Some(append_outcome(answer));
         Ok(Response::new(pb::AppendEntriesResponse {
@@ -191,7 +209,11 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::OfferSnapshotRequest>,
     ) -> Result<Response<pb::SnapshotProgress>, Status> {
-        let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (caller, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let next_chunk = self.node.inbox.offer(caller, &message.snapshot_name).await;
         Ok(Response::new(pb::SnapshotProgress {
             header: self.header(),
@@ -203,7 +225,11 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::SnapshotChunk>,
     ) -> Result<Response<pb::SnapshotProgress>, Status> {
-        let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (caller, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let next_chunk = self.node.inbox.accept(caller, message).await.map_err(|error| {
             tracing::warn!(%error, "rejected a snapshot chunk");
             Status::data_loss(error.to_string())
@@ -218,9 +244,13 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::InstallSnapshotRequest>,
     ) -> Result<Response<pb::InstallSnapshotResponse>, Status> {
-        let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (caller, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let vote = vote_from_pb(message.vote.as_ref()).map_err(malformed)?;
-        must_lead(caller, &vote)?;
+        require_leader(caller, &vote)?;
         let membership = message
             .membership
             .as_ref()
@@ -254,9 +284,13 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (caller, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let from = vote_from_pb(message.from_leader.as_ref()).map_err(malformed)?;
-        must_lead(caller, &from)?;
+        require_leader(caller, &from)?;
         let last_log_id = message.last_log_id.as_ref().map(log_id_from_pb);
         let rpc = TransferLeaderRequest::new(from, message.to_node_id, last_log_id);
         let answer = self
@@ -292,7 +326,11 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::ForwardProposalRequest>,
     ) -> Result<Response<pb::ForwardProposalResponse>, Status> {
-        let (_, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (_, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let deadline = Self::deadline(message.timeout_ms);
         let proposed = self.node.core.propose_as_leader(message.proposal, deadline).await;
         let disk_full = Some(matches!(proposed, Err(ProposeError::DiskFull(_))));
@@ -322,7 +360,11 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
-        let (caller, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (caller, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let deadline = Self::deadline(message.timeout_ms);
         use pb::read_index_response::Outcome;
         let vote = message.vote.as_ref().map(|vote| vote_from_pb(Some(vote)));
@@ -330,9 +372,9 @@ impl RaftInternal for RaftService {
         let outcome = Some(
             match self.node.core.read_index_for(caller, vote, deadline).await {
                 Ok(index) => Outcome::LogIndex(index),
-                Err(LeaderAnswer::NotLeader(leader)) => Outcome::NotLeader(leader.unwrap_or(0)),
-                Err(LeaderAnswer::Full(reason)) => Outcome::Full(reason),
-                Err(LeaderAnswer::Unavailable(reason)) => Outcome::Unavailable(reason),
+                Err(ReadIndexError::NotLeader(leader)) => Outcome::NotLeader(leader.unwrap_or(0)),
+                Err(ReadIndexError::Full(reason)) => Outcome::Full(reason),
+                Err(ReadIndexError::Unavailable(reason)) => Outcome::Unavailable(reason),
             },
         );
         Ok(Response::new(pb::ReadIndexResponse {
@@ -349,24 +391,27 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<Streaming<pb::ReadVoteRequest>>,
     ) -> Result<Response<Self::ReadVotesStream>, Status> {
-        let asker = Arc::new(identity_of(&request)?);
+        let caller = Arc::new(identity_of(&request)?);
         let node = Arc::clone(&self.node);
-        let answers = request.into_inner().then(move |question| {
-            let (node, asker) = (Arc::clone(&node), Arc::clone(&asker));
-            async move { node.tell_vote(&asker, question?).await }
+        let responses = request.into_inner().then(move |request| {
+            let (node, caller) = (Arc::clone(&node), Arc::clone(&caller));
+            async move { node.report_vote(&caller, request?).await }
         });
         let stopping = self.node.cancel.clone().cancelled_owned();
-        let life = Duration::from_millis(self.node.core.settings.vote_stream_ms);
-        let ended = tokio::time::timeout(life, stopping);
-        let answers = answers.take_until(ended);
-        Ok(Response::new(answers.boxed()))
+        let lifetime = Duration::from_millis(self.node.core.settings.vote_stream_ms);
+        let ended = tokio::time::timeout(lifetime, stopping);
+        let responses = responses.take_until(ended);
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn read_clock(
         &self,
         request: Request<pb::ReadClockRequest>,
     ) -> Result<Response<pb::ReadClockResponse>, Status> {
-        self.node.admission.admit(request, MustBe::Member).await?;
+        self.node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let unix_ms = (self.node.core.clock)().0;
         Ok(Response::new(pb::ReadClockResponse {
             header: self.header(),
@@ -378,7 +423,11 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::ConfirmMemberRequest>,
     ) -> Result<Response<pb::ConfirmMemberResponse>, Status> {
-        let (_, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (_, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         Ok(Response::new(self.node.admission.confirm(&message).await))
     }
 
@@ -394,7 +443,11 @@ impl RaftInternal for RaftService {
     }
 
     async fn reach(&self, request: Request<pb::ReachRequest>) -> Result<Response<pb::ReachResponse>, Status> {
-        let (_, message) = self.node.admission.admit(request, MustBe::Member).await?;
+        let (_, message) = self
+            .node
+            .admission
+            .admit(request, CallerRequirement::Member)
+            .await?;
         let reached = self.node.core.reach(message.node_id, &message.address).await;
         let (store_id, problem) = match reached {
             Ok((_, header)) => (header.store_id, String::new()),

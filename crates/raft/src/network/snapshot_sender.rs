@@ -15,7 +15,7 @@ use crate::type_config::{TypeConfig, Vote};
 use crate::wire::{log_id_to_pb, stored_membership_to_pb, vote_from_pb, vote_to_pb};
 
 /// The longest wait for one part.
-const PART_TIMEOUT: Duration = Duration::from_secs(10);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls that may fail in a row before the transfer is given up; openraft then starts another, which
 /// resumes this one.
@@ -96,7 +96,7 @@ async fn offer_snapshot(
     mut message: pb::OfferSnapshotRequest,
 ) -> Result<pb::SnapshotProgress, CallError> {
     message.header = peer.header();
-    peer.call(message, PART_TIMEOUT, |mut client, request| async move {
+    peer.call(message, CHUNK_TIMEOUT, |mut client, request| async move {
         client.offer_snapshot(request).await
     })
     .await
@@ -115,7 +115,7 @@ async fn send_chunk(
         data: chunk.bytes,
         checksum: chunk.checksum.to_vec().into(),
     };
-    peer.call(message, PART_TIMEOUT, |mut client, request| async move {
+    peer.call(message, CHUNK_TIMEOUT, |mut client, request| async move {
         client.send_snapshot_chunk(request).await
     })
     .await

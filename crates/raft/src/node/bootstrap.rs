@@ -74,12 +74,12 @@ impl Node {
             if found.initialized {
                 return Err(format!("node {} already belongs to a Raft group", new.node_id));
             }
-            new.must_have(found.member.store_id)?;
+            new.check_store_id(found.member.store_id)?;
             voters.insert(new.node_id, found.member);
         }
         for (node_id, member) in &voters {
-            let askers = voters.iter().map(|(id, asker)| (*id, asker.clone()));
-            core.must_be_reached_by(askers, *node_id, member).await?;
+            let verifiers = voters.iter().map(|(id, verifier)| (*id, verifier.clone()));
+            core.verify_address_from(verifiers, *node_id, member).await?;
         }
         Ok(voters)
     }

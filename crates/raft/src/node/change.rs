@@ -19,7 +19,7 @@ use crate::type_config::{Member, Membership, NodeId, Removed, StoredMembership, 
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// How often a leader looks for a change that its predecessor left half done.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long it may take to finish one.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,14 +64,14 @@ impl Goal {
             }
             Self::Removed(node_id) => {
                 let gone = BTreeSet::from([*node_id]);
-                let remembering = remember(membership, *node_id)?;
+                let updated = members_after_removal(membership, *node_id)?;
                 let removing = if is_voter(node_id) {
                     ChangeMembers::RemoveVoters(gone)
                 } else {
                     ChangeMembers::RemoveNodes(gone)
                 };
                 Some(ChangeMembers::Batch(vec![
-                    ChangeMembers::SetNodes(remembering),
+                    ChangeMembers::SetNodes(updated),
                     removing,
                 ]))
             }
@@ -80,16 +80,16 @@ impl Goal {
 }
 
 /// All members, each with the memory that the node was removed; `None` if it is no member.
-fn remember(membership: &Membership, node_id: NodeId) -> Option<BTreeMap<NodeId, Member>> {
+fn members_after_removal(membership: &Membership, node_id: NodeId) -> Option<BTreeMap<NodeId, Member>> {
     let gone = membership.get_node(&node_id)?;
     let mut removed = removed_from(membership);
     Arc::make_mut(&mut removed).insert(node_id, gone.store_id);
     let members = membership.nodes().map(|(id, member)| {
-        let remembering = Member {
+        let updated = Member {
             removed: Removed::clone(&removed),
             ..member.clone()
         };
-        (*id, remembering)
+        (*id, updated)
     });
     Some(members.collect())
 }
@@ -176,20 +176,20 @@ fn reason_to_retry(
 
 /// Starts the task that finishes what a dead leader left half done: two sets of voters, of each of which a majority is
 /// needed for everything, although the region was to have but one.
-pub(super) fn start_finishing(core: &Arc<Core>, cancel: CancellationToken) {
+pub(super) fn start_joint_change_monitor(core: &Arc<Core>, cancel: CancellationToken) {
     let core = Arc::clone(core);
     tokio::spawn(async move {
         let finishing = async {
             loop {
-                tokio::time::sleep(LOOK_INTERVAL).await;
-                finish(&core).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
+                finish_joint_change(&core).await;
             }
         };
         cancel.run_until_cancelled(finishing).await;
     });
 }
 
-async fn finish(core: &Core) {
+async fn finish_joint_change(core: &Core) {
     let is_joint = || {
         core.observed
             .membership
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_so_already_is_not_changed() {
+    fn goal_already_met_needs_no_change() {
         for goal in [
             Goal::Settled,
             Goal::Learner(3, member(9)),
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_removed_is_remembered_by_every_member_that_stays() {
+    fn every_member_records_the_removed_node() {
         for gone in [2, 3] {
             let Some(ChangeMembers::Batch(steps)) = Goal::Removed(gone).change(&membership()) else {
                 panic!("nothing is changed");

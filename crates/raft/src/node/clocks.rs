@@ -27,23 +27,23 @@ impl Node {
         let membership = Arc::clone(&core.observed.membership.borrow());
         let voters: Vec<NodeId> = membership.voter_ids().collect();
         let majority = voters.len() / 2 + 1;
-        let mut asking = JoinSet::new();
+        let mut calls = JoinSet::new();
         let mut readings = Vec::with_capacity(voters.len());
         for voter in &voters {
             if *voter == self.node_id() {
                 readings.push((*voter, (core.clock)()));
             } else if let Some(peer) = core.peer(*voter) {
                 let timeout = deadline.saturating_duration_since(Instant::now());
-                asking.spawn(async move {
+                calls.spawn(async move {
                     let message = pb::ReadClockRequest {
                         header: peer.header(),
                     };
-                    let answer: Result<pb::ReadClockResponse, _> = peer
+                    let response: Result<pb::ReadClockResponse, _> = peer
                         .call(message, timeout, |mut client, request| async move {
                             client.read_clock(request).await
                         })
                         .await;
-                    answer.map(|answer| (peer.node_id(), Timestamp(answer.unix_ms)))
+                    response.map(|response| (peer.node_id(), Timestamp(response.unix_ms)))
                 });
             }
         }
@@ -52,7 +52,7 @@ impl Node {
             if !voters.is_empty() && readings.len() >= majority {
                 until = until.min(Instant::now() + REST_TIMEOUT);
             }
-            match tokio::time::timeout_at(until, asking.join_next()).await {
+            match tokio::time::timeout_at(until, calls.join_next()).await {
                 Ok(Some(Ok(Ok(reading)))) => readings.push(reading),
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => break,

@@ -43,7 +43,7 @@ impl Core {
     /// This node's durable vote; none if it has never voted. A later one that is not durable yet counts for nobody: before
     /// openraft answers a vote or an append, or counts its own vote, it waits for `RaftLogStorage::save_vote`, and the
     /// store shows a vote before it says that it is saved.
-    pub(crate) fn vote_now(&self) -> Option<Vote> {
+    pub(crate) fn durable_vote(&self) -> Option<Vote> {
         match decode_vote(&self.log.vote()?) {
             Ok(vote) => Some(vote),
             Err(error) => {
@@ -70,7 +70,7 @@ impl Core {
 
     /// As leader of a group in which one more node makes a quorum: asks that node, or nobody. A node that does not
     /// answer in time, or no longer votes for this one, is not the one asked next.
-    pub(crate) async fn ask_one_voter(&self, deadline: Instant) -> Option<u64> {
+    pub(crate) async fn confirm_with_one_voter(&self, deadline: Instant) -> Option<u64> {
         let own_id = self.local.node_id();
         let others: Vec<NodeId> = {
             let membership = self.observed.membership.borrow();
@@ -79,7 +79,7 @@ impl Core {
                 .filter(|id| is_quorum(membership.membership(), &[own_id, *id].into()))
                 .collect()
         };
-        let turn = self.confirming_turn.load(Ordering::Relaxed);
+        let turn = self.confirming_voter_turn.load(Ordering::Relaxed);
         let voter = *others.get(turn.checked_rem(others.len())?)?;
         let timeout = deadline
             .saturating_duration_since(Instant::now())
@@ -94,14 +94,14 @@ impl Core {
         };
         // Who had less time than it may take is not to blame.
         if index.is_none() && timeout == VOTE_TIMEOUT {
-            self.confirming_turn.fetch_add(1, Ordering::Relaxed);
+            self.confirming_voter_turn.fetch_add(1, Ordering::Relaxed);
         }
         index
     }
 
     async fn vote_of(&self, node_id: NodeId, timeout: Duration) -> Option<Vote> {
         let peer = self.peer(node_id)?;
-        let answer = self.vote_line.ask(&peer, timeout).await.ok()?;
+        let answer = self.vote_stream.request_vote(&peer, timeout).await.ok()?;
         vote_from_pb(answer.vote.as_ref()).ok()
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_and_one_of_two_others_that_vote_for_it_are_enough() {
+    fn one_matching_vote_confirms_a_leader_of_three() {
         let three = membership(&[&[1, 2, 3]], &[]);
         for voter in [2, 3] {
             let index = leading().index_confirmed_by(&three, voter, &vote(5, 1, true));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn no_other_vote_confirms() {
+    fn different_vote_does_not_confirm_the_leader() {
         let three = membership(&[&[1, 2, 3]], &[]);
         for other in [
             vote(6, 1, true),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_a_quorum_with_the_leader_confirms_nothing() {
+    fn vote_that_completes_no_quorum_does_not_confirm() {
         let same = vote(5, 1, true);
         type Case<'a> = (&'a [&'a [NodeId]], &'a [NodeId], NodeId);
         let cases: [Case<'_>; 5] = [
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_nothing_committed_in_its_term_and_a_node_that_does_not_lead_give_no_index() {
+    fn read_index_needs_a_leader_with_a_commit_in_its_term() {
         let three = membership(&[&[1, 2, 3]], &[]);
         for committed in [None, Some(log_id(4, 70))] {
             let leader = LeaderState {

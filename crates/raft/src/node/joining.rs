@@ -18,31 +18,31 @@ const LAG_ENTRIES_MAX: u64 = 100;
 const POLL: Duration = Duration::from_millis(20);
 
 /// After this long without progress the node is asked what is wrong. A snapshot that is on its way is no progress either.
-const QUIET_MAX: Duration = Duration::from_secs(1);
+const STALL_MAX: Duration = Duration::from_secs(1);
 
 /// How long a node may refuse, or not answer, before it is given up: it may be restarting, or have to hear of this leader.
-const REFUSAL_MAX: Duration = Duration::from_secs(5);
+const FAILING_MAX: Duration = Duration::from_secs(5);
 
 /// The time for one answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Since when a node that joins has been asked in vain.
 #[derive(Default)]
-struct Patience {
-    in_vain_since: Option<Instant>,
+struct FailureTolerance {
+    failing_since: Option<Instant>,
 }
 
-impl Patience {
+impl FailureTolerance {
     /// Passes an answer on; an error only when there has been no answer for too long.
-    fn judge<T>(&mut self, answer: Result<T, CallError>) -> Result<Option<T>, CallError> {
-        match answer {
-            Ok(answer) => {
-                self.in_vain_since = None;
-                Ok(Some(answer))
+    fn filter<T>(&mut self, response: Result<T, CallError>) -> Result<Option<T>, CallError> {
+        match response {
+            Ok(response) => {
+                self.failing_since = None;
+                Ok(Some(response))
             }
             Err(error) => {
-                let since = *self.in_vain_since.get_or_insert_with(Instant::now);
-                if since.elapsed() < REFUSAL_MAX {
+                let since = *self.failing_since.get_or_insert_with(Instant::now);
+                if since.elapsed() < FAILING_MAX {
                     Ok(None)
                 } else {
                     Err(error)
@@ -59,21 +59,21 @@ impl Node {
         node_id: NodeId,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        let (wanted, _) = self.progress_of(node_id);
-        let mut patience = Patience::default();
+        let (target, _) = self.progress_of(node_id);
+        let mut tolerance = FailureTolerance::default();
         let mut seen = (None, Instant::now());
         loop {
             let (last, matched) = self.progress_of(node_id);
             let behind = last.saturating_sub(matched.unwrap_or(0));
-            if matched.is_some_and(|matched| matched >= wanted) && behind <= LAG_ENTRIES_MAX {
+            if matched.is_some_and(|matched| matched >= target) && behind <= LAG_ENTRIES_MAX {
                 return Ok(());
             }
-            self.must_think_that_it_leads()?;
+            self.require_leader_role()?;
             if matched != seen.0 {
                 seen = (matched, Instant::now());
-            } else if seen.1.elapsed() >= QUIET_MAX {
-                let answer = patience.judge(self.ask_as_member(node_id).await);
-                answer.map_err(|error| stays_learner(node_id, &error.to_string()))?;
+            } else if seen.1.elapsed() >= STALL_MAX {
+                let response = tolerance.filter(self.probe_as_member(node_id).await);
+                response.map_err(|error| stays_learner(node_id, &error.to_string()))?;
             }
             if Instant::now() >= deadline {
                 let has = matched.unwrap_or(0);
@@ -96,19 +96,19 @@ impl Node {
     }
 
     /// Asks what only a member may ask: whether the node counts this one in.
-    async fn ask_as_member(&self, node_id: NodeId) -> Result<(), CallError> {
+    async fn probe_as_member(&self, node_id: NodeId) -> Result<(), CallError> {
         let Some(peer) = self.inner.core.peer(node_id) else {
             return Ok(());
         };
         let message = pb::ReadClockRequest {
             header: peer.header(),
         };
-        let answer: pb::ReadClockResponse = peer
-            .call(message, ANSWER_TIMEOUT, |mut client, request| async move {
+        let response: pb::ReadClockResponse = peer
+            .call(message, RESPONSE_TIMEOUT, |mut client, request| async move {
                 client.read_clock(request).await
             })
             .await?;
-        drop(answer);
+        drop(response);
         Ok(())
     }
 
@@ -119,16 +119,16 @@ impl Node {
         index: u64,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        let mut patience = Patience::default();
+        let mut tolerance = FailureTolerance::default();
         loop {
-            let told = patience.judge(self.applied_index_of(node_id).await);
-            let told = told.map_err(|error| {
+            let reported = tolerance.filter(self.applied_index_of(node_id).await);
+            let reported = reported.map_err(|error| {
                 MembershipError::Unreachable(format!(
                     "node {node_id} is now a voter, but its progress cannot be queried: {error}"
                 ))
             })?;
             // A version that does not tell has at least received it.
-            let applied = told.map(|applied| applied.or(self.progress_of(node_id).1).unwrap_or(0));
+            let applied = reported.map(|applied| applied.or(self.progress_of(node_id).1).unwrap_or(0));
             if applied.is_some_and(|applied| applied >= index) {
                 return Ok(());
             }
@@ -147,7 +147,7 @@ impl Node {
         let Some(peer) = self.inner.core.peer(node_id) else {
             return Ok(Some(0));
         };
-        Ok(peer.identify(ANSWER_TIMEOUT).await?.applied_index)
+        Ok(peer.identify(RESPONSE_TIMEOUT).await?.applied_index)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::error::ProposeError;
 use crate::type_config::NodeId;
 
 /// The longest that a member may take to say what it knows.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a member's program knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct MemberLevel {
 
 /// # Errors
 /// When the region writes what this program does not read.
-pub(crate) fn must_be_known(state: &State, feature_level: u32) -> Result<(), String> {
+pub(crate) fn check_level_supported(state: &State, feature_level: u32) -> Result<(), String> {
     match state.region() {
         Some(region) if region.feature_level > feature_level => Err(format!(
             "the region has feature level {}, but this binary supports only level {feature_level}: upgrade \
@@ -41,7 +41,7 @@ pub(crate) fn must_be_known(state: &State, feature_level: u32) -> Result<(), Str
 
 impl Core {
     /// Refuses what a member of the region might not read. A level never falls, so that a view that is behind does.
-    pub(super) fn must_be_readable(&self, proposal: &Proposal) -> Result<(), ProposeError> {
+    pub(super) fn check_proposal_level(&self, proposal: &Proposal) -> Result<(), ProposeError> {
         let needed = kms_encoding::feature_level_of(proposal);
         let view = Arc::clone(&self.views.borrow());
         match view.state.region() {
@@ -81,7 +81,7 @@ impl Node {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());
         let mut levels = BTreeMap::new();
-        let mut asking = JoinSet::new();
+        let mut calls = JoinSet::new();
         for (node_id, _) in membership.nodes() {
             if *node_id == self.node_id() {
                 let own = MemberLevel {
@@ -90,30 +90,30 @@ impl Node {
                 };
                 levels.insert(*node_id, own);
             } else if let Some(peer) = core.peer(*node_id) {
-                asking.spawn(async move { (peer.node_id(), peer.identify(ANSWER_TIMEOUT).await) });
+                calls.spawn(async move { (peer.node_id(), peer.identify(RESPONSE_TIMEOUT).await) });
             }
         }
-        while let Some(answer) = asking.join_next().await {
-            let (node_id, answer) = answer.map_err(|error| error.to_string())?;
-            let answer = answer.map_err(|error| {
+        while let Some(response) = calls.join_next().await {
+            let (node_id, response) = response.map_err(|error| error.to_string())?;
+            let response = response.map_err(|error| {
                 format!("node {node_id} did not report its feature level: {error}; start it, or remove it")
             })?;
-            levels.insert(node_id, MemberLevel::told_by(&answer));
+            levels.insert(node_id, MemberLevel::from_response(&response));
         }
         Ok(levels)
     }
 }
 
 impl MemberLevel {
-    fn told_by(answer: &pb::IdentifyResponse) -> Self {
+    fn from_response(response: &pb::IdentifyResponse) -> Self {
         Self {
-            feature_level: known_by(answer),
-            raises: answer.raises_feature_level,
+            feature_level: feature_level_of(response),
+            raises: response.raises_feature_level,
         }
     }
 }
 
 /// The level that the program knows which gave this answer: one that does not tell knows the first.
-pub(super) fn known_by(answer: &pb::IdentifyResponse) -> u32 {
-    answer.feature_level.max(FIRST_LEVEL)
+pub(super) fn feature_level_of(response: &pb::IdentifyResponse) -> u32 {
+    response.feature_level.max(FIRST_LEVEL)
 }

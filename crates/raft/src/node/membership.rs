@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Node;
 use super::change::Goal;
-use super::lead::listed;
+use super::leadership::listed;
 use super::levels;
 use crate::error::MembershipError;
 use crate::type_config::{Member, NodeId, StoredMembership, removed_from};
@@ -17,7 +17,7 @@ use crate::type_config::{Member, NodeId, StoredMembership, removed_from};
 const POLL: Duration = Duration::from_millis(20);
 
 /// Leases that a change of the voters waits to hear of a majority.
-const LEASES_TO_HEAR_VOTERS: u32 = 3;
+const QUORUM_WAIT_LEASES: u32 = 3;
 
 /// A node to found a region with, to add to one, or to find at another address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct NewNode {
 impl NewNode {
     /// # Errors
     /// If the node has another disk than the operator expects.
-    pub(super) fn must_have(&self, store_id: StoreId) -> Result<(), String> {
+    pub(super) fn check_store_id(&self, store_id: StoreId) -> Result<(), String> {
         match self.store_id {
             Some(expected) if expected != store_id => Err(format!(
                 "node {} has store {store_id}, not {expected}",
@@ -52,7 +52,7 @@ impl Node {
     /// # Errors
     /// [`MembershipError`].
     pub async fn add_node(&self, new: &NewNode, deadline: Instant) -> Result<(), MembershipError> {
-        self.must_lead(deadline).await?;
+        self.require_leader(deadline).await?;
         let (core, node_id) = (&self.inner.core, new.node_id);
         let membership = core.settled_membership(deadline).await?;
         let member = self.member_to_add(new, &membership, deadline).await?;
@@ -62,7 +62,7 @@ impl Node {
             self.wait_until_caught_up(node_id, deadline).await?;
             let mut grown = voters.clone();
             grown.insert(node_id);
-            self.must_reach_a_quorum_of(&[voters, grown], deadline).await?;
+            self.require_quorum_of(&[voters, grown], deadline).await?;
         }
         let voter_since = core.change(&Goal::Voter(node_id), deadline).await?;
         self.wait_until_applied(node_id, voter_since, deadline).await
@@ -92,10 +92,11 @@ impl Node {
         if let Some(problem) = found.other_root_key {
             return Err(MembershipError::Refused(problem));
         }
-        levels::must_be_known(&self.view().state, found.feature_level)
+        levels::check_level_supported(&self.view().state, found.feature_level)
             .map_err(|problem| MembershipError::Refused(format!("node {node_id} is too old: {problem}")))?;
         let member = found.member;
-        new.must_have(member.store_id).map_err(MembershipError::Refused)?;
+        new.check_store_id(member.store_id)
+            .map_err(MembershipError::Refused)?;
         if let Some(known) = known {
             return self.known_member(node_id, known, &member);
         }
@@ -106,7 +107,7 @@ impl Node {
                 member.store_id
             )));
         }
-        self.must_be_found_by_members(node_id, &member, membership)
+        self.verify_address_from_members(node_id, &member, membership)
             .await?;
         Ok(Member { removed, ..member })
     }
@@ -142,7 +143,7 @@ impl Node {
     /// # Errors
     /// [`MembershipError`].
     pub async fn remove_node(&self, node_id: NodeId, deadline: Instant) -> Result<(), MembershipError> {
-        self.must_lead(deadline).await?;
+        self.require_leader(deadline).await?;
         let core = &self.inner.core;
         let membership = core.settled_membership(deadline).await?;
         member_of(&membership, node_id)?;
@@ -154,8 +155,7 @@ impl Node {
                     "the last voter cannot be removed".to_owned(),
                 ));
             }
-            self.must_reach_a_quorum_of(&[voters, remaining], deadline)
-                .await?;
+            self.require_quorum_of(&[voters, remaining], deadline).await?;
         }
         core.change(&Goal::Removed(node_id), deadline).await.map(drop)
     }
@@ -167,12 +167,12 @@ impl Node {
     /// # Errors
     /// [`MembershipError`].
     pub async fn set_address(&self, moved: &NewNode, deadline: Instant) -> Result<(), MembershipError> {
-        self.must_lead(deadline).await?;
+        self.require_leader(deadline).await?;
         let (core, node_id) = (&self.inner.core, moved.node_id);
         let membership = core.settled_membership(deadline).await?;
         let known = member_of(&membership, node_id)?;
         moved
-            .must_have(known.store_id)
+            .check_store_id(known.store_id)
             .map_err(MembershipError::Refused)?;
         let found = core.identify(node_id, &moved.address, deadline).await;
         let found = found.map_err(MembershipError::Refused)?.member;
@@ -182,14 +182,14 @@ impl Node {
                 moved.address, found.store_id, known.store_id
             )));
         }
-        self.must_be_found_by_members(node_id, &found, &membership)
+        self.verify_address_from_members(node_id, &found, &membership)
             .await?;
         let goal = Goal::Address(node_id, moved.address.clone());
         core.change(&goal, deadline).await.map(drop)
     }
 
     /// Has the other members call the node where it is to be.
-    async fn must_be_found_by_members(
+    async fn verify_address_from_members(
         &self,
         node_id: NodeId,
         member: &Member,
@@ -197,20 +197,24 @@ impl Node {
     ) -> Result<(), MembershipError> {
         let alive = self.alive();
         let members = membership.nodes().filter(|(id, _)| alive.contains(id));
-        let askers = members.map(|(id, member)| (*id, member.clone()));
-        let reached = self.inner.core.must_be_reached_by(askers, node_id, member).await;
+        let verifiers = members.map(|(id, member)| (*id, member.clone()));
+        let reached = self
+            .inner
+            .core
+            .verify_address_from(verifiers, node_id, member)
+            .await;
         reached.map_err(MembershipError::Refused)
     }
 
     /// Refuses a change of the voters that could not commit: openraft puts the joint membership into force when it is
     /// appended, so that a change towards voters of which no majority is there would end the region. A leader that was
     /// just elected has not heard everybody yet, so some leases are waited for.
-    async fn must_reach_a_quorum_of(
+    async fn require_quorum_of(
         &self,
         voter_sets: &[BTreeSet<NodeId>],
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        let until = deadline.min(Instant::now() + self.lease() * LEASES_TO_HEAR_VOTERS);
+        let until = deadline.min(Instant::now() + self.lease() * QUORUM_WAIT_LEASES);
         loop {
             let alive = self.alive();
             let mut lacking = voter_sets
@@ -221,7 +225,7 @@ impl Node {
             };
             if Instant::now() >= until {
                 // Its advice is good only while it is the leader.
-                self.must_lead(deadline).await?;
+                self.require_leader(deadline).await?;
                 return Err(MembershipError::Refused(problem));
             }
             tokio::time::sleep(POLL).await;
@@ -232,21 +236,21 @@ impl Node {
 fn member_of(membership: &StoredMembership, node_id: NodeId) -> Result<&Member, MembershipError> {
     membership.get_node(&node_id).ok_or_else(|| {
         let was_removed = removed_from(membership.membership()).contains_key(&node_id);
-        let word = if was_removed { " any more" } else { "" };
-        MembershipError::Refused(format!("node {node_id} is not a member{word}"))
+        let suffix = if was_removed { " any more" } else { "" };
+        MembershipError::Refused(format!("node {node_id} is not a member{suffix}"))
     })
 }
 
 /// What is to be said if `alive` holds no majority of `voters`.
 fn lacks_majority(voters: &BTreeSet<NodeId>, alive: &BTreeSet<NodeId>) -> Option<String> {
-    let silent: BTreeSet<NodeId> = voters.difference(alive).copied().collect();
-    let heard = voters.len() - silent.len();
-    (heard < voters.len() / 2 + 1).then(|| {
+    let unresponsive: BTreeSet<NodeId> = voters.difference(alive).copied().collect();
+    let responding = voters.len() - unresponsive.len();
+    (responding < voters.len() / 2 + 1).then(|| {
         format!(
             "the change would lose quorum: the voters ({}) have no responding majority (not responding: \
              {}). Bring those nodes back, or remove an unresponsive node first",
             listed(voters),
-            listed(&silent)
+            listed(&unresponsive)
         )
     })
 }

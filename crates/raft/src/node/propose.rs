@@ -53,7 +53,7 @@ impl Core {
         proposal: &Proposal,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        self.must_be_readable(proposal)?;
+        self.check_proposal_level(proposal)?;
         let bytes = encoding::encode_proposal(proposal);
         self.propose_bytes(bytes, deadline).await
     }
@@ -128,13 +128,13 @@ impl Core {
             return Err(ProposeError::Unavailable(text));
         }
         let full = |_| ProposeError::Overloaded("too many proposals are waiting".to_owned());
-        let place = self.proposals_waiting.try_acquire().map_err(full)?;
+        let count_permit = self.proposals_waiting.try_acquire().map_err(full)?;
         let size = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let room = self
+        let bytes_permit = self
             .proposals_waiting_bytes
             .try_acquire_many(size)
             .map_err(full)?;
-        Ok((place, room))
+        Ok((count_permit, bytes_permit))
     }
 
     /// Appends to the local log as leader and waits until it is applied.
@@ -146,7 +146,7 @@ impl Core {
         let writing = tokio::time::timeout_at(deadline, self.raft.client_write(ProposalBytes(bytes)));
         let written = tokio::select! {
             written = writing => written,
-            () = self.lead_lost(|seen| !seen.leads) => {
+            () = self.leadership_lost(|seen| !seen.leads) => {
                 return Err(Attempt::Unknown("this node lost leadership before the change was applied".to_owned()));
             }
         };
@@ -184,14 +184,14 @@ impl Core {
         let calling = peer.call(message, timeout, |mut client, request| async move {
             client.forward_proposal(request).await
         });
-        let answer: Result<pb::ForwardProposalResponse, CallError> = tokio::select! {
-            answer = calling => answer,
-            () = self.lead_lost(|seen| seen.leader.is_some_and(|now| now != leader)) => {
+        let response: Result<pb::ForwardProposalResponse, CallError> = tokio::select! {
+            response = calling => response,
+            () = self.leadership_lost(|seen| seen.leader.is_some_and(|now| now != leader)) => {
                 return Err(Attempt::Unknown(format!("node {leader} lost leadership before it responded")));
             }
         };
-        match answer {
-            Ok(answer) => forwarded(answer),
+        match response {
+            Ok(response) => forwarded(response),
             Err(error @ (CallError::NotSent(..) | CallError::RefusedByPeer(..))) => {
                 Err(Attempt::NotSent(error.to_string()))
             }
@@ -200,7 +200,7 @@ impl Core {
     }
 
     /// Returns some time after it was seen that the node which took a proposal leads no more.
-    async fn lead_lost(&self, is_lost: impl Fn(&Leadership) -> bool) {
+    async fn leadership_lost(&self, is_lost: impl Fn(&Leadership) -> bool) {
         let mut leadership = self.observed.leadership.clone();
         if leadership.wait_for(|seen| is_lost(seen)).await.is_err() {
             std::future::pending::<()>().await;
@@ -209,9 +209,9 @@ impl Core {
     }
 }
 
-fn forwarded(answer: pb::ForwardProposalResponse) -> Result<Applied, Attempt> {
+fn forwarded(response: pb::ForwardProposalResponse) -> Result<Applied, Attempt> {
     use pb::forward_proposal_response::Outcome;
-    match answer.outcome {
+    match response.outcome {
         Some(Outcome::Applied(applied)) => match applied.result.as_ref().map(encoding::decode_outcome) {
             Some(Ok(reply)) => Ok(Applied {
                 log_index: applied.log_index,
@@ -228,7 +228,7 @@ fn forwarded(answer: pb::ForwardProposalResponse) -> Result<Applied, Attempt> {
             "the change was forwarded to a node that is no longer the leader".to_owned(),
         )),
         Some(Outcome::Unavailable(reason) | Outcome::Fatal(reason)) => Err(Attempt::NotSent(reason)),
-        Some(Outcome::Full(reason)) if is_disk_full(answer.disk_full, &reason) => {
+        Some(Outcome::Full(reason)) if is_disk_full(response.disk_full, &reason) => {
             Err(Attempt::DiskFull(reason))
         }
         Some(Outcome::Full(reason)) => Err(Attempt::Full(reason)),

@@ -14,7 +14,7 @@ use super::Node;
 use crate::type_config::{Membership, NodeId};
 
 /// Leases of silence after which there is no quorum for this node. Longer than a fail-over takes.
-pub(super) const SILENT_LEASES: u32 = 4;
+pub(super) const QUORUM_LOSS_LEASES: u32 = 4;
 
 /// Whether `nodes` hold a majority of the voters; during a joint change, of both sets of voters.
 pub(crate) fn is_quorum(membership: &Membership, nodes: &BTreeSet<NodeId>) -> bool {
@@ -24,13 +24,13 @@ pub(crate) fn is_quorum(membership: &Membership, nodes: &BTreeSet<NodeId>) -> bo
 
 /// The last sign of a quorum: a follower heard its leader, or a leader was seen to hear a majority.
 #[derive(Debug)]
-pub(crate) struct QuorumHeard {
+pub(crate) struct QuorumContact {
     begin: Instant,
     /// Milliseconds after `begin`.
     last: AtomicU64,
 }
 
-impl Default for QuorumHeard {
+impl Default for QuorumContact {
     fn default() -> Self {
         Self {
             begin: Instant::now(),
@@ -39,7 +39,7 @@ impl Default for QuorumHeard {
     }
 }
 
-impl QuorumHeard {
+impl QuorumContact {
     /// Notes that there is a quorum now.
     pub(crate) fn now(&self) {
         self.last.fetch_max(self.elapsed_ms(), Ordering::Relaxed);
@@ -64,13 +64,13 @@ impl Node {
         let core = &self.inner.core;
         let lease = self.lease();
         if self.is_leader() {
-            let alive = self.heard_within(lease);
+            let alive = self.responded_within(lease);
             let membership = Arc::clone(&core.observed.membership.borrow());
             if is_quorum(membership.membership(), &alive) {
-                core.quorum_heard.now();
+                core.quorum_contact.now();
             }
         }
-        core.quorum_heard.silence() < lease * SILENT_LEASES
+        core.quorum_contact.silence() < lease * QUORUM_LOSS_LEASES
     }
 
     /// After this long without a quorum's answer a leader has lost its lease.
@@ -79,11 +79,11 @@ impl Node {
     }
 
     /// The nodes that this leader has heard lately, itself included.
-    pub(super) fn heard_within(&self, within: Duration) -> BTreeSet<NodeId> {
+    pub(super) fn responded_within(&self, within: Duration) -> BTreeSet<NodeId> {
         let metrics = self.inner.core.raft.metrics().borrow_watched().clone();
-        let heard = metrics.heartbeat.unwrap_or_default().into_iter();
-        let lately = heard.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < within));
+        let heartbeats = metrics.heartbeat.unwrap_or_default().into_iter();
+        let recent = heartbeats.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < within));
         let own_id = self.node_id();
-        lately.map(|(id, _)| id).chain(std::iter::once(own_id)).collect()
+        recent.map(|(id, _)| id).chain(std::iter::once(own_id)).collect()
     }
 }

@@ -13,21 +13,21 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Core;
-use super::read_queue::{NoPlace, Waiter};
+use super::read_queue::{JoinError, Waiter};
 use crate::error::ReadError;
 use crate::state_machine::View;
 use crate::type_config::{NodeId, Vote};
 use crate::wire::vote_to_pb;
 
 /// The longest that one question is asked again and again, whatever its callers wait for.
-const QUESTION_LIFE_MAX: Duration = Duration::from_secs(5);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest wait for one answer, after which the leader is looked up anew.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts the task that asks for those who wait in the queue.
-pub(super) fn start_asking(core: &Arc<Core>, cancel: CancellationToken) {
-    let asking = ask_for_ever(Arc::clone(core));
+pub(super) fn start_read_loop(core: &Arc<Core>, cancel: CancellationToken) {
+    let asking = serve_batches(Arc::clone(core));
     let core = Arc::clone(core);
     tokio::spawn(async move {
         cancel.run_until_cancelled(asking).await;
@@ -35,25 +35,27 @@ pub(super) fn start_asking(core: &Arc<Core>, cancel: CancellationToken) {
     });
 }
 
-async fn ask_for_ever(core: Arc<Core>) {
+async fn serve_batches(core: Arc<Core>) {
     loop {
         let batch = core.readers.take().await;
         let core = Arc::clone(&core);
         // In a task of its own, so that a panic would cost this batch alone.
-        let answering = tokio::spawn(async move { core.answer(batch).await });
+        let answering = tokio::spawn(async move { core.serve_batch(batch).await });
         let _ = answering.await;
     }
 }
 
 impl Core {
     /// Asks one question for all of a batch who still wait.
-    async fn answer(&self, mut batch: Vec<Waiter>) {
+    async fn serve_batch(&self, mut batch: Vec<Waiter>) {
         batch.retain(|waiter| !waiter.answer.is_closed());
         let Some(latest) = batch.iter().map(|waiter| waiter.deadline).max() else {
             return;
         };
         let now = Instant::now();
-        let answer = self.ask_until(latest.min(now + QUESTION_LIFE_MAX)).await;
+        let answer = self
+            .read_index_with_retries(latest.min(now + BATCH_TIMEOUT))
+            .await;
         for waiter in batch {
             // A caller whose own deadline has passed is gone.
             let _ = waiter.answer.send(answer.clone());
@@ -76,14 +78,14 @@ impl Core {
 
     /// An index such that a state that has applied it holds every write acknowledged before now.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64, ReadError> {
-        let (answer, answered) = oneshot::channel();
+        let (answer, receiver) = oneshot::channel();
         self.readers
             .join(Waiter { deadline, answer })
             .map_err(|refused| match refused {
-                NoPlace::Full => ReadError::Overloaded("too many reads are waiting".to_owned()),
-                NoPlace::Closed => self.stopped_reading(),
+                JoinError::Full => ReadError::Overloaded("too many reads are waiting".to_owned()),
+                JoinError::Closed => self.stopped_reading(),
             })?;
-        match tokio::time::timeout_at(deadline, answered).await {
+        match tokio::time::timeout_at(deadline, receiver).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.stopped_reading()),
             Err(_) => Err(ReadError::Unavailable("no quorum responded in time".to_owned())),
@@ -96,21 +98,21 @@ impl Core {
     }
 
     /// Asks whoever leads. A question can be asked again, since the answer is only ever newer.
-    async fn ask_until(&self, deadline: Instant) -> Result<u64, ReadError> {
+    async fn read_index_with_retries(&self, deadline: Instant) -> Result<u64, ReadError> {
         loop {
             if let Some(reason) = self.observed.stopped.borrow().clone() {
                 return Err(ReadError::Fatal(reason));
             }
             let leader = self.observed.leadership.borrow().leader;
-            let asked = match leader {
-                None => Err(NoIndex::Again("there is no leader".to_owned())),
-                Some(node_id) if node_id == self.local.node_id() => self.ask_quorum(deadline).await,
-                Some(node_id) => self.ask_leader(node_id, deadline).await,
+            let attempt = match leader {
+                None => Err(AttemptError::Retryable("there is no leader".to_owned())),
+                Some(node_id) if node_id == self.local.node_id() => self.confirm_with_quorum(deadline).await,
+                Some(node_id) => self.read_index_from_leader(node_id, deadline).await,
             };
-            match asked {
+            match attempt {
                 Ok(index) => return Ok(index),
-                Err(NoIndex::Full(reason)) => return Err(ReadError::Overloaded(reason)),
-                Err(NoIndex::Again(reason)) => {
+                Err(AttemptError::Full(reason)) => return Err(ReadError::Overloaded(reason)),
+                Err(AttemptError::Retryable(reason)) => {
                     if let Some(why) = self.exclusion() {
                         return Err(ReadError::Unavailable(why.to_string()));
                     }
@@ -124,53 +126,57 @@ impl Core {
 
     /// Whether a quorum confirms that this node leads.
     pub(super) async fn is_confirmed_leader(&self, deadline: Instant) -> bool {
-        self.ask_quorum(deadline).await.is_ok()
+        self.confirm_with_quorum(deadline).await.is_ok()
     }
 
     /// As leader: a quorum confirms that no other has been elected.
-    async fn ask_quorum(&self, deadline: Instant) -> Result<u64, NoIndex> {
-        if let Some(index) = self.ask_one_voter(deadline).await {
+    async fn confirm_with_quorum(&self, deadline: Instant) -> Result<u64, AttemptError> {
+        if let Some(index) = self.confirm_with_one_voter(deadline).await {
             return Ok(index);
         }
         let asking = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match tokio::time::timeout_at(deadline, asking).await {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
-            Ok(Err(error)) => Err(NoIndex::Again(error.to_string())),
-            Err(_) => Err(NoIndex::Again("no quorum responded in time".to_owned())),
+            Ok(Err(error)) => Err(AttemptError::Retryable(error.to_string())),
+            Err(_) => Err(AttemptError::Retryable("no quorum responded in time".to_owned())),
         }
     }
 
-    async fn ask_leader(&self, leader: NodeId, deadline: Instant) -> Result<u64, NoIndex> {
+    async fn read_index_from_leader(&self, leader: NodeId, deadline: Instant) -> Result<u64, AttemptError> {
         let peer = self
             .peer(leader)
-            .ok_or_else(|| NoIndex::Again(format!("node {leader} is not a member")))?;
+            .ok_or_else(|| AttemptError::Retryable(format!("node {leader} is not a member")))?;
         let timeout = deadline
             .saturating_duration_since(Instant::now())
-            .min(ANSWER_TIMEOUT);
+            .min(RESPONSE_TIMEOUT);
         let message = pb::ReadIndexRequest {
             header: peer.header(),
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
-            vote: self.vote_now().as_ref().map(vote_to_pb),
+            vote: self.durable_vote().as_ref().map(vote_to_pb),
         };
         let calling = peer.call(message, timeout, |mut client, request| async move {
             client.read_index(request).await
         });
         let mut leadership = self.observed.leadership.clone();
         let answer: pb::ReadIndexResponse = tokio::select! {
-            answer = calling => answer.map_err(|error| NoIndex::Again(error.to_string()))?,
+            answer = calling => answer.map_err(|error| AttemptError::Retryable(error.to_string()))?,
             // Whoever leads now can be asked at once.
             _ = leadership.wait_for(|seen| seen.leader.is_some_and(|now| now != leader)) => {
-                return Err(NoIndex::Again(format!("node {leader} lost leadership before it responded")));
+                return Err(AttemptError::Retryable(format!("node {leader} lost leadership before it responded")));
             }
         };
         match answer.outcome {
             Some(pb::read_index_response::Outcome::LogIndex(index)) => Ok(index),
-            Some(pb::read_index_response::Outcome::NotLeader(_)) => {
-                Err(NoIndex::Again(format!("node {leader} is not the leader")))
+            Some(pb::read_index_response::Outcome::NotLeader(_)) => Err(AttemptError::Retryable(format!(
+                "node {leader} is not the leader"
+            ))),
+            Some(pb::read_index_response::Outcome::Unavailable(reason)) => {
+                Err(AttemptError::Retryable(reason))
             }
-            Some(pb::read_index_response::Outcome::Unavailable(reason)) => Err(NoIndex::Again(reason)),
-            Some(pb::read_index_response::Outcome::Full(reason)) => Err(NoIndex::Full(reason)),
-            None => Err(NoIndex::Again("the leader's response has no outcome".to_owned())),
+            Some(pb::read_index_response::Outcome::Full(reason)) => Err(AttemptError::Full(reason)),
+            None => Err(AttemptError::Retryable(
+                "the leader's response has no outcome".to_owned(),
+            )),
         }
     }
 
@@ -181,7 +187,7 @@ impl Core {
         follower: NodeId,
         vote: Option<Vote>,
         deadline: Instant,
-    ) -> Result<u64, LeaderAnswer> {
+    ) -> Result<u64, ReadIndexError> {
         if let Some(vote) = vote
             && let Some(index) = self.index_confirmed_by(follower, vote).await
         {
@@ -189,27 +195,27 @@ impl Core {
         }
         let leadership = *self.observed.leadership.borrow();
         if !leadership.leads {
-            return Err(LeaderAnswer::NotLeader(leadership.leader));
+            return Err(ReadIndexError::NotLeader(leadership.leader));
         }
         let index = self.read_index(deadline).await;
         index.map_err(|error| match error {
-            ReadError::Overloaded(reason) => LeaderAnswer::Full(reason),
-            error => LeaderAnswer::Unavailable(error.to_string()),
+            ReadError::Overloaded(reason) => ReadIndexError::Full(reason),
+            error => ReadIndexError::Unavailable(error.to_string()),
         })
     }
 }
 
 /// Why a follower got no read index here.
-pub(crate) enum LeaderAnswer {
+pub(crate) enum ReadIndexError {
     NotLeader(Option<NodeId>),
     Full(String),
     Unavailable(String),
 }
 
 /// Why one try gave no read index.
-enum NoIndex {
+enum AttemptError {
     /// Another try may.
-    Again(String),
+    Retryable(String),
     /// The leader has more than it can do: another try would make it worse.
     Full(String),
 }

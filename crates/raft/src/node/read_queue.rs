@@ -15,7 +15,7 @@ pub(super) struct Waiter {
 
 /// Why a caller got no place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NoPlace {
+pub(super) enum JoinError {
     /// As many wait as may.
     Full,
     /// Nobody will be asked any more.
@@ -26,7 +26,7 @@ pub(super) enum NoPlace {
 pub(super) struct ReadQueue {
     waiting: Mutex<Waiting>,
     /// Told when the first of a batch comes.
-    come: Notify,
+    arrived: Notify,
 }
 
 struct Waiting {
@@ -44,24 +44,24 @@ impl ReadQueue {
                 waiters: Vec::new(),
                 closed: false,
             }),
-            come: Notify::new(),
+            arrived: Notify::new(),
         }
     }
 
     /// Takes a place.
-    pub(super) fn join(&self, waiter: Waiter) -> Result<(), NoPlace> {
+    pub(super) fn join(&self, waiter: Waiter) -> Result<(), JoinError> {
         let mut waiting = self.lock();
         if waiting.closed {
-            return Err(NoPlace::Closed);
+            return Err(JoinError::Closed);
         }
         if waiting.waiters.len() >= waiting.waiting_max {
-            return Err(NoPlace::Full);
+            return Err(JoinError::Full);
         }
         waiting.waiters.push(waiter);
         let is_first = waiting.waiters.len() == 1;
         drop(waiting);
         if is_first {
-            self.come.notify_one();
+            self.arrived.notify_one();
         }
         Ok(())
     }
@@ -73,7 +73,7 @@ impl ReadQueue {
             if !waiters.is_empty() {
                 return waiters;
             }
-            self.come.notified().await;
+            self.arrived.notified().await;
         }
     }
 
@@ -103,13 +103,13 @@ mod tests {
     use std::time::Duration;
 
     fn waiter() -> (Waiter, oneshot::Receiver<Result<u64, ReadError>>) {
-        let (answer, answered) = oneshot::channel();
+        let (answer, receiver) = oneshot::channel();
         let deadline = Instant::now() + Duration::from_secs(5);
-        (Waiter { deadline, answer }, answered)
+        (Waiter { deadline, answer }, receiver)
     }
 
     #[tokio::test]
-    async fn all_who_wait_are_taken_at_once_and_who_comes_later_is_taken_next() {
+    async fn take_returns_current_waiters_and_later_ones_go_next() {
         let queue = Arc::new(ReadQueue::new(100));
         for count in [1, 40, 2] {
             for _ in 0..count {
@@ -128,13 +128,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_and_a_closed_one_refuse_at_once() {
+    async fn full_or_closed_queue_rejects_immediately() {
         let queue = ReadQueue::new(1);
-        let (first, answered) = waiter();
+        let (first, receiver) = waiter();
         queue.join(first).unwrap();
-        assert_eq!(queue.join(waiter().0), Err(NoPlace::Full));
+        assert_eq!(queue.join(waiter().0), Err(JoinError::Full));
         queue.close();
-        assert_eq!(queue.join(waiter().0), Err(NoPlace::Closed));
-        assert!(answered.await.is_err(), "closing drops the waiters");
+        assert_eq!(queue.join(waiter().0), Err(JoinError::Closed));
+        assert!(receiver.await.is_err(), "closing drops the waiters");
     }
 }

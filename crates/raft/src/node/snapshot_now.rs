@@ -11,7 +11,7 @@ use crate::error::MembershipError;
 const POLL: Duration = Duration::from_millis(20);
 
 /// How long a snapshot on demand waits for the log behind it to go.
-const PURGE_PATIENCE: Duration = Duration::from_secs(5);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Builds a snapshot of what is applied now and purges the log behind it, whatever the policy says, and returns
@@ -26,7 +26,7 @@ impl Node {
             MembershipError::Refused("cannot take a snapshot: no log entry has been applied yet".to_owned())
         })?;
         let raft = &self.inner.core.raft;
-        let mut asked_at: Option<Instant> = None;
+        let mut triggered_at: Option<Instant> = None;
         loop {
             let done = self
                 .inner
@@ -35,7 +35,7 @@ impl Node {
                 .is_some_and(|info| info.last.index >= applied);
             if done {
                 return self
-                    .purge(applied, deadline.min(Instant::now() + PURGE_PATIENCE))
+                    .purge(applied, deadline.min(Instant::now() + PURGE_TIMEOUT))
                     .await;
             }
             if Instant::now() >= deadline {
@@ -44,10 +44,10 @@ impl Node {
                 ));
             }
             // One that was being built when this was called may lack the newest entries.
-            if asked_at.is_none_or(|at| at.elapsed() > 50 * POLL) {
-                let asked = raft.trigger().snapshot().await;
-                asked.map_err(|error| MembershipError::Fatal(error.to_string()))?;
-                asked_at = Some(Instant::now());
+            if triggered_at.is_none_or(|at| at.elapsed() > 50 * POLL) {
+                let triggered = raft.trigger().snapshot().await;
+                triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
+                triggered_at = Some(Instant::now());
             }
             tokio::time::sleep(POLL).await;
         }
@@ -56,13 +56,13 @@ impl Node {
     /// Purges the log up to `upto`, which a durable snapshot covers, as far as that can be done by `deadline`.
     async fn purge(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
         let raft = &self.inner.core.raft;
-        let mut asked_at: Option<Instant> = None;
+        let mut triggered_at: Option<Instant> = None;
         while self.status().purged_index < Some(upto) && Instant::now() < deadline {
             // openraft puts a purge off while a follower is fed from those entries, and does not come back to it.
-            if asked_at.is_none_or(|at| at.elapsed() > 10 * POLL) {
-                let asked = raft.trigger().purge_log(upto).await;
-                asked.map_err(|error| MembershipError::Fatal(error.to_string()))?;
-                asked_at = Some(Instant::now());
+            if triggered_at.is_none_or(|at| at.elapsed() > 10 * POLL) {
+                let triggered = raft.trigger().purge_log(upto).await;
+                triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
+                triggered_at = Some(Instant::now());
             }
             tokio::time::sleep(POLL).await;
         }

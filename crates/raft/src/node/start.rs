@@ -11,10 +11,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::observe::observe;
 use super::read_queue::ReadQueue;
-use super::{Clock, Core, Inner, Node, QuorumHeard, change, introducing, levels, presence, read};
+use super::{Clock, Core, Inner, Node, QuorumContact, boot_count, change, introduction, levels, read};
 use crate::error::StartError;
 use crate::log_store::RaftLog;
-use crate::network::{Admission, Dial, LocalNode, NetworkFactory, Peers, SnapshotInbox, VoteLine, Vouching};
+use crate::network::{
+    Admission, CallerVerifier, Dial, LocalNode, NetworkFactory, Peers, SnapshotInbox, VoteStream,
+};
 use crate::settings::RaftSettings;
 use crate::state_machine::{
     EFFECTS_WAITING_MAX, EffectSender, EmittedEffect, ImageFeed, StateMachine, blocking, recover,
@@ -84,7 +86,7 @@ impl Node {
             Ok((snapshots, recovered))
         })
         .await?;
-        levels::must_be_known(&recovered.state, feature_level).map_err(StartError::State)?;
+        levels::check_level_supported(&recovered.state, feature_level).map_err(StartError::State)?;
         let leads = Arc::new(AtomicBool::new(false));
         let (effects, effects_rx) = mpsc::channel(EFFECTS_WAITING_MAX);
         let feed = ImageFeed::new(image, &recovered.membership);
@@ -102,7 +104,7 @@ impl Node {
         let cancel = CancellationToken::new();
         let observed = observe(&raft, leads, local.watch_superseded(), cancel.clone());
         peers.follow(observed.membership.clone());
-        let vouching = Vouching::new(Arc::clone(&local), Arc::clone(&peers), raft.clone());
+        let verifier = CallerVerifier::new(Arc::clone(&local), Arc::clone(&peers), raft.clone());
         let core = Arc::new(Core {
             raft,
             local: Arc::clone(&local),
@@ -110,8 +112,8 @@ impl Node {
             peers,
             views,
             readers: ReadQueue::new(settings.reads_waiting_max),
-            confirming_turn: AtomicUsize::new(0),
-            vote_line: VoteLine::default(),
+            confirming_voter_turn: AtomicUsize::new(0),
+            vote_stream: VoteStream::default(),
             log: disk.log().clone(),
             proposals_waiting: Semaphore::new(settings.proposals_waiting_max),
             proposals_waiting_bytes: Semaphore::new(settings.proposals_waiting_bytes_max),
@@ -121,13 +123,13 @@ impl Node {
             root_key_id,
             feature_level,
             started_at: Instant::now(),
-            quorum_heard: QuorumHeard::default(),
+            quorum_contact: QuorumContact::default(),
         });
-        read::start_asking(&core, cancel.clone());
-        presence::start(&core, Arc::clone(&disk), cancel.clone());
-        introducing::start(&core, cancel.clone());
-        change::start_finishing(&core, cancel.clone());
-        let admission = Admission::new(local, observed.membership, vouching);
+        read::start_read_loop(&core, cancel.clone());
+        boot_count::start(&core, Arc::clone(&disk), cancel.clone());
+        introduction::start(&core, cancel.clone());
+        change::start_joint_change_monitor(&core, cancel.clone());
+        let admission = Admission::new(local, observed.membership, verifier);
         let inbox = SnapshotInbox::new(snapshots.clone());
         let inner = Arc::new(Inner {
             core,

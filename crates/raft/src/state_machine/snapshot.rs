@@ -16,14 +16,14 @@ use crate::type_config::{
 use crate::wire;
 
 /// The wait before a snapshot that found no room is tried again.
-const NO_ROOM_PAUSE: Duration = Duration::from_secs(2);
+const WRITE_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The wait before a later state is tried, when this one is too large for a snapshot.
 const TOO_LARGE_PAUSE: Duration = Duration::from_secs(600);
 
 /// How long a snapshot is tried to be opened while the process has no file to spare, and the wait between two tries.
-const OPENING_PATIENCE: Duration = Duration::from_secs(30);
-const OPENING_PAUSE: Duration = Duration::from_millis(100);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The bytes of a snapshot.
 pub(crate) enum SnapshotData {
@@ -75,12 +75,12 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// Opens the current snapshot. openraft takes every error of it for the end of the node, so that one that passes, too many
 /// open files or no memory, is waited out. Blocks on the disk.
 pub(crate) fn open_current(store: &SnapshotStore) -> Result<Option<SnapshotReader>, StorageError> {
-    let give_up = Instant::now() + OPENING_PATIENCE;
+    let deadline = Instant::now() + OPEN_TIMEOUT;
     loop {
         match store.read_current() {
-            Err(error) if error.passes() && Instant::now() < give_up => {
+            Err(error) if error.passes() && Instant::now() < deadline => {
                 tracing::warn!(%error, "cannot open the snapshot; retrying");
-                std::thread::sleep(OPENING_PAUSE);
+                std::thread::sleep(OPEN_RETRY_PAUSE);
             }
             opened => return opened,
         }
@@ -101,7 +101,7 @@ pub(crate) async fn current(store: &SnapshotStore) -> io::Result<Option<RaftSnap
 }
 
 /// Makes a snapshot that is being installed the durable one of this disk. Blocks on the disk.
-pub(crate) fn keep(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(), StorageError> {
+pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(), StorageError> {
     match snapshot {
         SnapshotData::Nothing => Err(StorageError::Corrupt(
             "cannot install an empty snapshot".to_owned(),
@@ -155,17 +155,17 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 snapshot: SnapshotData::Nothing,
             });
         };
-        let mut put_off = false;
+        let mut has_warned = false;
         loop {
             match self.build(applied).await? {
                 Ok(()) => break,
                 // A snapshot that is put off costs log space and nothing else.
                 Err(error @ StorageError::Io { .. }) => {
-                    if !put_off {
+                    if !has_warned {
                         tracing::warn!(%error, "cannot write the snapshot; retrying until it succeeds");
                     }
-                    put_off = true;
-                    tokio::time::sleep(NO_ROOM_PAUSE).await;
+                    has_warned = true;
+                    tokio::time::sleep(WRITE_RETRY_PAUSE).await;
                 }
                 Err(error @ StorageError::TooLarge { .. }) => {
                     tracing::error!(%error, "the state is too large for a snapshot, so the log cannot be purged");

@@ -8,7 +8,7 @@ use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, unti
 use crate::{BootstrapError, MembershipError, NewNode};
 
 /// Where nobody is: the address of a node that has ended.
-async fn nowhere(region: &mut TestRegion) -> String {
+async fn dead_address(region: &mut TestRegion) -> String {
     region.start(9).await;
     let address = region.address(9);
     region.kill(9).await;
@@ -16,14 +16,14 @@ async fn nowhere(region: &mut TestRegion) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_is_not_founded_with_a_wrong_address_not_even_of_the_node_that_is_asked() {
+async fn bootstrap_rejects_any_wrong_address_including_its_own() {
     let mut region = TestRegion::new();
-    let nowhere = nowhere(&mut region).await;
+    let dead_address = dead_address(&mut region).await;
     let node = region.start(1).await;
     region.start(2).await;
     for (wrong, address) in [
-        (1, nowhere.clone()),
-        (2, nowhere),
+        (1, dead_address.clone()),
+        (2, dead_address),
         (1, region.address(2)),
         (2, region.address(1)),
     ] {
@@ -47,7 +47,7 @@ async fn a_region_is_not_founded_with_a_wrong_address_not_even_of_the_node_that_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_at_which_others_do_not_find_a_node_is_refused() {
+async fn bootstrap_rejects_address_that_a_member_cannot_reach() {
     let mut region = TestRegion::new();
     for node_id in 1..=3 {
         region.start(node_id).await;
@@ -66,17 +66,17 @@ async fn an_address_at_which_others_do_not_find_a_node_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn adding_a_node_that_is_not_there_says_so_soon() {
+async fn adding_an_unreachable_node_fails_quickly() {
     let mut region = TestRegion::of(1).await;
-    let address = nowhere(&mut region).await;
+    let address = dead_address(&mut region).await;
     let new = NewNode {
         node_id: 2,
         address: address.clone(),
         store_id: None,
     };
-    let asked_at = Instant::now();
+    let started_at = Instant::now();
     let refused = region.node(1).add_node(&new, in_seconds(60)).await;
-    assert!(asked_at.elapsed() < Duration::from_secs(15));
+    assert!(started_at.elapsed() < Duration::from_secs(15));
     assert!(
         matches!(&refused, Err(MembershipError::Refused(text)) if text.contains(&address)),
         "{refused:?}"
@@ -85,7 +85,7 @@ async fn adding_a_node_that_is_not_there_says_so_soon() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_has_moved_is_found_again_once_the_region_is_told() {
+async fn moved_follower_catches_up_after_set_address() {
     let mut region = TestRegion::of(3).await;
     let (leader, moved) = (region.leader().await, region.follower().await);
     let old_address = region.address(moved);
@@ -115,7 +115,7 @@ async fn a_follower_that_has_moved_is_found_again_once_the_region_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_has_moved_tells_its_own_address() {
+async fn moved_leader_can_set_its_own_address() {
     let mut region = TestRegion::of(3).await;
     let moved = region.follower().await;
     region.kill(moved).await;

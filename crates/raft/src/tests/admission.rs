@@ -40,7 +40,7 @@ async fn read_votes(address: &str, caller: u64, headers: [pb::CallHeader; 2]) ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_is_refused_unless_certificate_cluster_region_target_and_store_are_right() {
+async fn call_with_wrong_identity_or_header_is_rejected() {
     let region = TestRegion::of(3).await;
     let address = region.address(1);
     let good = header(&region.node(2), 1);
@@ -90,7 +90,7 @@ async fn a_call_is_refused_unless_certificate_cluster_region_target_and_store_ar
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_does_not_speak_in_the_name_of_another_leader() {
+async fn member_cannot_use_another_nodes_vote() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let caller = region.follower().await;
@@ -138,7 +138,7 @@ async fn a_member_does_not_speak_in_the_name_of_another_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_emptied_disk_cannot_speak_for_its_node_again() {
+async fn node_with_emptied_disk_is_rejected() {
     let mut region = TestRegion::of(3).await;
     let emptied = region.follower().await;
     region.kill(emptied).await;
@@ -156,7 +156,7 @@ async fn an_emptied_disk_cannot_speak_for_its_node_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_was_under_way_when_its_node_raised_the_boot_count_still_counts() {
+async fn call_in_flight_during_boot_count_raise_is_accepted() {
     let region = TestRegion::of(3).await;
     let address = region.address(1);
     let caller = region.node(2);

@@ -4,7 +4,7 @@ use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, unti
 use crate::{BootstrapError, Exclusion, MembershipError, Node, ReadError};
 
 /// Waits until the node has heard why it is not wanted, and has callers told the same.
-async fn hears(node: &Node) -> Exclusion {
+async fn wait_for_exclusion(node: &Node) -> Exclusion {
     let why = until("the node learns why it is excluded", || node.exclusion()).await;
     let read = node.read(in_seconds(5)).await;
     assert!(
@@ -15,7 +15,7 @@ async fn hears(node: &Node) -> Exclusion {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_removed_hears_so_at_once_and_after_a_restart() {
+async fn removed_node_reports_its_removal_also_after_restart() {
     let mut region = TestRegion::of(3).await;
     let (leader, gone) = (region.leader().await, region.follower().await);
     region
@@ -24,19 +24,19 @@ async fn a_node_that_was_removed_hears_so_at_once_and_after_a_restart() {
         .await
         .unwrap();
     assert_eq!(
-        hears(&region.node(gone)).await,
+        wait_for_exclusion(&region.node(gone)).await,
         Exclusion::Removed { node_id: gone }
     );
     region.restart(gone).await;
     assert_eq!(
-        hears(&region.node(gone)).await,
+        wait_for_exclusion(&region.node(gone)).await,
         Exclusion::Removed { node_id: gone }
     );
     assert_eq!(region.node(leader).exclusion(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_disk_was_emptied_hears_so_and_founds_no_second_region() {
+async fn node_with_emptied_disk_reports_it_and_cannot_bootstrap() {
     let mut region = TestRegion::of(3).await;
     let emptied = region.follower().await;
     let expected = region.node(emptied).store_id();
@@ -48,14 +48,14 @@ async fn a_node_whose_disk_was_emptied_hears_so_and_founds_no_second_region() {
         expected: Some(expected),
         found: node.store_id(),
     };
-    assert_eq!(hears(&node).await, why);
+    assert_eq!(wait_for_exclusion(&node).await, why);
     let alone = [region.new_node(emptied)];
     let refused = node.bootstrap(&alone, &bootstrap_proposal(), in_seconds(5)).await;
     assert_eq!(refused, Err(BootstrapError::Refused(why.to_string())));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_the_id_nor_the_disk_of_a_removed_node_comes_back_whoever_is_asked_and_when() {
+async fn removed_node_cannot_rejoin_after_all_members_change() {
     let mut region = TestRegion::of(3).await;
     let applied = write(&region.node(1), &create_key(1)).await;
     region.converge(applied.log_index).await;
@@ -97,7 +97,7 @@ async fn neither_the_id_nor_the_disk_of_a_removed_node_comes_back_whoever_is_ask
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_cut_off_gives_no_advice() {
+async fn partitioned_leader_does_not_advise_removing_nodes() {
     let region = TestRegion::of(3).await;
     let old = region.leader().await;
     let healthy = (1..=3).find(|id| *id != old).unwrap();

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::region::{TestRegion, create_key, in_seconds, key_name, pulse, until, write};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn when_the_leader_dies_the_others_write_again_within_two_seconds_and_keep_everything() {
+async fn leader_crash_loses_nothing_and_writes_resume_in_two_seconds() {
     let mut region = TestRegion::of(3).await;
     for round in 1..=2u64 {
         let leader = region.leader().await;
@@ -28,7 +28,7 @@ async fn when_the_leader_dies_the_others_write_again_within_two_seconds_and_keep
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_shuts_down_hands_over_first() {
+async fn leader_transfers_leadership_before_shutdown() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let survivor = *region.running.keys().find(|id| **id != leader).unwrap();
@@ -45,7 +45,7 @@ async fn a_leader_that_shuts_down_hands_over_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lead_moves_to_the_node_that_is_named() {
+async fn leadership_moves_to_the_requested_node() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let to = region.follower().await;
@@ -62,7 +62,7 @@ async fn the_lead_moves_to_the_node_that_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_cut_off_does_not_depose_the_leader_when_it_comes_back() {
+async fn returning_partitioned_node_does_not_depose_the_leader() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let away = region.follower().await;
@@ -83,7 +83,7 @@ async fn a_node_that_was_cut_off_does_not_depose_the_leader_when_it_comes_back()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_knows_when_the_region_has_lost_its_quorum_and_when_it_has_it_again() {
+async fn node_detects_loss_and_return_of_quorum() {
     for the_leader_stays in [true, false] {
         let mut region = TestRegion::of(3).await;
         let leader = region.leader().await;
@@ -98,8 +98,8 @@ async fn a_node_knows_when_the_region_has_lost_its_quorum_and_when_it_has_it_aga
         assert!(node.hears_quorum());
         // With one node down there is a quorum, and stays one for longer than silence is borne.
         region.kill(third).await;
-        let silence_borne = Duration::from_millis(region.settings.election_ms_max) * 6;
-        let until_then = Instant::now() + silence_borne;
+        let longer_than_detection = Duration::from_millis(region.settings.election_ms_max) * 6;
+        let until_then = Instant::now() + longer_than_detection;
         while Instant::now() < until_then {
             assert!(node.hears_quorum());
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -12,14 +12,14 @@ async fn raise(node: &Node, level: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_newer_than_the_region_does_not_enter_its_log() {
+async fn proposal_above_the_regions_level_is_rejected() {
     let mut region = TestRegion::new();
     let node = region.start(1).await;
     let mut first = bootstrap_proposal();
     if let Command::Bootstrap(command) = &mut first.command {
         command.feature_level = 0;
     }
-    region.found_alone(1, &first).await;
+    region.bootstrap_alone(1, &first).await;
     let before = node.status().last_log_index;
     let refused = [
         node.propose(&pulse(5), in_seconds(5)).await,
@@ -37,7 +37,7 @@ async fn what_is_newer_than_the_region_does_not_enter_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_that_is_too_old_for_its_region_is_kept_out_and_says_why() {
+async fn binary_below_the_regions_level_cannot_join_or_start() {
     let mut region = TestRegion::new();
     region.feature_level = 2;
     let node = region.start(1).await;
@@ -49,7 +49,7 @@ async fn a_program_that_is_too_old_for_its_region_is_kept_out_and_says_why() {
         matches!(&refused, Err(BootstrapError::Refused(text)) if text.contains("node 2 runs an older version")),
         "{refused:?}"
     );
-    region.found_alone(1, &bootstrap_proposal()).await;
+    region.bootstrap_alone(1, &bootstrap_proposal()).await;
 
     // While the region has the level that both know, both are members.
     region.add(2).await.unwrap();
@@ -83,7 +83,7 @@ async fn a_program_that_is_too_old_for_its_region_is_kept_out_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_does_not_say_what_it_knows_is_named() {
+async fn feature_level_query_names_the_unresponsive_member() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let silent = (1..=3).find(|id| *id != leader).unwrap();
@@ -96,7 +96,7 @@ async fn a_member_that_does_not_say_what_it_knows_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_wants_the_newest_level_after_a_while_unless_it_is_held() {
+async fn automatic_level_raise_follows_the_configured_delay() {
     for (after_s, raises) in [(0, false), (1, true), (86_400, false)] {
         let settings = RaftSettings {
             raise_feature_level_after_s: after_s,

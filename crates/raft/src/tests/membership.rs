@@ -9,7 +9,7 @@ use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, puls
 use crate::{BootstrapError, MembershipError, NewNode, Role, StoreId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_added_catches_up_and_votes() {
+async fn added_node_catches_up_and_votes() {
     let mut region = TestRegion::of(1).await;
     write(&region.node(1), &create_key(1)).await;
     for node_id in 2..=3 {
@@ -26,7 +26,7 @@ async fn a_node_that_is_added_catches_up_and_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_refused_by_the_others() {
+async fn removed_node_cannot_read_or_write() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let gone = region.follower().await;
@@ -46,7 +46,7 @@ async fn a_removed_node_is_refused_by_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_removed_gives_up_the_lead() {
+async fn removed_leader_steps_down() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     region
@@ -64,7 +64,7 @@ async fn a_leader_that_is_removed_gives_up_the_lead() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_proposes_to_a_leader_that_is_being_removed_hears_soon_what_became_of_it() {
+async fn proposals_to_a_leader_being_removed_return_promptly() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let node = region.node(leader);
@@ -92,7 +92,7 @@ async fn whoever_proposes_to_a_leader_that_is_being_removed_hears_soon_what_beca
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_that_make_no_sense_are_refused() {
+async fn invalid_membership_changes_are_rejected() {
     let mut region = TestRegion::of(1).await;
     let node = region.node(1);
     let deadline = in_seconds(5);
@@ -128,7 +128,7 @@ async fn changes_that_make_no_sense_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn adding_a_node_can_be_repeated_when_it_leads_by_now() {
+async fn add_node_is_repeatable_when_the_added_node_leads() {
     let mut region = TestRegion::of(2).await;
     region.start(3).await;
     region.add(3).await.unwrap();
@@ -148,7 +148,7 @@ async fn adding_a_node_can_be_repeated_when_it_leads_by_now() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_id_that_was_used_with_another_disk_is_never_added_again() {
+async fn node_id_cannot_be_reused_with_another_disk() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let gone = region.follower().await;
@@ -176,7 +176,7 @@ async fn a_node_id_that_was_used_with_another_disk_is_never_added_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
+async fn returning_node_follows_a_leader_that_joined_meanwhile() {
     let mut region = TestRegion::of(3).await;
     let away = region.follower().await;
     region.kill(away).await;
@@ -195,7 +195,7 @@ async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
 }
 
 /// Waits until the leader has not heard `dead` for longer than its lease.
-async fn until_silent(region: &TestRegion, leader: u64, dead: u64) {
+async fn until_unresponsive(region: &TestRegion, leader: u64, dead: u64) {
     let lease_ms = region.settings.election_ms_max;
     until("the leader notices the dead node", || {
         let status = region.node(leader).status();
@@ -206,13 +206,13 @@ async fn until_silent(region: &TestRegion, leader: u64, dead: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_is_not_removed_where_the_rest_would_have_no_majority() {
+async fn removal_that_would_lose_quorum_is_rejected() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let dead = region.follower().await;
     let healthy = (1..=3).find(|id| *id != leader && *id != dead).unwrap();
     region.kill(dead).await;
-    until_silent(&region, leader, dead).await;
+    until_unresponsive(&region, leader, dead).await;
     let node = region.node(leader);
     let refused = node.remove_node(healthy, in_seconds(5)).await;
     let Err(MembershipError::Refused(text)) = refused else {
@@ -227,7 +227,7 @@ async fn a_voter_is_not_removed_where_the_rest_would_have_no_majority() {
     write(&node, &create_key(2)).await;
     // Of two voters, the other one dead: nobody confirms the leader, whose advice would be worth nothing.
     region.kill(healthy).await;
-    until_silent(&region, leader, healthy).await;
+    until_unresponsive(&region, leader, healthy).await;
     let refused = node.remove_node(healthy, in_seconds(5)).await;
     assert!(
         matches!(&refused, Err(MembershipError::Unconfirmed(text)) if text.contains(&format!("not responding: {healthy}"))),
@@ -236,7 +236,7 @@ async fn a_voter_is_not_removed_where_the_rest_would_have_no_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_successor_of_a_leader_is_a_voter_that_answers() {
+async fn successor_is_a_responding_voter() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     // The one with the highest id would be taken if nobody asked who is alive: all have the same log.
@@ -245,13 +245,13 @@ async fn the_successor_of_a_leader_is_a_voter_that_answers() {
     let applied = write(&region.node(leader), &create_key(1)).await;
     region.converge(applied.log_index).await;
     region.kill(dead).await;
-    until_silent(&region, leader, dead).await;
+    until_unresponsive(&region, leader, dead).await;
     assert_eq!(region.node(leader).successor(), Some(alive));
     assert_eq!(region.node(alive).successor(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_holds_another_root_key_is_neither_bootstrapped_nor_added() {
+async fn node_with_another_root_key_cannot_bootstrap_or_join() {
     let mut region = TestRegion::new();
     let own = region.root_key_id;
     let node = region.start(1).await;
@@ -259,16 +259,16 @@ async fn a_node_that_holds_another_root_key_is_neither_bootstrapped_nor_added() 
     region.start(2).await;
     let both = [1, 2].map(|id| region.new_node(id));
     let refused = node.bootstrap(&both, &bootstrap_proposal(), in_seconds(5)).await;
-    let says_how_to_mend =
+    let explains_fix =
         |text: &String| text.contains("node 2 holds root key 0808") && text.contains("copy its file");
     assert!(
-        matches!(&refused, Err(BootstrapError::Refused(text)) if says_how_to_mend(text)),
+        matches!(&refused, Err(BootstrapError::Refused(text)) if explains_fix(text)),
         "{refused:?}"
     );
-    region.found_alone(1, &bootstrap_proposal()).await;
+    region.bootstrap_alone(1, &bootstrap_proposal()).await;
     let refused = region.add(2).await;
     assert!(
-        matches!(&refused, Err(MembershipError::Refused(text)) if says_how_to_mend(text)),
+        matches!(&refused, Err(MembershipError::Refused(text)) if explains_fix(text)),
         "{refused:?}"
     );
     assert_eq!(node.status().members.len(), 1);

@@ -55,7 +55,7 @@ async fn region_with_an_old_copy() -> (TestRegion, u64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_copy_of_a_disk_that_is_left_running_stops_and_never_starts_again() {
+async fn node_on_old_disk_copy_stops_and_cannot_restart() {
     let (mut region, copied, reached) = region_with_an_old_copy().await;
     let node = region.start(copied).await;
     let reason = tokio::time::timeout(Duration::from_secs(20), node.stopped()).await;
@@ -84,7 +84,7 @@ async fn an_old_copy_of_a_disk_that_is_left_running_stops_and_never_starts_again
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_that_nobody_has_accepted_does_not_count_up() {
+async fn isolated_disk_copy_does_not_raise_its_boot_count() {
     let (mut region, copied, _) = region_with_an_old_copy().await;
     region.cut_off(copied);
     let node = region.start(copied).await;
@@ -98,7 +98,7 @@ async fn a_copy_that_nobody_has_accepted_does_not_count_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_true_disk_is_not_condemned_for_an_earlier_life_or_by_whoever_is_no_member() {
+async fn outdated_or_unauthentic_rejection_does_not_stop_a_node() {
     let region = TestRegion::of(3).await;
     let (node, other) = (region.node(1), region.node(2));
     let (local, refuser) = (
@@ -109,33 +109,35 @@ async fn a_true_disk_is_not_condemned_for_an_earlier_life_or_by_whoever_is_no_me
     node.inner_for_test().raise_boot_count_for_test().await;
     let present = local.header(2);
     // What an earlier life of the same disk left behind comes back late.
-    let late = refuser.life_refused(&earlier, present.boot_count);
-    local.hear_refusal(2, refuser.store_id(), &late).await;
+    let late = refuser.stale_boot_rejection(&earlier, present.boot_count);
+    local.handle_rejection(2, refuser.store_id(), &late).await;
     // Said by a disk that membership does not name for the node.
     let seen = present.boot_count + 5;
-    let word = refuser.life_refused(&present, seen);
-    local.hear_refusal(2, kms_storage::StoreId([9; 16]), &word).await;
+    let rejection = refuser.stale_boot_rejection(&present, seen);
+    local
+        .handle_rejection(2, kms_storage::StoreId([9; 16]), &rejection)
+        .await;
     // Said in the name of another node.
-    local.hear_refusal(3, refuser.store_id(), &word).await;
+    local.handle_rejection(3, refuser.store_id(), &rejection).await;
     // Said by a disk that is itself an old copy.
-    let mut old = word.clone();
+    let mut old = rejection.clone();
     if let Some(header) = &mut old.header {
         header.boot_count = 0;
     }
-    local.hear_refusal(2, refuser.store_id(), &old).await;
+    local.handle_rejection(2, refuser.store_id(), &old).await;
     // It proves nothing: the count is lower than this node's own.
-    let lower = refuser.life_refused(&present, present.boot_count - 1);
-    local.hear_refusal(2, refuser.store_id(), &lower).await;
+    let lower = refuser.stale_boot_rejection(&present, present.boot_count - 1);
+    local.handle_rejection(2, refuser.store_id(), &lower).await;
     assert!(!local.is_superseded());
     write(&node, &create_key(1)).await;
     // The same word, by the right member, of the present life, counts.
-    local.hear_refusal(2, refuser.store_id(), &word).await;
+    local.handle_rejection(2, refuser.store_id(), &rejection).await;
     assert!(local.is_superseded());
     assert!(node.stopped().await.contains("node 2"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_down_is_accepted_with_its_higher_count() {
+async fn restarted_node_is_accepted_with_a_higher_boot_count() {
     let mut region = TestRegion::of_with(3, fast()).await;
     let away = region.follower().await;
     for _ in 0..3 {

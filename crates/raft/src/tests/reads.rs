@@ -12,7 +12,7 @@ use super::region::{PlainDial, TestRegion, in_seconds, pulse, until, write};
 use crate::{Dial, RaftSettings, ReadError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_on_a_follower_sees_every_write_acknowledged_before_it() {
+async fn follower_read_sees_all_acknowledged_writes() {
     let region = TestRegion::of(3).await;
     let leader = region.node(region.leader().await);
     let follower = region.node(region.follower().await);
@@ -25,7 +25,7 @@ async fn a_read_on_a_follower_sees_every_write_acknowledged_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn readers_that_share_questions_all_see_what_was_acknowledged_before_they_came() {
+async fn batched_reads_see_all_acknowledged_writes() {
     let region = TestRegion::of(3).await;
     let leader = region.node(region.leader().await);
     let mut readers = tokio::task::JoinSet::new();
@@ -47,7 +47,7 @@ async fn readers_that_share_questions_all_see_what_was_acknowledged_before_they_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_gives_no_read_although_it_does_not_know_of_its_successor() {
+async fn partitioned_leader_serves_no_reads() {
     let region = TestRegion::of(3).await;
     let old = region.leader().await;
     // From here on the leader has a stream on which it asks.
@@ -67,7 +67,7 @@ async fn votes_for(region: &TestRegion, leader: u64) {
         let votes = region
             .running
             .values()
-            .map(|running| running.node.inner_for_test().core.vote_now());
+            .map(|running| running.node.inner_for_test().core.durable_vote());
         let mut all = votes.map(|vote| vote.is_some_and(|v| v.committed && v.leader_id.voted_for == leader));
         all.all(|votes_for_it| votes_for_it).then_some(())
     })
@@ -75,19 +75,19 @@ async fn votes_for(region: &TestRegion, leader: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_vote_confirms_a_leader_of_three_and_one_node_that_is_dead_is_asked_once() {
+async fn leader_confirms_with_one_vote_and_skips_a_dead_voter() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let applied = write(&region.node(leader), &pulse(1)).await;
     votes_for(&region, leader).await;
     let node = region.node(leader);
     let core = &node.inner_for_test().core;
-    assert!(core.ask_one_voter(in_seconds(5)).await >= Some(applied.log_index));
+    assert!(core.confirm_with_one_voter(in_seconds(5)).await >= Some(applied.log_index));
     let follower = region.follower().await;
     region.kill(follower).await;
     let mut unanswered = 0;
     for _ in 0..10 {
-        if core.ask_one_voter(in_seconds(5)).await.is_none() {
+        if core.confirm_with_one_voter(in_seconds(5)).await.is_none() {
             unanswered += 1;
         }
     }
@@ -96,7 +96,7 @@ async fn one_vote_confirms_a_leader_of_three_and_one_node_that_is_dead_is_asked_
 
 /// On one thread nobody can answer between the two halves of a single poll.
 #[tokio::test(flavor = "current_thread")]
-async fn a_question_nobody_waits_for_takes_its_stream_along_and_the_next_has_one_of_its_own() {
+async fn cancelled_vote_request_discards_its_stream() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     votes_for(&region, leader).await;
@@ -104,11 +104,11 @@ async fn a_question_nobody_waits_for_takes_its_stream_along_and_the_next_has_one
     let follower = region.follower().await;
     let core = &node.inner_for_test().core;
     let peer = core.peer(follower).unwrap();
-    let line = &core.vote_line;
+    let line = &core.vote_stream;
     for _ in 0..3 {
-        line.ask(&peer, Duration::from_secs(5)).await.unwrap();
+        line.request_vote(&peer, Duration::from_secs(5)).await.unwrap();
         assert!(line.is_open_for_test());
-        let dropped = line.ask(&peer, Duration::from_secs(5)).now_or_never();
+        let dropped = line.request_vote(&peer, Duration::from_secs(5)).now_or_never();
         assert!(dropped.is_none(), "the response arrived within one poll");
         assert!(
             !line.is_open_for_test(),
@@ -118,7 +118,7 @@ async fn a_question_nobody_waits_for_takes_its_stream_along_and_the_next_has_one
 }
 
 /// A stream on which node 1 has asked node 2 for its vote, and been answered.
-async fn asked_once(region: &TestRegion) -> Streaming<pb::ReadVoteResponse> {
+async fn open_vote_stream(region: &TestRegion) -> Streaming<pb::ReadVoteResponse> {
     let header = region.node(1).inner_for_test().core.local.header(2);
     let question = pb::ReadVoteRequest { header: Some(header) };
     let questions = stream::once(async { question }).chain(stream::pending());
@@ -130,22 +130,22 @@ async fn asked_once(region: &TestRegion) -> Streaming<pb::ReadVoteResponse> {
     answers
 }
 
-async fn must_end(mut answers: Streaming<pb::ReadVoteResponse>) {
+async fn assert_ends(mut answers: Streaming<pb::ReadVoteResponse>) {
     let ended = tokio::time::timeout(Duration::from_secs(20), answers.message()).await;
     assert!(matches!(ended, Ok(Ok(None))), "{ended:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_ends_the_streams_on_which_it_is_asked() {
+async fn stopping_node_closes_its_vote_streams() {
     let region = TestRegion::of(3).await;
     votes_for(&region, region.leader().await).await;
-    let answers = asked_once(&region).await;
+    let answers = open_vote_stream(&region).await;
     region.node(2).abort_for_test().await;
-    must_end(answers).await;
+    assert_ends(answers).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_for_votes_ends_by_itself_and_the_next_question_is_answered_all_the_same() {
+async fn expired_vote_stream_is_reopened() {
     let settings = RaftSettings {
         vote_stream_ms: 300,
         ..RaftSettings::default()
@@ -156,25 +156,31 @@ async fn a_stream_for_votes_ends_by_itself_and_the_next_question_is_answered_all
     let node = region.node(leader);
     let core = &node.inner_for_test().core;
     let peer = core.peer(region.follower().await).unwrap();
-    core.vote_line.ask(&peer, Duration::from_secs(5)).await.unwrap();
+    core.vote_stream
+        .request_vote(&peer, Duration::from_secs(5))
+        .await
+        .unwrap();
     // Begun later, so that the one above has ended when this one has.
-    must_end(asked_once(&region).await).await;
+    assert_ends(open_vote_stream(&region).await).await;
     assert!(
-        core.vote_line.is_open_for_test(),
+        core.vote_stream.is_open_for_test(),
         "the leader still caches the stream"
     );
-    core.vote_line.ask(&peer, Duration::from_secs(5)).await.unwrap();
+    core.vote_stream
+        .request_vote(&peer, Duration::from_secs(5))
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_vote_of_a_node_that_has_a_new_leader_does_not_confirm_the_old_one() {
+async fn vote_for_a_new_leader_does_not_confirm_the_old_one() {
     let region = TestRegion::of(3).await;
     let old = region.leader().await;
     votes_for(&region, old).await;
     let follower = region.node(region.follower().await);
-    let old_core_knows = region.node(old);
-    let before = follower.inner_for_test().core.vote_now().unwrap();
-    let confirmed = old_core_knows
+    let old_leader = region.node(old);
+    let before = follower.inner_for_test().core.durable_vote().unwrap();
+    let confirmed = old_leader
         .inner_for_test()
         .core
         .index_confirmed_by(follower.node_id(), before);
@@ -188,9 +194,9 @@ async fn the_vote_of_a_node_that_has_a_new_leader_does_not_confirm_the_old_one()
         leads.filter(|now| *now != old)
     });
     after.await;
-    let vote = follower.inner_for_test().core.vote_now().unwrap();
+    let vote = follower.inner_for_test().core.durable_vote().unwrap();
     assert_ne!(vote, before);
-    let confirmed = old_core_knows
+    let confirmed = old_leader
         .inner_for_test()
         .core
         .index_confirmed_by(follower.node_id(), vote);
@@ -198,7 +204,7 @@ async fn the_vote_of_a_node_that_has_a_new_leader_does_not_confirm_the_old_one()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_group_refuses_reads_within_the_deadline() {
+async fn read_before_bootstrap_fails_by_the_deadline() {
     let mut region = TestRegion::new();
     let node = region.start(1).await;
     let refused = node.read(Instant::now() + Duration::from_millis(100)).await;
@@ -206,7 +212,7 @@ async fn a_node_without_a_group_refuses_reads_within_the_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_clocks_of_a_majority_are_read() {
+async fn reading_clocks_needs_a_majority() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let readings = region.node(leader).clocks(in_seconds(5)).await.unwrap();

@@ -7,7 +7,7 @@ use crate::RaftSettings;
 use crate::type_config::ProposalBytes;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_that_was_killed_as_a_whole_comes_back_with_everything() {
+async fn region_keeps_its_state_when_all_nodes_crash() {
     let mut region = TestRegion::of(3).await;
     let mut last = 0;
     for number in 1..=30 {
@@ -36,7 +36,7 @@ async fn a_region_that_was_killed_as_a_whole_comes_back_with_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_image_is_gone_or_rubbish_has_the_same_state() {
+async fn state_is_rebuilt_when_the_image_is_missing_or_corrupt() {
     let mut region = TestRegion::of(1).await;
     for number in 1..=20 {
         write(&region.node(1), &create_key(number)).await;
@@ -65,7 +65,7 @@ async fn a_node_whose_image_is_gone_or_rubbish_has_the_same_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_snapshot_and_purge_a_restarted_node_has_the_same_state() {
+async fn state_survives_restart_after_snapshot_and_purge() {
     let settings = RaftSettings {
         snapshot_every_entries: 20,
         keep_entries: 5,
@@ -86,7 +86,7 @@ async fn after_snapshot_and_purge_a_restarted_node_has_the_same_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_after_another_is_restarted_and_none_is_missed() {
+async fn rolling_restart_loses_no_writes() {
     let mut region = TestRegion::of(3).await;
     for node_id in 1..=3u64 {
         region.restart(node_id).await;
@@ -97,7 +97,7 @@ async fn one_node_after_another_is_restarted_and_none_is_missed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_stops_at_an_entry_that_it_does_not_understand() {
+async fn node_stops_at_an_undecodable_entry() {
     let region = TestRegion::of(1).await;
     let node = region.node(1);
     let before = node.view();

@@ -163,7 +163,7 @@ pub(super) struct Running {
 
 /// A loopback address that no other region of this or another test process listens at, nor any connection goes out
 /// from: nobody can take a node's port while the node is down.
-fn host_of_its_own() -> Ipv4Addr {
+fn unique_loopback_host() -> Ipv4Addr {
     static REGIONS: AtomicU8 = AtomicU8::new(1);
     let [_, high, middle, low] = std::process::id().to_be_bytes();
     let process = u16::from_be_bytes([middle, low]) ^ u16::from(high);
@@ -209,7 +209,7 @@ impl TestRegion {
             cuts: Cuts::default(),
             root_key_id: [7; 16],
             feature_level: 1,
-            host: host_of_its_own(),
+            host: unique_loopback_host(),
             addresses: BTreeMap::new(),
             running: BTreeMap::new(),
         }
@@ -379,7 +379,7 @@ impl TestRegion {
     }
 
     /// Founds the region with one of its running nodes, and with this first command.
-    pub(super) async fn found_alone(&self, node_id: u64, first: &Proposal) {
+    pub(super) async fn bootstrap_alone(&self, node_id: u64, first: &Proposal) {
         let (node, members) = (self.node(node_id), [self.new_node(node_id)]);
         let founded = node.bootstrap(&members, first, in_seconds(10)).await;
         founded.unwrap().reply.unwrap();
@@ -427,9 +427,9 @@ impl TestRegion {
             .await;
         }
         until("all nodes have one hash", || {
-            let stands: Vec<_> = self.running.values().map(|n| n.node.view()).collect();
-            let first = stands.first()?;
-            stands
+            let views: Vec<_> = self.running.values().map(|n| n.node.view()).collect();
+            let first = views.first()?;
+            views
                 .iter()
                 .all(|v| v.applied == first.applied && v.hash == first.hash)
                 .then_some(())

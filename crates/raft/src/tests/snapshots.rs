@@ -4,7 +4,7 @@ use super::region::{TestRegion, create_key, in_seconds, pulse, until, write};
 use crate::RaftSettings;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_away_for_longer_than_the_log_gets_a_snapshot() {
+async fn node_behind_the_purged_log_receives_a_snapshot() {
     let settings = RaftSettings {
         snapshot_every_entries: 30,
         keep_entries: 5,
@@ -34,7 +34,7 @@ async fn a_node_that_was_away_for_longer_than_the_log_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_on_demand_purges_the_log_behind_it() {
+async fn triggered_snapshot_purges_the_log() {
     let settings = RaftSettings {
         keep_entries: 5_000,
         ..RaftSettings::default()

@@ -38,7 +38,7 @@ impl StoreBuilder<TypeConfig, RaftLog, StateMachine, Arc<DataFolder>> for Disks 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn log_and_state_machine_conform_to_what_openraft_expects() {
+async fn storage_passes_the_openraft_conformance_suite() {
     let disks = Disks {
         folder: tempfile::tempdir().unwrap(),
         count: AtomicU64::new(0),

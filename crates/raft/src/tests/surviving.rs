@@ -25,7 +25,7 @@ fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_alone_tells_all_that_has_reached_it_and_stays_as_it_is() {
+async fn surviving_disk_yields_its_whole_log_and_is_not_modified() {
     let settings = RaftSettings {
         snapshot_every_entries: 20,
         keep_entries: 5,

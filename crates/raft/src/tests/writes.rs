@@ -9,7 +9,7 @@ use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, key_
 use crate::{ProposeError, RaftSettings, ReadError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proposal_on_any_node_reaches_the_leader_and_every_node() {
+async fn proposal_on_any_node_is_applied_on_every_node() {
     let region = TestRegion::of(3).await;
     let mut last = 0;
     for node_id in 1..=3 {
@@ -30,7 +30,7 @@ async fn a_proposal_on_any_node_reaches_the_leader_and_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_of_the_state_machine_is_a_reply_also_through_a_follower() {
+async fn state_machine_error_is_a_reply_when_forwarded() {
     let region = TestRegion::of(3).await;
     let follower = region.node(region.follower().await);
     let applied = follower
@@ -45,7 +45,7 @@ async fn a_refusal_of_the_state_machine_is_a_reply_also_through_a_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_does_not_lead_says_so_to_those_who_want_no_hop() {
+async fn propose_as_leader_fails_on_a_follower() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let follower = region.node(region.follower().await);
@@ -54,7 +54,7 @@ async fn a_node_that_does_not_lead_says_so_to_those_who_want_no_hop() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_without_a_quorum_answers_within_the_deadline_and_leaves_the_outcome_open() {
+async fn leader_without_quorum_reports_unknown_then_unavailable() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
     for other in (1..=3).filter(|id| *id != leader) {
@@ -83,7 +83,7 @@ async fn a_leader_without_a_quorum_answers_within_the_deadline_and_leaves_the_ou
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proposal_above_the_limit_or_into_a_full_queue_is_refused_at_once() {
+async fn oversized_proposal_or_full_queue_is_rejected() {
     let settings = RaftSettings {
         proposals_waiting_bytes_max: 50,
         ..RaftSettings::default()
@@ -114,7 +114,7 @@ async fn a_proposal_above_the_limit_or_into_a_full_queue_is_refused_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn effects_for_every_node_come_everywhere() {
+async fn evict_effect_is_emitted_on_every_node() {
     let mut region = TestRegion::of(3).await;
     write(&region.node(1), &create_key(1)).await;
     let mut disable = pulse(1);
@@ -135,7 +135,7 @@ async fn effects_for_every_node_come_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_queue_on_the_leader_is_said_at_once_and_nobody_knocks_again() {
+async fn full_queue_on_the_leader_fails_fast_without_retries() {
     // In a group of three a follower's read takes no place on the leader.
     let region = TestRegion::of(5).await;
     let leader = region.leader().await;

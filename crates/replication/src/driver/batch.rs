@@ -56,9 +56,9 @@ impl Shipped {
             AnyShipment::Key(shipment) => match &shipment.body {
                 ShipmentBody::ReplicaGone { incarnation }
                 | ShipmentBody::MaterialsImported { incarnation, .. } => (None, *incarnation, Vec::new()),
-                ShipmentBody::Abandoned(told) => {
-                    let version = Version::Stamp(told.stamp.clone());
-                    (Some(version), told.incarnation, Vec::new())
+                ShipmentBody::Abandoned(notice) => {
+                    let version = Version::Stamp(notice.stamp.clone());
+                    (Some(version), notice.incarnation, Vec::new())
                 }
                 ShipmentBody::Claim(claim) => {
                     let version = Version::Stamp(claim.stamp.clone());
@@ -87,7 +87,7 @@ impl Shipped {
 
     /// Whether `receipt` answers this shipment: a receipt counts for what was shipped to that region and nothing
     /// more.
-    pub(crate) fn is_answered_by(&self, receipt: &AnyReceipt, peer: &PeerRegion) -> bool {
+    pub(crate) fn matches_receipt(&self, receipt: &AnyReceipt, peer: &PeerRegion) -> bool {
         match receipt {
             AnyReceipt::Key(receipt) => {
                 receipt.from == peer.name
@@ -115,7 +115,7 @@ impl Shipped {
 ///
 /// # Errors
 /// When the region's signing key is not available, which concerns all of them alike.
-pub(crate) fn make_batch(
+pub(crate) fn build_batch(
     state: &State,
     (peer, peer_level): (&PeerRegion, Option<u32>),
     records: Vec<RecordId>,
@@ -186,9 +186,9 @@ fn waits_for_user(state: &State, peer: &PeerRegion, record: &RecordId) -> bool {
     let key = state.access_key(id);
     let key = key.filter(|key| key.status == AccessKeyStatus::Active && is_here(&key.home));
     let user = key.and_then(|key| key.user).map(IdentityId::IamResource);
-    let untold = user.and_then(|user| state.outbox_row(&peer.name, &user.into()));
-    untold.is_some_and(|untold| {
-        untold
+    let pending = user.and_then(|user| state.outbox_row(&peer.name, &user.into()));
+    pending.is_some_and(|pending| {
+        pending
             .refusal
             .as_ref()
             .is_none_or(|refusal| refusal.count < USER_REFUSALS_MAX)

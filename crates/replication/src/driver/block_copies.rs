@@ -21,13 +21,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use super::connection::{answer_within, client};
+use super::connection::{call_with_timeout, client};
 use super::council::propose;
 use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::block_copy::{decode_copy, encode_block};
 use crate::frame::Route;
-use crate::recovery::rollback_detection::Reach;
+use crate::recovery::rollback_detection::LogPosition;
 use crate::reseal::{life_of_peer, life_of_region};
 
 /// How often a copy is compared although nothing has changed here.
@@ -41,10 +41,10 @@ const REQUESTS_MAX: usize = 2 * PEER_BLOCKS_MAX / BLOCKS_PER_COMMAND_MAX + 2;
 
 impl Handle {
     /// Updates the copy of this region's blocks in every peer. Returns the peers that were not updated within
-    /// `patience`; the leader retries those.
-    pub async fn copy_blocks_to_peers(&self, patience: Duration) -> Vec<RegionName> {
+    /// `wait_max`; the leader retries those.
+    pub async fn copy_blocks_to_peers(&self, wait_max: Duration) -> Vec<RegionName> {
         let peers = self.shared.region.state().peers().cloned().collect();
-        let outcomes = synchronize_all(&self.shared, peers, patience).await;
+        let outcomes = synchronize_all(&self.shared, peers, wait_max).await;
         let failed = outcomes.into_iter().filter(|(_, succeeded)| !succeeded);
         let mut failed: Vec<RegionName> = failed.map(|(peer, _)| peer.name.clone()).collect();
         failed.sort();
@@ -65,7 +65,7 @@ pub(super) async fn maintain(shared: Arc<Shared>, cancel: CancellationToken) {
     let mut attempts: BTreeMap<RegionName, Attempt> = BTreeMap::new();
     let maintaining = async {
         loop {
-            tokio::time::sleep(shared.limits.look_interval).await;
+            tokio::time::sleep(shared.limits.poll_interval).await;
             if !shared.region.leads() {
                 attempts.clear();
                 continue;
@@ -95,11 +95,11 @@ pub(super) async fn maintain(shared: Arc<Shared>, cancel: CancellationToken) {
 }
 
 fn is_due(shared: &Shared, state: &State, peer: &PeerRegion, last: Option<&Attempt>) -> bool {
-    let greeting = shared
-        .greetings
+    let heartbeat = shared
+        .heartbeats
         .of(&peer.name)
-        .filter(|greeting| greeting.problem.is_none());
-    let answer = greeting.and_then(|greeting| greeting.answer);
+        .filter(|heartbeat| heartbeat.problem.is_none());
+    let answer = heartbeat.and_then(|heartbeat| heartbeat.answer);
     let Some(answer) = answer.filter(|answer| answer.feature_level >= PEER_BLOCKS_LEVEL) else {
         return false;
     };
@@ -117,13 +117,13 @@ fn is_due(shared: &Shared, state: &State, peer: &PeerRegion, last: Option<&Attem
 async fn synchronize_all(
     shared: &Arc<Shared>,
     peers: Vec<Arc<PeerRegion>>,
-    patience: Duration,
+    wait_max: Duration,
 ) -> Vec<(Arc<PeerRegion>, bool)> {
     let mut tasks = JoinSet::new();
     for peer in peers {
         let shared = Arc::clone(shared);
         tasks.spawn(async move {
-            let outcome = tokio::time::timeout(patience, synchronize(&shared, &peer)).await;
+            let outcome = tokio::time::timeout(wait_max, synchronize(&shared, &peer)).await;
             if let Ok(Err(error)) = &outcome {
                 tracing::debug!(peer = %peer.name, %error, "failed to update the peer's copy of the deny list");
             }
@@ -159,9 +159,9 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
         if store == request.store && discard == request.discard {
             break;
         }
-        let reach = Reach::of(shared.region.as_ref()).signed(&own, shared.key_ring.as_ref());
+        let reach = LogPosition::of(shared.region.as_ref()).signed(&own, shared.key_ring.as_ref());
         (request.reach, request.store, request.discard) = (Some(reach), store, discard);
-        held = answer_within(shared.limits.call_timeout, client.copy_blocks(request.clone())).await?;
+        held = call_with_timeout(shared.limits.call_timeout, client.copy_blocks(request.clone())).await?;
     }
     Err(ReplicationError::Answer(
         "its copy of the deny list still differs",
@@ -191,15 +191,15 @@ async fn list_copies(
     request: &pb::CopyBlocksRequest,
 ) -> Result<(ReplicationInternalClient<Channel>, pb::CopyBlocksResponse), ReplicationError> {
     let mut last = ReplicationError::Dial("the paired region has no endpoints".to_owned());
-    let mut known = shared.greetings.client_of(&peer.name);
+    let mut known = shared.heartbeats.client_of(&peer.name);
     let mut endpoints = peer.endpoints.iter();
     loop {
         let mut client = match known.take() {
             Some(known) => known,
             None => client(peer, endpoints.next().ok_or(last)?, shared.dial.as_ref())?,
         };
-        match answer_within(
-            shared.limits.greeting_timeout,
+        match call_with_timeout(
+            shared.limits.heartbeat_timeout,
             client.copy_blocks(request.clone()),
         )
         .await

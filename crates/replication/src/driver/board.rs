@@ -65,11 +65,11 @@ impl Entry {
 
 /// All peers to which this node ships now.
 #[derive(Debug, Default)]
-pub(crate) struct Board {
+pub(crate) struct StatusBoard {
     entries: Mutex<BTreeMap<RegionName, Entry>>,
 }
 
-impl Board {
+impl StatusBoard {
     /// Every critical section only assigns, so a poisoned lock holds nothing half done.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RegionName, Entry>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)

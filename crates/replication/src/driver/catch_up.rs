@@ -84,7 +84,7 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
             incarnation: own.clone(),
             ..Default::default()
         };
-        match timeout(shared.limits.greeting_timeout, client.greet(request))
+        match timeout(shared.limits.heartbeat_timeout, client.greet(request))
             .await
             .ok()?
         {

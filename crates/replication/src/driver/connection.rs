@@ -23,7 +23,7 @@ pub(super) struct Connection {
 #[derive(Default)]
 pub(super) struct Connections {
     current: Option<Connection>,
-    made: u64,
+    dialed: u64,
 }
 
 impl Connections {
@@ -46,7 +46,7 @@ impl Connections {
     }
 
     /// It has failed: the next endpoint is to be tried.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn discard(&mut self) {
         self.current = None;
     }
 
@@ -56,14 +56,14 @@ impl Connections {
         dial: &dyn DialRegion,
     ) -> Result<Connection, ReplicationError> {
         let turns = peer.endpoints.len().max(1) as u64;
-        let turn = (self.made % turns) as usize;
-        self.made += 1;
+        let turn = (self.dialed % turns) as usize;
+        self.dialed += 1;
         let endpoint = peer
             .endpoints
             .get(turn)
             .ok_or_else(|| ReplicationError::Dial("the paired region has no endpoints".to_owned()))?;
         Ok(Connection {
-            number: self.made,
+            number: self.dialed,
             endpoint: endpoint.clone(),
             client: client(peer, endpoint, dial)?,
         })
@@ -84,7 +84,7 @@ pub(crate) fn client(
 }
 
 /// The answer to a call, if it comes in time.
-pub(crate) async fn answer_within<T>(
+pub(crate) async fn call_with_timeout<T>(
     timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, ReplicationError> {

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{answer_within, client};
+use super::connection::{call_with_timeout, client};
 use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::frame::Route;
@@ -30,7 +30,7 @@ use crate::reseal::{life_of_peer, life_of_region};
 const FIRST_RESOLUTIONS_MAX: usize = 4_096;
 
 /// The longest that two regions that want something at once leave each other alone.
-const RESTS_MS: [u64; 4] = [20, 70, 150, 300];
+const RETRY_DELAYS_MS: [u64; 4] = [20, 70, 150, 300];
 
 /// Why there is no resolution. What was voted for may still be decided later, by whoever stands next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -47,49 +47,49 @@ pub enum CouncilError {
 enum Attempt {
     Decided(Box<Resolution>),
     /// Another region stands, or has decided meanwhile: to be tried again, in this round at least.
-    Overtaken(u64),
+    Preempted(u64),
 }
 
 impl Handle {
-    /// Has the council decide the motion that `wish` makes of the newest state, or nothing when it makes none. A motion that
+    /// Has the council decide the motion that `build_motion` makes of the newest state, or nothing when it makes none. A motion that
     /// may have been decided before is finished first.
     ///
     /// # Errors
     /// See [`CouncilError`].
     pub async fn resolve(
         &self,
-        wish: impl Fn(&State) -> Result<Option<Motion>, CouncilError>,
+        build_motion: impl Fn(&State) -> Result<Option<Motion>, CouncilError>,
         deadline: Instant,
     ) -> Result<(), CouncilError> {
         let shared = &self.shared;
         let mut round = 0;
-        let mut rests = RESTS_MS.iter().cycle();
+        let mut delays = RETRY_DELAYS_MS.iter().cycle();
         loop {
             let state = shared.region.read(deadline).await.map_err(too_few)?;
-            let Some(mut wanted) = wish(&state)? else {
+            let Some(mut wanted) = build_motion(&state)? else {
                 return Ok(());
             };
             wanted.consents = consents(shared, &state, &wanted).await?;
-            let standing = stand(shared, &state, wanted, round, deadline);
-            match tokio::time::timeout_at(deadline, standing)
+            let voting = run_ballot(shared, &state, wanted, round, deadline);
+            match tokio::time::timeout_at(deadline, voting)
                 .await
                 .map_err(too_few)??
             {
                 Attempt::Decided(resolution) => {
                     propose(shared, Command::AdoptResolution(resolution), deadline).await?;
                 }
-                Attempt::Overtaken(_) if Instant::now() >= deadline => {
+                Attempt::Preempted(_) if Instant::now() >= deadline => {
                     return Err(CouncilError::TooFewVotes(
                         "another region proposed a resolution at the same time, and neither was decided \
                          before the deadline: try again"
                             .into(),
                     ));
                 }
-                Attempt::Overtaken(at_least) => {
+                Attempt::Preempted(at_least) => {
                     round = at_least;
-                    follow_others(shared).await;
-                    let rest_ms = rests.next().copied().unwrap_or_default();
-                    tokio::time::sleep(Duration::from_millis(rest_ms)).await;
+                    fetch_newer_resolutions(shared).await;
+                    let delay_ms = delays.next().copied().unwrap_or_default();
+                    tokio::time::sleep(Duration::from_millis(delay_ms)).await;
                 }
             }
         }
@@ -120,18 +120,18 @@ impl Handle {
         let Some(newest) = state.newest_resolution() else {
             return;
         };
-        let mut telling = JoinSet::new();
+        let mut calls = JoinSet::new();
         let is_up = |member: &&CouncilMember| !newest.motion.leaves_out(&member.region);
         for member in newest.motion.members.iter().filter(is_up) {
             let (shared, member) = (Arc::clone(&self.shared), member.clone());
             let (state, newest) = (Arc::clone(&state), Arc::clone(newest));
-            telling.spawn(async move { tell(&shared, &state, &member, &newest).await });
+            calls.spawn(async move { send_resolution(&shared, &state, &member, &newest).await });
         }
-        telling.join_all().await;
+        calls.join_all().await;
     }
 }
 
-async fn tell(shared: &Shared, state: &State, member: &CouncilMember, resolution: &Resolution) {
+async fn send_resolution(shared: &Shared, state: &State, member: &CouncilMember, resolution: &Resolution) {
     let question = Question::Decided(encode_resolution(resolution));
     if let Err(error) = call(shared, state, member, question).await {
         tracing::debug!(peer = %member.region, %error, "failed to send a resolution to a region");
@@ -221,7 +221,7 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
 }
 
 /// One candidacy.
-async fn stand(
+async fn run_ballot(
     shared: &Arc<Shared>,
     state: &Arc<State>,
     wanted: Motion,
@@ -243,52 +243,53 @@ async fn stand(
             }
         };
         // Its own region first: two leaders of one region cannot ask for different motions in one ballot.
-        let asked = match missing.contains(&region.name) {
+        let recipients = match missing.contains(&region.name) {
             true => vec![region.name.clone()],
             false => missing,
         };
-        let mut asking = JoinSet::new();
-        for region in asked {
+        let mut calls = JoinSet::new();
+        for region in recipients {
             let (shared, state, candidacy) = (Arc::clone(shared), Arc::clone(state), candidacy.clone());
-            asking.spawn(async move {
-                let answer = ask(&shared, &state, &region, &candidacy, votes, deadline).await;
+            calls.spawn(async move {
+                let answer =
+                    request_promise_or_vote(&shared, &state, &region, &candidacy, votes, deadline).await;
                 (region, answer)
             });
         }
-        let (mut problems, mut overtaken, mut moved) = (Vec::new(), None, false);
-        while let Some(Ok((from, answer))) = asking.join_next().await {
+        let (mut problems, mut preempted, mut progressed) = (Vec::new(), None, false);
+        while let Some(Ok((from, answer))) = calls.join_next().await {
             match answer {
                 Ok((CouncilAnswer::Outbid(ballot), _)) => {
-                    overtaken = overtaken.max(Some(ballot.round.saturating_add(1)));
+                    preempted = preempted.max(Some(ballot.round.saturating_add(1)));
                 }
                 // One that is ahead has something to tell; one that is behind has no voice yet.
                 Ok((CouncilAnswer::Newest(newest), _)) if newest >= candidacy.number() => {
-                    overtaken = overtaken.max(Some(round));
+                    preempted = preempted.max(Some(round));
                 }
                 Ok((CouncilAnswer::Newest(newest), _)) => {
                     problems.push(format!("{from}: it is behind, at resolution {newest}"));
                 }
                 Ok((answer, signature)) => {
                     if candidacy.note(&from, &answer) {
-                        moved = true;
+                        progressed = true;
                         signatures.extend(signature.map(|signature| (from, signature)));
                     }
                 }
                 Err(problem) => problems.push(format!("{from}: {problem}")),
             }
             // Nobody is waited for who is not needed.
-            let goes_on = match candidacy.clone().step() {
+            let phase_is_complete = match candidacy.clone().step() {
                 Step::Poll(_) => votes,
                 Step::Ask(_) => !votes,
                 Step::Decided => true,
             };
-            if goes_on {
+            if phase_is_complete {
                 break;
             }
         }
-        if !moved {
-            return match overtaken {
-                Some(round) => Ok(Attempt::Overtaken(round)),
+        if !progressed {
+            return match preempted {
+                Some(round) => Ok(Attempt::Preempted(round)),
                 None => Err(CouncilError::TooFewVotes(format!(
                     "too few regions agree: {}",
                     problems.join("; ")
@@ -319,7 +320,7 @@ fn resolution(
 }
 
 /// Asks one region for its pledge, or its vote, of which the signature is right.
-async fn ask(
+async fn request_promise_or_vote(
     shared: &Shared,
     state: &Arc<State>,
     region: &RegionName,
@@ -332,8 +333,8 @@ async fn ask(
     let member = member.ok_or("it is not a council member")?;
     let own = state.region().filter(|own| own.name == *region);
     let (answer, signature) = match own {
-        Some(_) => ask_own(shared, state, candidacy, votes, deadline).await?,
-        None => ask_peer(shared, state, member, candidacy, votes).await?,
+        Some(_) => request_from_own_region(shared, state, candidacy, votes, deadline).await?,
+        None => request_from_peer(shared, state, member, candidacy, votes).await?,
     };
     if !matches!(answer, CouncilAnswer::Voted) {
         return Ok((answer, None));
@@ -349,7 +350,7 @@ async fn ask(
     }
 }
 
-async fn ask_own(
+async fn request_from_own_region(
     shared: &Shared,
     state: &State,
     candidacy: &Candidacy,
@@ -357,11 +358,11 @@ async fn ask_own(
     deadline: Instant,
 ) -> Result<(CouncilAnswer, Vec<u8>), String> {
     let (number, ballot) = (candidacy.number(), candidacy.ballot().clone());
-    let said = |error: CouncilError| error.to_string();
+    let to_text = |error: CouncilError| error.to_string();
     if !votes {
         let command = Command::PledgeBallot(PledgeBallot { number, ballot });
         return Ok((
-            propose(shared, command, deadline).await.map_err(said)?,
+            propose(shared, command, deadline).await.map_err(to_text)?,
             Vec::new(),
         ));
     }
@@ -371,13 +372,13 @@ async fn ask_own(
         motion: candidacy.motion().clone(),
     };
     let command = Command::VoteForMotion(Box::new(vote.clone()));
-    let answer = propose(shared, command, deadline).await.map_err(said)?;
+    let answer = propose(shared, command, deadline).await.map_err(to_text)?;
     let signature = sign_vote(state, shared.key_ring.as_ref(), &vote);
     let signature = signature.map_err(|status| status.message().to_owned())?;
     Ok((answer, signature.to_vec()))
 }
 
-async fn ask_peer(
+async fn request_from_peer(
     shared: &Shared,
     state: &State,
     member: &CouncilMember,
@@ -399,8 +400,8 @@ async fn ask_peer(
     if !answer.refusal.is_empty() {
         return Err(answer.refusal);
     }
-    let told = decode_council_answer(&answer.answer).map_err(|error| error.to_string())?;
-    Ok((told, answer.signature))
+    let response = decode_council_answer(&answer.answer).map_err(|error| error.to_string())?;
+    Ok((response, answer.signature))
 }
 
 /// Asks the pinned endpoints of a member in turn until one answers. A region that was made anew is none: it remembers nothing
@@ -424,8 +425,8 @@ pub(crate) async fn call(
     };
     for endpoint in &peer.endpoints {
         let mut client = client(peer, endpoint, shared.dial.as_ref())?;
-        let asked = client.council(route.council_request(question.clone()));
-        match answer_within(shared.limits.greeting_timeout, asked).await {
+        let recipients = client.council(route.council_request(question.clone()));
+        match call_with_timeout(shared.limits.heartbeat_timeout, recipients).await {
             Ok(answer) => return Ok(answer),
             Err(error) => last = error,
         }
@@ -459,24 +460,24 @@ pub(super) async fn follow(shared: Arc<Shared>, cancel: CancellationToken) {
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
-            () = tokio::time::sleep(shared.limits.look_interval) => {}
+            () = tokio::time::sleep(shared.limits.poll_interval) => {}
         }
         if shared.region.leads() {
-            follow_others(&shared).await;
+            fetch_newer_resolutions(&shared).await;
         }
     }
 }
 
 /// Asks the regions that have shown newer resolutions than this one holds, until one has told them.
-async fn follow_others(shared: &Shared) {
+async fn fetch_newer_resolutions(shared: &Shared) {
     let state = shared.region.state();
     let held = newest(&state);
     for peer in state.peers() {
-        let greeting = shared.greetings.of(&peer.name);
+        let heartbeat = shared.heartbeats.of(&peer.name);
         // What a silent region has told may be long ago; another one knows it, too.
-        let told = greeting.filter(|greeting| greeting.problem.is_none());
-        let told = told.and_then(|greeting| greeting.answer);
-        if told.is_none_or(|told| told.newest_resolution <= held) {
+        let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());
+        let response = response.and_then(|heartbeat| heartbeat.answer);
+        if response.is_none_or(|response| response.newest_resolution <= held) {
             continue;
         }
         match fetch(shared, &state, &peer.name).await {

@@ -20,11 +20,11 @@ use super::connection::Connections;
 use super::schedule::{RecordResult, Schedule};
 use super::sending::{BatchResult, send_batch};
 use crate::ReplicationError;
-use crate::measures::Measures;
+use crate::peer_metrics::PeerMetrics;
 
 /// An effect may arrive before the state that it speaks of is shown, so a wake is followed by a few more looks.
-const LOOKS_AFTER_WAKE: u32 = 3;
-const LOOK_AFTER_WAKE: Duration = Duration::from_millis(3);
+const POLLS_AFTER_WAKE: u32 = 3;
+const POLL_AFTER_WAKE: Duration = Duration::from_millis(3);
 
 pub(super) struct PeerTask {
     shared: Arc<Shared>,
@@ -38,7 +38,7 @@ pub(super) struct PeerTask {
     not_before: Instant,
     /// The peer's recoveries that the back-off has been reset for.
     recoveries: u64,
-    looks_soon: u32,
+    quick_polls_left: u32,
     entry: Entry,
     counted_at: Option<Instant>,
 }
@@ -58,7 +58,7 @@ impl PeerTask {
             back_off: BackOff::new(back_off),
             not_before: Instant::now(),
             recoveries: 0,
-            looks_soon: 0,
+            quick_polls_left: 0,
             counted_at: None,
         }
     }
@@ -73,34 +73,34 @@ impl PeerTask {
             self.count(&state);
             self.resume_if_recovered();
             self.launch(&state, &peer);
-            self.show();
-            let next_look = self.next_look();
+            self.publish_status();
+            let next_poll = self.next_poll();
             tokio::select! {
                 () = cancel.cancelled() => break,
-                () = self.wake.notified() => self.looks_soon = LOOKS_AFTER_WAKE,
-                Some(done) = self.batches.join_next_with_id() => self.note(done),
-                () = tokio::time::sleep_until(next_look) => {}
+                () = self.wake.notified() => self.quick_polls_left = POLLS_AFTER_WAKE,
+                Some(done) = self.batches.join_next_with_id() => self.complete(done),
+                () = tokio::time::sleep_until(next_poll) => {}
             }
         }
-        Measures::of(&self.region).outbox_rows(0);
+        PeerMetrics::of(&self.region).outbox_rows(0);
         self.shared.board.remove(&self.region);
     }
 
     /// Ends the back-off when the peer answers again: it waits only briefly for what it has missed.
     fn resume_if_recovered(&mut self) {
-        let recoveries = self.shared.greetings.recoveries_of(&self.region);
+        let recoveries = self.shared.heartbeats.recoveries_of(&self.region);
         if std::mem::replace(&mut self.recoveries, recoveries) != recoveries {
             self.back_off.reset();
             self.not_before = Instant::now();
         }
     }
 
-    fn next_look(&mut self) -> Instant {
+    fn next_poll(&mut self) -> Instant {
         let now = Instant::now();
-        let mut next = now + self.shared.limits.look_interval;
-        if self.looks_soon > 0 {
-            self.looks_soon -= 1;
-            next = now + LOOK_AFTER_WAKE;
+        let mut next = now + self.shared.limits.poll_interval;
+        if self.quick_polls_left > 0 {
+            self.quick_polls_left -= 1;
+            next = now + POLL_AFTER_WAKE;
         }
         if self.not_before > now {
             next = next.min(self.not_before);
@@ -120,8 +120,8 @@ impl PeerTask {
             if keys.is_empty() {
                 return;
             }
-            let connected = match self.shared.greetings.is_old_copy(peer) {
-                true => Err(ReplicationError::OldCopy),
+            let connected = match self.shared.heartbeats.is_rolled_back(peer) {
+                true => Err(ReplicationError::RolledBack),
                 false => self.connections.connect(peer, self.shared.dial.as_ref()),
             };
             let (client, number) = match connected {
@@ -146,7 +146,7 @@ impl PeerTask {
         }
     }
 
-    fn note(&mut self, done: Result<(Id, BatchResult), JoinError>) {
+    fn complete(&mut self, done: Result<(Id, BatchResult), JoinError>) {
         let now = Instant::now();
         let at = (self.shared.clock)();
         let (id, done) = match done {
@@ -159,17 +159,17 @@ impl PeerTask {
             let reason = "the replication task ended unexpectedly";
             tracing::error!(peer = %self.region, reason);
             for key in keys {
-                self.note_record(key, RecordResult::Failed(reason.to_owned()), now, at);
+                self.record_result(key, RecordResult::Failed(reason.to_owned()), now, at);
             }
             return;
         };
         keys.retain(|key| !done.left_over.contains(key));
         for (key, result) in done.results {
             keys.retain(|other| *other != key);
-            self.note_record(key, result, now, at);
+            self.record_result(key, result, now, at);
         }
         for key in keys {
-            self.note_record(key, RecordResult::Untried, now, at);
+            self.record_result(key, RecordResult::Untried, now, at);
         }
         self.schedule.put_back(done.left_over);
         match done.call {
@@ -191,16 +191,16 @@ impl PeerTask {
         }
     }
 
-    fn note_record(&mut self, key: RecordId, result: RecordResult, now: Instant, at: Timestamp) {
-        self.schedule.note(key, result, now, at, chance());
+    fn record_result(&mut self, key: RecordId, result: RecordResult, now: Instant, at: Timestamp) {
+        self.schedule.complete(key, result, now, at, jitter());
     }
 
     /// Waits, and takes the next endpoint then.
     fn call_failed(&mut self, error: &ReplicationError) {
-        let wait = self.back_off.next(chance());
+        let wait = self.back_off.next(jitter());
         tracing::debug!(peer = %self.region, %error, wait_ms = wait.as_millis(), "replication request failed");
-        Measures::of(&self.region).failed();
-        self.connections.give_up();
+        PeerMetrics::of(&self.region).failed();
+        self.connections.discard();
         self.not_before = Instant::now() + wait;
         self.entry.status.last_failure = Some(Failure {
             at: (self.shared.clock)(),
@@ -211,7 +211,7 @@ impl PeerTask {
     /// Counts what is dirty, which takes a walk over it, and so not more often than it is looked for.
     fn count(&mut self, state: &State) {
         let now = Instant::now();
-        let interval = self.shared.limits.look_interval;
+        let interval = self.shared.limits.poll_interval;
         if self.counted_at.is_some_and(|at| now < at + interval) {
             return;
         }
@@ -229,10 +229,10 @@ impl PeerTask {
         let failures = self.schedule.failures().take(RECORD_FAILURES_MAX);
         let failures = failures.map(|(key, failure)| (*key, failure.clone()));
         self.entry.record_failures = Arc::new(failures.collect());
-        Measures::of(&self.region).outbox_rows(rows);
+        PeerMetrics::of(&self.region).outbox_rows(rows);
     }
 
-    fn show(&mut self) {
+    fn publish_status(&mut self) {
         self.entry.status.in_flight_keys = self.schedule.in_flight() as u64;
         self.entry.status.endpoint = self.connections.current().map(|c| c.endpoint.clone());
         self.shared.board.set(self.entry.clone());
@@ -241,6 +241,6 @@ impl PeerTask {
 
 /// Spreads attempts in time: two regions that draw the same lose nothing.
 #[expect(clippy::disallowed_methods, reason = "it may repeat")]
-fn chance() -> f64 {
+fn jitter() -> f64 {
     rand::random()
 }

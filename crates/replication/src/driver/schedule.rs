@@ -92,7 +92,7 @@ impl Schedule {
             && let Some(key) = self.queue.pop_front()
         {
             // What was put back may have been waiting already.
-            if self.is_news(state, &key) {
+            if self.can_send(state, &key) {
                 let flights = self.in_flight.entry(key).or_default();
                 flights.count += 1;
                 flights.stamp = stamp_of(state, &key);
@@ -103,13 +103,13 @@ impl Schedule {
     }
 
     /// Whether a shipment would tell more than those on their way, and there is room for it. The order in which they arrive changes nothing.
-    fn is_news(&self, state: &State, key: &RecordId) -> bool {
+    fn can_send(&self, state: &State, key: &RecordId) -> bool {
         let flights = self.in_flight.get(key);
         flights
             .is_none_or(|flights| flights.count < FLIGHTS_PER_KEY_MAX && stamp_of(state, key) > flights.stamp)
     }
 
-    fn land(&mut self, key: &RecordId) {
+    fn end_flight(&mut self, key: &RecordId) {
         match self.in_flight.get_mut(key) {
             Some(flights) if flights.count > 1 => flights.count -= 1,
             _ => drop(self.in_flight.remove(key)),
@@ -124,23 +124,23 @@ impl Schedule {
             let still_due: BTreeSet<&RecordId> = due.iter().collect();
             self.pauses.retain(|key, _| still_due.contains(key));
         }
-        let may_go = |key: &RecordId| {
-            self.is_news(state, key) && self.pauses.get(key).is_none_or(|pause| pause.until <= now)
+        let is_ready = |key: &RecordId| {
+            self.can_send(state, key) && self.pauses.get(key).is_none_or(|pause| pause.until <= now)
         };
-        let ready: BTreeSet<RecordId> = due.into_iter().filter(may_go).collect();
+        let ready: BTreeSet<RecordId> = due.into_iter().filter(is_ready).collect();
         self.queue.extend(ready);
     }
 
     /// Puts back what was taken, in front, in its order.
     pub(crate) fn put_back(&mut self, keys: Vec<RecordId>) {
         for key in keys.into_iter().rev() {
-            self.land(&key);
+            self.end_flight(&key);
             self.queue.push_front(key);
         }
     }
 
     /// Notes what became of a key. `fraction` is the jitter of the wait, `at` the time that a failure is shown with.
-    pub(crate) fn note(
+    pub(crate) fn complete(
         &mut self,
         key: RecordId,
         result: RecordResult,
@@ -148,7 +148,7 @@ impl Schedule {
         at: Timestamp,
         fraction: f64,
     ) {
-        self.land(&key);
+        self.end_flight(&key);
         match result {
             RecordResult::Settled | RecordResult::Progressed => {
                 self.pauses.remove(&key);

@@ -15,11 +15,11 @@ use tonic::Request;
 use tonic::transport::Channel;
 
 use super::Shared;
-use super::batch::{Batch, Shipped, make_batch};
-use super::connection::answer_within;
+use super::batch::{Batch, Shipped, build_batch};
+use super::connection::call_with_timeout;
 use super::schedule::RecordResult;
 use crate::ReplicationError;
-use crate::measures::Measures;
+use crate::peer_metrics::PeerMetrics;
 use crate::reseal::HpkeReseal;
 
 /// What came of one request.
@@ -53,12 +53,12 @@ pub(crate) async fn send_batch(
         call: Some(Err(error)),
         connection,
     };
-    let greeting = shared.greetings.of(&peer.name);
-    let peer_level = greeting.and_then(|greeting| greeting.feature_level());
-    let making = {
+    let heartbeat = shared.heartbeats.of(&peer.name);
+    let peer_level = heartbeat.and_then(|heartbeat| heartbeat.feature_level());
+    let building = {
         let (shared, peer, state) = (Arc::clone(&shared), Arc::clone(&peer), state.clone());
         move || {
-            make_batch(
+            build_batch(
                 &state,
                 (&peer, peer_level),
                 records,
@@ -67,7 +67,7 @@ pub(crate) async fn send_batch(
             )
         }
     };
-    let batch = match tokio::task::spawn_blocking(making).await {
+    let batch = match tokio::task::spawn_blocking(building).await {
         Ok(Ok(batch)) => batch,
         Ok(Err(error)) => return failed(error),
         Err(_) => {
@@ -90,10 +90,10 @@ pub(crate) async fn send_batch(
             connection,
         };
     }
-    Measures::of(&peer.name).sent(request.shipments.len());
+    PeerMetrics::of(&peer.name).sent(request.shipments.len());
     let call = match call(client, request, shipped.len(), shared.limits.call_timeout).await {
         Ok(answers) => {
-            results.extend(note_answers(&shared, &state, &peer, shipped, answers).await);
+            results.extend(record_receipts(&shared, &state, &peer, shipped, answers).await);
             Ok(())
         }
         Err(error) => {
@@ -121,7 +121,7 @@ async fn call(
 ) -> Result<Vec<pb::ShipmentAnswer>, ReplicationError> {
     let mut request = Request::new(request);
     request.set_timeout(timeout);
-    let answers = answer_within(timeout, client.ship(request)).await?.answers;
+    let answers = call_with_timeout(timeout, client.ship(request)).await?.answers;
     if answers.len() == shipments {
         Ok(answers)
     } else {
@@ -132,7 +132,7 @@ async fn call(
 }
 
 /// Writes all receipts at once, so that they share durable commits.
-async fn note_answers(
+async fn record_receipts(
     shared: &Arc<Shared>,
     state: &State,
     peer: &Arc<PeerRegion>,
@@ -140,24 +140,25 @@ async fn note_answers(
     answers: Vec<pb::ShipmentAnswer>,
 ) -> Vec<(RecordId, RecordResult)> {
     let mut results = Vec::with_capacity(shipped.len());
-    let mut noting = JoinSet::new();
+    let mut proposals = JoinSet::new();
     let reseal = HpkeReseal::new(state, shared.key_ring.as_ref());
     for (shipped, answer) in shipped.into_iter().zip(answers) {
         match receipt_of(&shipped, &answer, state, peer, &reseal) {
             Ok(receipt) if shipped.is_partial => {
-                Measures::of(&peer.name).answered(receipt_name(&receipt));
+                PeerMetrics::of(&peer.name).acknowledged(receipt_name(&receipt));
                 results.push((shipped.record, RecordResult::Stuck(shipped.version)));
             }
             Ok(receipt) => {
-                Measures::of(&peer.name).answered(receipt_name(&receipt));
+                PeerMetrics::of(&peer.name).acknowledged(receipt_name(&receipt));
                 let shared = Arc::clone(shared);
-                noting.spawn(async move { (shipped.record, note(&shared, &shipped, receipt).await) });
+                proposals
+                    .spawn(async move { (shipped.record, record_receipt(&shared, &shipped, receipt).await) });
             }
             Err(error) => results.push((shipped.record, RecordResult::Failed(error.to_string()))),
         }
     }
-    while let Some(noted) = noting.join_next().await {
-        results.extend(noted.ok());
+    while let Some(recorded) = proposals.join_next().await {
+        results.extend(recorded.ok());
     }
     results
 }
@@ -177,7 +178,7 @@ fn receipt_of(
         None => return Err(ReplicationError::Answer("a shipment's response is empty")),
     };
     let receipt = decode_receipt(bytes).map_err(|_| ReplicationError::Answer("cannot decode a receipt"))?;
-    if !shipped.is_answered_by(&receipt, peer) {
+    if !shipped.matches_receipt(&receipt, peer) {
         return Err(ReplicationError::Answer("a receipt does not match its shipment"));
     }
     match receipt.is_signed(state, peer, reseal) {
@@ -188,8 +189,8 @@ fn receipt_of(
     }
 }
 
-async fn note(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt) -> RecordResult {
-    let (held_more, settles_alone, told) = match &receipt {
+async fn record_receipt(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt) -> RecordResult {
+    let (held_more, settles_alone, deletion_acknowledged) = match &receipt {
         AnyReceipt::Identity(_) => (false, true, false),
         AnyReceipt::Key(receipt) => (
             !receipt.materials_held.is_empty(),
@@ -205,14 +206,14 @@ async fn note(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt) -> Record
         command: receipt.into_command(),
     };
     let deadline = Instant::now() + shared.limits.region_timeout;
-    let noted = match shared.region.propose(proposal, deadline).await {
+    let recorded = match shared.region.propose(proposal, deadline).await {
         Ok(outcome) => outcome.reply,
         Err(error) => return RecordResult::Failed(error.to_string()),
     };
-    let settled = matches!(noted, Ok(Reply::AcknowledgementNoted { settled: true }));
-    match noted {
+    let settled = matches!(recorded, Ok(Reply::AcknowledgementNoted { settled: true }));
+    match recorded {
         Err(refusal) => RecordResult::Failed(refusal.to_string()),
-        Ok(_) if told || (settled && settles_alone) => RecordResult::Settled,
+        Ok(_) if deletion_acknowledged || (settled && settles_alone) => RecordResult::Settled,
         Ok(_) if held_more => RecordResult::Progressed,
         Ok(_) => RecordResult::Stuck(shipped.version.clone()),
     }

@@ -20,18 +20,19 @@ use crate::frame::{Route, split_batch};
 use crate::key_ring::KeyRing;
 use crate::limits::REQUEST_SHIPMENTS_MAX;
 use crate::local_region::LocalRegion;
-use crate::measures::Measures;
+use crate::peer_metrics::PeerMetrics;
 use crate::reseal::HpkeReseal;
 
 /// How often a shipment is opened again because the wrapping key changed meanwhile.
 const OPENINGS_MAX: usize = 3;
 
-const SOMETHING_ELSE: ReplicationError = ReplicationError::Answer("unexpected reply from the state machine");
+const UNEXPECTED_REPLY: ReplicationError =
+    ReplicationError::Answer("unexpected reply from the state machine");
 
 type SealedShipment = AnyShipment<Arc<[u8]>>;
 
 /// What is to be proposed, or was judged without the log.
-type Judged = Result<Command, AnyOutcome>;
+type Evaluation = Result<Command, AnyOutcome>;
 
 /// One admitted request.
 pub(super) struct Call {
@@ -62,14 +63,14 @@ impl Call {
 
         let mut answers = vec![None; opened.len()];
         let mut settling = JoinSet::new();
-        for (place, opened) in opened.into_iter().enumerate() {
+        for (position, opened) in opened.into_iter().enumerate() {
             let (call, state) = (Arc::clone(&call), state.clone());
-            settling.spawn(async move { (place, call.settle(state, opened).await) });
+            settling.spawn(async move { (position, call.settle(state, opened).await) });
         }
         while let Some(settled) = settling.join_next().await {
-            let (place, answer) =
+            let (position, answer) =
                 settled.map_err(|_| Status::internal("the task that applies a shipment failed"))?;
-            answers[place] = Some(answer);
+            answers[position] = Some(answer);
         }
         let unanswered = || pb::ShipmentAnswer { answer: None };
         Ok(answers
@@ -84,20 +85,20 @@ impl Call {
         &self,
         state: &State,
         batch: &[u8],
-    ) -> Result<Vec<Result<(SealedShipment, Judged), ReplicationError>>, ReplicationError> {
+    ) -> Result<Vec<Result<(SealedShipment, Evaluation), ReplicationError>>, ReplicationError> {
         let signer = RegionVerifyingKey::from_bytes(self.peer.signing_public);
         let signed = split_batch(batch, REQUEST_SHIPMENTS_MAX)?;
         let open = |signed| {
             self.route.verify(&signed, &signer)?;
             let shipment = decode_sealed_shipment(signed.shipment)
                 .map_err(|error| ReplicationError::Shipment(error.to_string()))?;
-            let judged = self.judge(state, &shipment);
-            Ok((shipment, judged))
+            let evaluation = self.evaluate(state, &shipment);
+            Ok((shipment, evaluation))
         };
         Ok(signed.into_iter().map(open).collect())
     }
 
-    fn judge(&self, state: &State, shipment: &SealedShipment) -> Judged {
+    fn evaluate(&self, state: &State, shipment: &SealedShipment) -> Evaluation {
         receive_record(
             state,
             &self.peer,
@@ -110,17 +111,17 @@ impl Call {
     async fn settle(
         self: Arc<Self>,
         state: Arc<State>,
-        opened: Result<(SealedShipment, Judged), ReplicationError>,
+        opened: Result<(SealedShipment, Evaluation), ReplicationError>,
     ) -> pb::ShipmentAnswer {
         let answer = match opened {
-            Ok((shipment, judged)) => Arc::clone(&self).receipt_for(state, shipment, judged).await,
+            Ok((shipment, evaluation)) => Arc::clone(&self).receipt_for(state, shipment, evaluation).await,
             Err(error) => Err(error),
         };
         let answer = match answer {
             Ok(receipt) => Answer::Receipt(receipt),
             Err(error) => {
                 tracing::debug!(peer = %self.peer.name, %error, "failed to process a shipment");
-                Measures::of(&self.peer.name).received("unanswered");
+                PeerMetrics::of(&self.peer.name).received("unanswered");
                 Answer::Unanswered(error.to_string())
             }
         };
@@ -131,34 +132,34 @@ impl Call {
         self: Arc<Self>,
         mut state: Arc<State>,
         shipment: SealedShipment,
-        mut judged: Judged,
+        mut evaluation: Evaluation,
     ) -> Result<Vec<u8>, ReplicationError> {
         let mut openings = 1;
         let (state, outcome) = loop {
-            let command = match judged {
+            let command = match evaluation {
                 Ok(command) => command,
                 Err(outcome) => break (state, outcome),
             };
             let applied = self.region.propose(self.proposal(command), self.deadline).await?;
             state = self.region.state_at(applied.log_index, self.deadline).await?;
             match applied.reply {
-                Ok(reply) => break (state, any_outcome(reply).ok_or(SOMETHING_ELSE)?),
+                Ok(reply) => break (state, any_outcome(reply).ok_or(UNEXPECTED_REPLY)?),
                 Err(KmsError::StaleGuard) if openings < OPENINGS_MAX => openings += 1,
                 Err(refusal) => return Err(ReplicationError::Region(refusal.to_string())),
             }
             let opening = {
                 let (call, state, shipment) = (Arc::clone(&self), state.clone(), shipment.clone());
-                move || call.judge(&state, &shipment)
+                move || call.evaluate(&state, &shipment)
             };
-            judged = tokio::task::spawn_blocking(opening).await.map_err(|_| {
+            evaluation = tokio::task::spawn_blocking(opening).await.map_err(|_| {
                 ReplicationError::Region("the task that decrypts a shipment failed".to_owned())
             })?;
         };
-        Measures::of(&self.peer.name).received(outcome_name(&outcome));
-        let receipt = any_receipt(&state, &shipment, outcome).ok_or(SOMETHING_ELSE)?;
+        PeerMetrics::of(&self.peer.name).received(outcome_name(&outcome));
+        let receipt = any_receipt(&state, &shipment, outcome).ok_or(UNEXPECTED_REPLY)?;
         let reseal = HpkeReseal::new(&state, self.key_ring.as_ref());
         let signed = receipt.with_yield_signed(&state, &self.peer.name, |key, from, to| {
-            reseal.sign_step(key, from, to)
+            reseal.sign_handover(key, from, to)
         });
         let receipt = signed.map_err(|error| ReplicationError::KeyRing(error.0))?;
         Ok(encode_receipt(&receipt))

@@ -12,8 +12,8 @@ use tonic::Status;
 
 use super::{Admitted, Receiver};
 use crate::block_copy::{decode_copy, encode_copy};
-use crate::recovery::peer_log_positions::Seen;
-use crate::recovery::rollback_detection::Reach;
+use crate::recovery::peer_log_positions::PeerLogPosition;
+use crate::recovery::rollback_detection::LogPosition;
 
 impl Receiver {
     pub(super) async fn update_block_copies(
@@ -58,10 +58,10 @@ impl Receiver {
     }
 
     fn is_rolled_back(&self, peer: &PeerRegion, request: &pb::CopyBlocksRequest) -> bool {
-        let shown = Reach::from(&request.reach.clone().unwrap_or_default());
-        let seen = Seen::recall(self.region.as_ref(), &peer.name);
+        let shown = LogPosition::from(&request.reach.clone().unwrap_or_default());
+        let seen = PeerLogPosition::load(self.region.as_ref(), &peer.name);
         seen.of(peer)
-            .is_some_and(|known| shown.is_of_an_old_copy(&known.into()))
+            .is_some_and(|known| shown.is_rolled_back_from(&known.into()))
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{Admitted, Receiver};
-use crate::key_name::{key_of, name_of};
+use crate::key_name::{decode_key_name, encode_key_name};
 use crate::key_ring::KeyRing;
 
 /// Resolutions in one answer. The longest, of 33 members, has less than 8 KiB.
@@ -25,7 +25,7 @@ const RESOLUTIONS_MAX: usize = 100;
 const SURVEYED_COPIES_MAX: usize = 10_000;
 
 impl Receiver {
-    pub(super) async fn answer_council(
+    pub(super) async fn handle_council(
         &self,
         admitted: Admitted,
         question: Option<Question>,
@@ -239,11 +239,11 @@ pub(crate) fn verify(cluster: &str, before: &[CouncilMember], resolution: &Resol
 fn survey_copies(state: &State, survey: &Survey) -> Result<pb::CouncilResponse, Status> {
     let lost: Result<Vec<RegionName>, _> = survey.lost.iter().map(|region| region.parse()).collect();
     let lost = lost.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let copies = state.orphans_without(&lost, key_of(survey.after.as_ref()));
+    let copies = state.orphans_without(&lost, decode_key_name(survey.after.as_ref()));
     let copies = copies
         .take(SURVEYED_COPIES_MAX)
         .map(|(key, takes_role)| pb::SurveyedCopy {
-            key: Some(name_of(&key)),
+            key: Some(encode_key_name(&key)),
             takes_role,
         });
     Ok(pb::CouncilResponse {

@@ -17,31 +17,31 @@ use tokio_util::sync::CancellationToken;
 
 use super::fence::lift_fence;
 use crate::driver::council::propose;
-use crate::driver::{GreetingAnswer, Shared};
+use crate::driver::{HeartbeatResponse, Shared};
 
 /// How often there is something to claim, while keys have no primary.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often all keys are looked through for what a loss holds up.
-const WALK_INTERVAL: Duration = Duration::from_secs(5);
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often accounts and access keys are looked through for what a region that has returned has told late.
-const LATE_INTERVAL: Duration = Duration::from_secs(60);
+const IDLE_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// While this node leads, looks after what lost regions have left.
-pub(crate) async fn look_after(shared: Arc<Shared>, cancel: CancellationToken) {
-    let (mut walked, mut homes_walked) = (None, None);
+pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: CancellationToken) {
+    let (mut keys_scanned, mut homes_scanned) = (None, None);
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         let state = shared.region.state();
         if state.generation() == 0 || !shared.region.leads() {
             continue;
         }
         lift_fence(&shared, &state).await;
-        note_returns(&shared, &state).await;
+        record_returns(&shared, &state).await;
         let mut keys = BTreeSet::new();
         if is_next(&shared, &state) {
             keys.extend(state.to_be_claimed().map(|key| key.name));
@@ -49,22 +49,22 @@ pub(crate) async fn look_after(shared: Arc<Shared>, cancel: CancellationToken) {
         // Whenever a resolution has come, and from time to time while a region is away.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let waits = state.losses().any(|loss| loss.away);
-        let due = walked.is_none_or(|(seen, at): (u64, Instant)| {
-            seen != newest || (waits && at.elapsed() >= WALK_INTERVAL)
+        let due = keys_scanned.is_none_or(|(seen, at): (u64, Instant)| {
+            seen != newest || (waits && at.elapsed() >= SCAN_INTERVAL)
         });
         if due {
             keys.extend(state.held_up_by_loss().map(|key| key.name));
         }
         if settle(&shared, keys.into_iter().collect()).await && due {
-            walked = Some((newest, Instant::now()));
+            keys_scanned = Some((newest, Instant::now()));
         }
         // There may be a million access keys, and none to take over for years.
-        let due = homes_walked.is_none_or(|(seen, at): (u64, Instant)| {
-            let interval = if waits { WALK_INTERVAL } else { LATE_INTERVAL };
+        let due = homes_scanned.is_none_or(|(seen, at): (u64, Instant)| {
+            let interval = if waits { SCAN_INTERVAL } else { IDLE_SCAN_INTERVAL };
             seen != state.generation() || at.elapsed() >= interval
         });
-        if due && all_have_told(&shared, &state) && take_homes(&shared, &state).await {
-            homes_walked = Some((state.generation(), Instant::now()));
+        if due && all_have_reported(&shared, &state) && take_homes(&shared, &state).await {
+            homes_scanned = Some((state.generation(), Instant::now()));
         }
     }
 }
@@ -78,13 +78,13 @@ fn is_next(shared: &Shared, state: &State) -> bool {
 }
 
 fn has_settled(shared: &Shared, state: &State, region: &RegionName) -> bool {
-    let greeting = shared.greetings.of(region);
-    let told = greeting.and_then(|greeting| greeting.answer);
-    told.is_some_and(|told| told.settled_resolution == state.generation())
+    let heartbeat = shared.heartbeats.of(region);
+    let response = heartbeat.and_then(|heartbeat| heartbeat.answer);
+    response.is_some_and(|response| response.settled_resolution == state.generation())
 }
 
 /// Whether every member that is up has told the heirs what it holds of the accounts and access keys of lost homes.
-fn all_have_told(shared: &Shared, state: &State) -> bool {
+fn all_have_reported(shared: &Shared, state: &State) -> bool {
     let own = state.region().map(|region| &region.name);
     state.newest_loss().is_some_and(|newest| {
         let members = state.council().iter().map(|member| &member.region);
@@ -129,17 +129,18 @@ async fn propose_all(shared: &Shared, commands: Vec<Command>) -> bool {
 }
 
 /// A region that holds the resolution which names it lost follows from then on.
-async fn note_returns(shared: &Shared, state: &State) {
+async fn record_returns(shared: &Shared, state: &State) {
     let is_awaited = |loss: &&Arc<Loss>| loss.away && state.is_member(&loss.region);
     for loss in state.losses().filter(is_awaited) {
-        let greeting = shared.greetings.of(&loss.region);
-        let told = greeting.filter(|greeting| greeting.problem.is_none());
-        let told = told.and_then(|greeting| greeting.answer);
+        let heartbeat = shared.heartbeats.of(&loss.region);
+        let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());
+        let response = response.and_then(|heartbeat| heartbeat.answer);
         let newest = loss.resolutions.last().copied().unwrap_or(u64::MAX);
         let own = state.newest_resolution().map_or(0, |newest| newest.number);
-        let has_returned =
-            |told: GreetingAnswer| (newest..=own).contains(&told.newest_resolution) && !told.disagrees(state);
-        if !told.is_some_and(has_returned) {
+        let has_returned = |response: HeartbeatResponse| {
+            (newest..=own).contains(&response.newest_resolution) && !response.disagrees(state)
+        };
+        if !response.is_some_and(has_returned) {
             continue;
         }
         let deadline = Instant::now() + shared.limits.region_timeout;

@@ -6,14 +6,14 @@ use kms_domain::{Command, State};
 use tokio::time::Instant;
 
 use crate::driver::council::propose;
-use crate::driver::{GreetingAnswer, Handle, Shared};
+use crate::driver::{Handle, HeartbeatResponse, Shared};
 
 /// A region that was restored serves again once every other one has told it all.
 pub(super) async fn lift_fence(shared: &Shared, state: &State) {
     let Some(region) = state.region().filter(|region| region.fenced) else {
         return;
     };
-    if state.awaits().is_some() || !silent_about(shared, state).is_empty() {
+    if state.awaits().is_some() || !unfinished_peers(shared, state).is_empty() {
         return;
     }
     let deadline = Instant::now() + shared.limits.region_timeout;
@@ -27,26 +27,28 @@ pub(super) async fn lift_fence(shared: &Shared, state: &State) {
 }
 
 /// Regions that have not told this one all that they hold.
-fn silent_about(shared: &Shared, state: &State) -> Vec<RegionName> {
+fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);
-    let has_told = |region: &RegionName| {
-        let greeting = shared
-            .greetings
+    let has_sent_all = |region: &RegionName| {
+        let heartbeat = shared
+            .heartbeats
             .of(region)
-            .filter(|greeting| greeting.problem.is_none());
-        let told = greeting.and_then(|greeting| greeting.answer);
+            .filter(|heartbeat| heartbeat.problem.is_none());
+        let response = heartbeat.and_then(|heartbeat| heartbeat.answer);
         let is_up_to_date =
-            |told: &GreetingAnswer| told.newest_resolution == newest || !state.is_member(region);
-        told.is_some_and(|told| is_up_to_date(&told) && told.untold == Some(0) && !told.has_former_blocks)
+            |response: &HeartbeatResponse| response.newest_resolution == newest || !state.is_member(region);
+        response.is_some_and(|response| {
+            is_up_to_date(&response) && response.untold == Some(0) && !response.has_former_blocks
+        })
     };
     let peers = state.peers().map(|peer| &peer.name);
-    let others = peers.filter(|region| !state.is_away(region) && !has_told(region));
+    let others = peers.filter(|region| !state.is_away(region) && !has_sent_all(region));
     others.cloned().collect()
 }
 
 impl Handle {
     /// Regions that have not told this one, which was restored, all that they hold.
     pub fn silent_about_the_past(&self) -> Vec<RegionName> {
-        silent_about(&self.shared, &self.shared.region.state())
+        unfinished_peers(&self.shared, &self.shared.region.state())
     }
 }

@@ -7,17 +7,17 @@ use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
 
 use crate::local_region::LocalRegion;
-use crate::recovery::rollback_detection::Reach;
+use crate::recovery::rollback_detection::LogPosition;
 
 /// The last that a region has shown and was believed.
-pub(crate) struct Seen(pb::SeenLog);
+pub(crate) struct PeerLogPosition(pb::SeenLog);
 
-impl Seen {
+impl PeerLogPosition {
     /// What this node had seen when it last ran. One that cannot tell learns it anew: other nodes remember, too.
-    pub(crate) fn recall(here: &dyn LocalRegion, region: &RegionName) -> Self {
-        let noted = here.seen_of(region).map_err(|error| error.to_string());
-        let seen = noted.and_then(|noted| {
-            pb::SeenLog::decode(noted.unwrap_or_default().as_slice()).map_err(|error| error.to_string())
+    pub(crate) fn load(local: &dyn LocalRegion, region: &RegionName) -> Self {
+        let saved = local.seen_of(region).map_err(|error| error.to_string());
+        let seen = saved.and_then(|saved| {
+            pb::SeenLog::decode(saved.unwrap_or_default().as_slice()).map_err(|error| error.to_string())
         });
         Self(seen.unwrap_or_else(|error| {
             tracing::warn!(peer = %region, error, "cannot read the peer region's saved log position");
@@ -35,48 +35,49 @@ impl Seen {
 
     /// Takes over how far the log goes by an answer of the pinned life, unless the region runs on old copies of its disks: then it says
     /// why. What has fallen would look right the next time.
-    pub(crate) async fn believe(
+    pub(crate) async fn validate_and_update(
         &mut self,
-        here: &dyn LocalRegion,
+        local: &dyn LocalRegion,
         peer: &PeerRegion,
         answer: &pb::GreetResponse,
     ) -> Result<(), String> {
-        let shown = pb::LogReach {
+        let reported = pb::LogReach {
             log_index: answer.log_index,
             ..answer.reach.clone().unwrap_or_default()
         };
-        let before = self.of(peer).map(Reach::from);
-        let doubt = match before.filter(|before| Reach::from(&shown).is_of_an_old_copy(before)) {
-            Some(before) if shown.log_index < before.log_index => {
+        let before = self.of(peer).map(LogPosition::from);
+        let evidence = match before.filter(|before| LogPosition::from(&reported).is_rolled_back_from(before))
+        {
+            Some(before) if reported.log_index < before.log_index => {
                 format!(
                     "reports log index {}, but reported {} before",
-                    shown.log_index, before.log_index
+                    reported.log_index, before.log_index
                 )
             }
             Some(_) => "reports a log that conflicts with its earlier log".to_owned(),
             None if answer.is_old_copy => {
                 // What this node has seen may be of the copy, too: the newest disks would look old beside that.
-                self.note(here, peer, None).await;
+                self.save(local, peer, None).await;
                 "has fenced itself".to_owned()
             }
             None => {
-                self.note(here, peer, Some(shown)).await;
+                self.save(local, peer, Some(reported)).await;
                 return Ok(());
             }
         };
         Err(format!(
-            "{} {doubt}: it was rolled back to old copies of its disks",
+            "{} {evidence}: it was rolled back to old copies of its disks",
             peer.name
         ))
     }
 
-    async fn note(&mut self, here: &dyn LocalRegion, peer: &PeerRegion, reach: Option<pb::LogReach>) {
+    async fn save(&mut self, local: &dyn LocalRegion, peer: &PeerRegion, reach: Option<pb::LogReach>) {
         if self.of(peer) == reach.as_ref() {
             return;
         }
         let life = peer.incarnation.0.to_vec();
         self.0 = pb::SeenLog { life, reach };
-        if let Err(error) = here.note_seen(&peer.name, self.0.encode_to_vec()).await {
+        if let Err(error) = local.note_seen(&peer.name, self.0.encode_to_vec()).await {
             tracing::warn!(peer = %peer.name, %error, "failed to save the peer region's log position");
         }
     }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::driver::council::{CouncilError, call};
 use crate::driver::{Handle, Shared};
-use crate::key_name::{key_of, name_of};
+use crate::key_name::{decode_key_name, encode_key_name};
 
 /// Who would take the primary role of each key of lost regions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Handle {
         let state = state.map_err(|error| CouncilError::TooFewVotes(error.to_string()))?;
         let own = state.region().map(|region| region.name.clone());
         let mut outlook = Outlook::default();
-        let mut asking = JoinSet::new();
+        let mut calls = JoinSet::new();
         let is_up =
             |member: &&CouncilMember| !lost.contains(&member.region) && !state.is_away(&member.region);
         for member in state.council().iter().filter(is_up).cloned() {
@@ -55,12 +55,12 @@ impl Handle {
                 continue;
             }
             let (shared, state, lost) = (Arc::clone(&self.shared), Arc::clone(&state), lost.to_vec());
-            asking.spawn(async move {
+            calls.spawn(async move {
                 let copies = survey(&shared, &state, &member, &lost).await;
                 (member.region, copies)
             });
         }
-        while let Some(Ok((region, copies))) = asking.join_next().await {
+        while let Some(Ok((region, copies))) = calls.join_next().await {
             match copies {
                 Ok(copies) => {
                     for (key, takes) in copies {
@@ -87,7 +87,7 @@ async fn survey(
     loop {
         let question = Question::Survey(Survey {
             lost: lost.iter().map(ToString::to_string).collect(),
-            after: copies.last().map(|(key, _)| name_of(key)),
+            after: copies.last().map(|(key, _)| encode_key_name(key)),
         });
         let answer = call(shared, state, member, question).await;
         let page = answer.map_err(|error| error.to_string())?.copies;
@@ -95,7 +95,7 @@ async fn survey(
             return Ok(copies);
         }
         for copy in page {
-            let key = key_of(copy.key.as_ref()).ok_or("a listed copy has no valid key name")?;
+            let key = decode_key_name(copy.key.as_ref()).ok_or("a listed copy has no valid key name")?;
             if copies.last().is_some_and(|(last, _)| *last >= key) {
                 return Err("the listed copies are out of order".to_owned());
             }

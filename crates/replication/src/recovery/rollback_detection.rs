@@ -20,11 +20,11 @@ use crate::receiver::verify;
 use crate::reseal::life_of_region;
 
 /// Longest wait for this region's log.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How far a region's log goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Reach {
+pub(crate) struct LogPosition {
     /// The last entry.
     pub(crate) log_index: u64,
     /// Its term; 0 if that is not told.
@@ -33,7 +33,7 @@ pub(crate) struct Reach {
     pub(crate) term_began_at: u64,
 }
 
-impl Reach {
+impl LogPosition {
     pub(crate) fn of(region: &dyn LocalRegion) -> Self {
         let log_index = region.applied_index();
         let (term, term_began_at) = region.term();
@@ -46,7 +46,7 @@ impl Reach {
 
     /// Whether a region that shows this cannot be the one that showed `known` in the same life. Its log never gets shorter, terms only
     /// grow, and each begins once, after all that was decided before.
-    pub(crate) fn is_of_an_old_copy(&self, known: &Self) -> bool {
+    pub(crate) fn is_rolled_back_from(&self, known: &Self) -> bool {
         let began = |reach: &Self| Some(reach.term_began_at).filter(|index| *index > 0);
         let is_other_term = match self.term.cmp(&known.term) {
             _ if self.term == 0 || known.term == 0 => false,
@@ -79,34 +79,39 @@ impl Reach {
     }
 }
 
-impl From<&pb::LogReach> for Reach {
-    fn from(told: &pb::LogReach) -> Self {
+impl From<&pb::LogReach> for LogPosition {
+    fn from(message: &pb::LogReach) -> Self {
         Self {
-            log_index: told.log_index,
-            term: told.term,
-            term_began_at: told.term_began_at,
+            log_index: message.log_index,
+            term: message.term,
+            term_began_at: message.term_began_at,
         }
     }
 }
 
 /// Who says that this region had the log which another one shows it: the region itself, if it has signed that. Otherwise it is the other
 /// one's word, which may be a lie.
-pub(crate) fn witness_of<'a>(state: &'a State, from: &'a RegionName, shown: &pb::LogReach) -> &'a RegionName {
+pub(crate) fn rollback_reporter<'a>(
+    state: &'a State,
+    from: &'a RegionName,
+    shown: &pb::LogReach,
+) -> &'a RegionName {
     let signature = shown.signature.as_slice().try_into().ok().map(Signature);
     let own = state.region().filter(|_| state.has_level(OWN_DOUBT_LEVEL));
     let signer = own.zip(signature).filter(|(own, signature)| {
         let key = RegionVerifyingKey::from_bytes(own.signing_public);
-        key.verify(&Reach::from(shown).fields(own), signature).is_ok()
+        key.verify(&LogPosition::from(shown).fields(own), signature)
+            .is_ok()
     });
     signer.map_or(from, |(own, _)| &own.name)
 }
 
 /// Who says that this region's place was given to a newer life: the region that tells it, and all that have signed the resolution which
 /// it shows.
-pub(crate) fn witnesses(state: &State, from: &RegionName, ended_by: &[u8]) -> Vec<RegionName> {
-    let mut witnesses = vec![from.clone()];
+pub(crate) fn replacement_reporters(state: &State, from: &RegionName, ended_by: &[u8]) -> Vec<RegionName> {
+    let mut reporters = vec![from.clone()];
     let Some((region, resolution)) = state.region().zip(decode_resolution(ended_by).ok()) else {
-        return witnesses;
+        return reporters;
     };
     let newer = resolution.motion.member(&region.name);
     let is_replaced = newer.is_some_and(|newer| newer.incarnation != region.incarnation);
@@ -115,13 +120,18 @@ pub(crate) fn witnesses(state: &State, from: &RegionName, ended_by: &[u8]) -> Ve
         && verify(&region.cluster, state.council(), &resolution).is_ok()
     {
         let voters = resolution.votes.into_iter().map(|vote| vote.region);
-        witnesses.extend(voters.filter(|voter| voter != from && state.peer(voter).is_some()));
+        reporters.extend(voters.filter(|voter| voter != from && state.peer(voter).is_some()));
     }
-    witnesses
+    reporters
 }
 
 /// Notes in this region's log that another one takes it for an old copy of what it was.
-pub(crate) async fn note_doubt(region: &dyn LocalRegion, clock: &Clock, state: &State, by: &RegionName) {
+pub(crate) async fn record_rollback_report(
+    region: &dyn LocalRegion,
+    clock: &Clock,
+    state: &State,
+    by: &RegionName,
+) {
     let is_known = state
         .region()
         .is_some_and(|region| region.doubted_by.contains(by));
@@ -137,18 +147,18 @@ pub(crate) async fn note_doubt(region: &dyn LocalRegion, clock: &Clock, state: &
         guard: Guard::default(),
         command: Command::NoteDoubt(by.clone()),
     };
-    if let Err(error) = region.propose(proposal, Instant::now() + PATIENCE).await {
+    if let Err(error) = region.propose(proposal, Instant::now() + PROPOSE_TIMEOUT).await {
         tracing::warn!(%error, "failed to record the rollback report; retrying");
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Reach;
+    use super::LogPosition;
 
     #[test]
-    fn an_old_copy_is_found_out_by_its_length_or_by_its_terms() {
-        let reach = |log_index, term, term_began_at| Reach {
+    fn rollback_is_detected_by_log_length_or_terms() {
+        let reach = |log_index, term, term_began_at| LogPosition {
             log_index,
             term,
             term_began_at,
@@ -162,7 +172,7 @@ mod tests {
             reach(150, 7, 0),
             reach(100, 0, 0),
         ] {
-            assert!(!same.is_of_an_old_copy(&known), "{same:?}");
+            assert!(!same.is_rolled_back_from(&known), "{same:?}");
         }
         for other in [
             reach(99, 5, 90),
@@ -171,7 +181,7 @@ mod tests {
             reach(200, 5, 95),
             reach(200, 6, 99),
         ] {
-            assert!(other.is_of_an_old_copy(&known), "{other:?}");
+            assert!(other.is_rolled_back_from(&known), "{other:?}");
         }
     }
 }

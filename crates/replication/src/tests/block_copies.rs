@@ -16,7 +16,7 @@ use super::fixture::{TestDial, TestRegion, account_id, clock};
 use crate::{Handle, Limits, LocalRegion, Options, start};
 
 const LIVE: &str = "https://live";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn block(account: u32) -> Block {
     Block {
@@ -74,7 +74,7 @@ async fn forged_copy_is_discarded_and_not_enforced() {
     }))
     .unwrap();
     let handle = connect(&restored, &peer).await;
-    assert!(handle.copy_blocks_to_peers(PATIENCE).await.is_empty());
+    assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
     assert_eq!(
         (restored.state().blocks().len(), copies(&peer, &restored)),
         (0, 0)
@@ -93,7 +93,7 @@ async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
             .apply(Command::BlockIdentity(Box::new(block(account))))
             .unwrap();
     }
-    assert!(handle.copy_blocks_to_peers(PATIENCE).await.is_empty());
+    assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
     assert_eq!((peer.state().blocks().len(), copies(&peer, &source)), (0, 300));
 
     let seen = pb::SeenLog {
@@ -107,12 +107,12 @@ async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
         .await
         .unwrap();
     source.apply(Command::UnblockIdentity(block(1).of)).unwrap();
-    assert!(handle.copy_blocks_to_peers(PATIENCE).await.is_empty());
+    assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
     assert_eq!(copies(&peer, &source), 299);
 
     source.run_on(old_disks);
     assert_eq!(
-        handle.copy_blocks_to_peers(PATIENCE).await,
+        handle.copy_blocks_to_peers(TIMEOUT).await,
         [peer.row().name.clone()]
     );
     assert_eq!(copies(&peer, &source), 299);

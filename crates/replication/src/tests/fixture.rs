@@ -139,7 +139,7 @@ impl TestRegion {
     }
 
     /// How many requests of a peer were looked at; where nothing is shipped, each told the sealing key.
-    pub(super) fn sealing_keys_told(&self) -> u64 {
+    pub(super) fn requests_served(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }
 

@@ -20,7 +20,7 @@ fn only(batch: &[u8]) -> SignedShipment<'_> {
 }
 
 #[test]
-fn a_batch_splits_into_what_was_put_into_it() {
+fn batch_splits_into_its_signed_shipments() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     let route = source.route_to(&destination);
     let shipments: [&[u8]; 3] = [b"first", b"", b"third"];
@@ -34,7 +34,7 @@ fn a_batch_splits_into_what_was_put_into_it() {
 }
 
 #[test]
-fn a_batch_that_is_cut_or_too_full_is_refused() {
+fn truncated_or_overfull_batch_is_rejected() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     let route = source.route_to(&destination);
     let batch = signed(&route, &[b"one shipment"], &source.keys.signing);
@@ -50,7 +50,7 @@ fn a_batch_that_is_cut_or_too_full_is_refused() {
 }
 
 #[test]
-fn a_signature_counts_for_these_bytes_between_these_lives_only() {
+fn signature_is_bound_to_the_bytes_and_the_route() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     let route = source.route_to(&destination);
     let signer = source.keys.signing.verifying_key();

@@ -103,7 +103,7 @@ fn is_unanswered(answer: &pb::ShipmentAnswer) -> bool {
 }
 
 #[tokio::test]
-async fn a_batch_is_adopted_and_each_shipment_answered_in_order() {
+async fn batch_is_adopted_and_acknowledged_in_order() {
     let pair = Pair::new();
     let answers = pair.offer_batch(pair.batch(&[3, 1, 2])).await.unwrap();
     let receipts: Vec<Receipt> = answers.iter().map(receipt).collect();
@@ -120,7 +120,7 @@ async fn a_batch_is_adopted_and_each_shipment_answered_in_order() {
 }
 
 #[tokio::test]
-async fn a_repeated_shipment_is_answered_as_before() {
+async fn repeated_shipment_gets_the_same_receipt() {
     let pair = Pair::new();
     let batch = pair.batch(&[1]);
     let first = pair.offer_batch(batch.clone()).await.unwrap();
@@ -129,7 +129,7 @@ async fn a_repeated_shipment_is_answered_as_before() {
 }
 
 #[tokio::test]
-async fn a_caller_without_a_pinned_identity_is_refused() {
+async fn caller_without_a_pinned_identity_is_rejected() {
     let pair = Pair::new();
     let stranger = TestRegion::new("ap-southeast-1");
     let mut other_ca = identity_of(&pair.source);
@@ -148,7 +148,7 @@ async fn a_caller_without_a_pinned_identity_is_refused() {
 }
 
 #[tokio::test]
-async fn a_request_between_other_lives_or_regions_is_refused() {
+async fn request_for_another_incarnation_or_region_is_rejected() {
     let pair = Pair::new();
     let mut routes = vec![pair.route(); 4];
     routes[0].from.incarnation = Incarnation([1; 16]);
@@ -164,7 +164,7 @@ async fn a_request_between_other_lives_or_regions_is_refused() {
 }
 
 #[tokio::test]
-async fn a_shipment_with_a_changed_byte_is_not_taken_and_the_others_are() {
+async fn corrupt_shipment_is_rejected_without_affecting_others() {
     let pair = Pair::new();
     let (first, second) = (pair.batch(&[1]), pair.batch(&[2]));
     for byte in (4..first.len()).step_by(97) {
@@ -179,7 +179,7 @@ async fn a_shipment_with_a_changed_byte_is_not_taken_and_the_others_are() {
 }
 
 #[tokio::test]
-async fn a_shipment_signed_by_another_region_is_not_taken() {
+async fn shipment_signed_by_another_region_is_rejected() {
     let pair = Pair::new();
     let shipment = encode_sealed_shipment(&AnyShipment::Key(pair.shipment(1)));
     let mut batch = Vec::new();
@@ -191,7 +191,7 @@ async fn a_shipment_signed_by_another_region_is_not_taken() {
 }
 
 #[tokio::test]
-async fn signed_rubbish_is_not_taken() {
+async fn signed_but_undecodable_shipment_is_rejected() {
     let pair = Pair::new();
     let batch = pair.signed(&[b"", b"\xff\xff\xff", &[0; 1000]]);
     let answers = pair.offer_batch(batch).await.unwrap();
@@ -199,7 +199,7 @@ async fn signed_rubbish_is_not_taken() {
 }
 
 #[tokio::test]
-async fn material_sealed_for_another_revision_is_refused() {
+async fn material_encrypted_for_another_revision_is_refused() {
     let pair = Pair::new();
     let mut shipment = pair.shipment(1);
     if let ShipmentBody::Record { record, .. } = &mut shipment.body {
@@ -213,7 +213,7 @@ async fn material_sealed_for_another_revision_is_refused() {
 }
 
 #[tokio::test]
-async fn a_malformed_or_overfull_batch_is_refused_as_a_whole() {
+async fn malformed_or_overfull_batch_is_rejected_as_a_whole() {
     let pair = Pair::new();
     let overfull = pair.signed(&vec![b"".as_slice(); REQUEST_SHIPMENTS_MAX + 1]);
     for batch in [vec![1, 2, 3], overfull] {
@@ -223,7 +223,7 @@ async fn a_malformed_or_overfull_batch_is_refused_as_a_whole() {
 }
 
 #[tokio::test]
-async fn an_oversized_message_is_refused_by_its_announced_length() {
+async fn oversized_message_is_rejected_by_its_declared_length() {
     let pair = Pair::new();
     let address = pair.destination.serve(&pair.source).await;
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();

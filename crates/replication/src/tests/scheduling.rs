@@ -34,7 +34,7 @@ fn stamp_of(source: &TestRegion, key: &KeyName) -> RecordStamp {
 }
 
 #[test]
-fn waits_double_up_to_the_longest_and_start_again_after_success() {
+fn back_off_doubles_up_to_its_limit_and_resets() {
     let mut back_off = BackOff::new(BACK_OFF);
     let waits: Vec<u128> = (0..8).map(|_| back_off.next(1.0).as_millis()).collect();
     assert_eq!(waits, [100, 200, 400, 800, 1_600, 3_200, 5_000, 5_000]);
@@ -46,7 +46,7 @@ fn waits_double_up_to_the_longest_and_start_again_after_success() {
 }
 
 #[test]
-fn a_key_on_its_way_is_not_taken_again_until_it_lands() {
+fn record_in_flight_is_not_taken_again() {
     let source = source_with_dirty_keys(3);
     let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());
     let mut schedule = Schedule::new(BACK_OFF);
@@ -54,12 +54,12 @@ fn a_key_on_its_way_is_not_taken_again_until_it_lands() {
     assert_eq!(schedule.take(&state, &peer, now, 2), [key_name(2)]);
     assert!(schedule.take(&state, &peer, now, 2).is_empty());
     assert_eq!(schedule.in_flight(), 3);
-    schedule.note(key_name(1), RecordResult::Untried, now, NOW, 1.0);
+    schedule.complete(key_name(1), RecordResult::Untried, now, NOW, 1.0);
     assert_eq!(schedule.take(&state, &peer, now, 2), [key_name(1)]);
 }
 
 #[test]
-fn a_change_does_not_wait_for_the_answer_to_the_one_before_it_but_a_third_does() {
+fn at_most_two_versions_of_a_key_are_in_flight() {
     let source = source_with_dirty_keys(1);
     let (peer, now, key) = (region_name("eu-west-1"), Instant::now(), key_name(0));
     let mut schedule = Schedule::new(BACK_OFF);
@@ -77,17 +77,17 @@ fn a_change_does_not_wait_for_the_answer_to_the_one_before_it_but_a_third_does()
     assert_eq!(schedule.take(&source.state(), &peer, now, 9), [key]);
     change(101);
     assert!(schedule.take(&source.state(), &peer, now, 9).is_empty());
-    schedule.note(key, RecordResult::Untried, now, NOW, 1.0);
+    schedule.complete(key, RecordResult::Untried, now, NOW, 1.0);
     assert_eq!(schedule.take(&source.state(), &peer, now, 9), [key]);
     // The newest is on its way still.
-    schedule.note(key, RecordResult::Untried, now, NOW, 1.0);
+    schedule.complete(key, RecordResult::Untried, now, NOW, 1.0);
     assert!(schedule.take(&source.state(), &peer, now, 9).is_empty());
-    schedule.note(key, RecordResult::Untried, now, NOW, 1.0);
+    schedule.complete(key, RecordResult::Untried, now, NOW, 1.0);
     assert_eq!(schedule.in_flight(), 0);
 }
 
 #[test]
-fn keys_without_room_keep_their_place() {
+fn records_put_back_keep_their_order() {
     let source = source_with_dirty_keys(4);
     let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());
     let mut schedule = Schedule::new(BACK_OFF);
@@ -100,7 +100,7 @@ fn keys_without_room_keep_their_place() {
 }
 
 #[test]
-fn a_record_that_achieves_nothing_twice_must_wait_and_a_newer_one_need_not() {
+fn stuck_version_backs_off_but_a_newer_one_does_not() {
     let source = source_with_dirty_keys(1);
     let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());
     let key = key_name(0);
@@ -109,7 +109,7 @@ fn a_record_that_achieves_nothing_twice_must_wait_and_a_newer_one_need_not() {
     newer.shared_revision += 1;
     let mut schedule = Schedule::new(BACK_OFF);
     for (stamp, may_go) in [(&stamp, true), (&stamp, false), (&newer, true), (&newer, false)] {
-        schedule.note(
+        schedule.complete(
             key,
             RecordResult::Stuck(Some(Version::Stamp(stamp.clone()))),
             now,
@@ -128,12 +128,12 @@ fn a_record_that_achieves_nothing_twice_must_wait_and_a_newer_one_need_not() {
 }
 
 #[test]
-fn a_failure_is_shown_until_the_key_settles() {
+fn failure_is_reported_until_the_record_settles() {
     let source = source_with_dirty_keys(1);
     let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());
     let key = key_name(0);
     let mut schedule = Schedule::new(BACK_OFF);
-    schedule.note(
+    schedule.complete(
         key,
         RecordResult::Failed("cannot encrypt".to_owned()),
         now,
@@ -143,18 +143,18 @@ fn a_failure_is_shown_until_the_key_settles() {
     let shown: Vec<_> = schedule.failures().collect();
     assert!(shown.len() == 1 && *shown[0].0 == key && shown[0].1.reason == "cannot encrypt");
     assert!(schedule.take(&state, &peer, now, 1).is_empty());
-    schedule.note(key, RecordResult::Settled, now, NOW, 1.0);
+    schedule.complete(key, RecordResult::Settled, now, NOW, 1.0);
     assert_eq!(schedule.failures().count(), 0);
     assert_eq!(schedule.take(&state, &peer, now, 1), [key]);
 }
 
 #[test]
-fn what_is_not_due_any_more_is_not_remembered() {
+fn failures_of_records_no_longer_due_are_forgotten() {
     let (source, nothing_due) = (source_with_dirty_keys(3), source_with_dirty_keys(0));
     let (peer, now) = (region_name("eu-west-1"), Instant::now());
     let mut schedule = Schedule::new(BACK_OFF);
     for number in 0..3 {
-        schedule.note(
+        schedule.complete(
             key_name(number),
             RecordResult::Failed("cannot encrypt".to_owned()),
             now,

@@ -20,7 +20,7 @@ use super::fixture::{
     NOW, TestDial, TestRegion, access_key_id, account_id, clock, eventually, key_name, material_id,
     region_name,
 };
-use crate::driver::{Shipped, make_batch};
+use crate::driver::{Shipped, build_batch};
 use crate::reseal::HpkeReseal;
 use crate::{DialRegion, Handle, Limits, LocalRegion, Options, start};
 
@@ -45,7 +45,7 @@ impl World {
             dial: Arc::clone(&dial) as Arc<dyn DialRegion>,
             clock: clock(),
             limits: Limits {
-                sealing_key_interval: Duration::from_millis(20),
+                hpke_key_interval: Duration::from_millis(20),
                 ..Limits::default()
             },
         });
@@ -98,7 +98,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn a_replicated_key_arrives_with_its_material_and_becomes_active() {
+async fn replica_receives_its_material_and_becomes_active() {
     let world = World::new(&["https://live"]);
     world.serve().await;
     world.replicate(1);
@@ -113,7 +113,7 @@ async fn a_replicated_key_arrives_with_its_material_and_becomes_active() {
 }
 
 #[tokio::test]
-async fn of_an_imported_key_the_commitment_travels_and_the_replica_says_which_bytes_it_has() {
+async fn imported_key_ships_a_commitment_and_replica_reports_import() {
     let world = World::new(&["https://live"]);
     world.serve().await;
     let back = world.start_back().await;
@@ -127,8 +127,8 @@ async fn of_an_imported_key_the_commitment_travels_and_the_replica_says_which_by
     let (sent, arrived) = (world.source.commitment_of(1), world.destination.commitment_of(1));
     assert!(arrived.unwrap().ct_eq(&sent.unwrap()));
     world.destination.import(1, &material);
-    let told = || world.destination.state().outbox_len() == 0;
-    eventually("the primary is notified", told).await;
+    let notified = || world.destination.state().outbox_len() == 0;
+    eventually("the primary is notified", notified).await;
     let state = world.source.state();
     let imported = state.material(&key_name(1), &id).unwrap().imported.clone();
     assert!(imported.unwrap().imported_in.contains(&region_name("eu-west-1")));
@@ -137,18 +137,18 @@ async fn of_an_imported_key_the_commitment_travels_and_the_replica_says_which_by
 }
 
 #[tokio::test]
-async fn an_access_key_arrives_with_its_secret_and_follows_its_home_until_it_is_deleted() {
+async fn access_key_is_replicated_from_creation_to_deletion() {
     let world = World::new(&["https://live"]);
     world.serve().await;
     world.source.create_account(1);
     world.source.create_access_key(1, 1);
     world.handle.wake(&region_name("eu-west-1"));
     world.until_settled().await;
-    let (made, arrived) = (
+    let (created, arrived) = (
         world.source.access_key_secret(1),
         world.destination.access_key_secret(1),
     );
-    assert!(arrived.unwrap().ct_eq(&made.unwrap()));
+    assert!(arrived.unwrap().ct_eq(&created.unwrap()));
     let status = || {
         let state = world.destination.state();
         state.access_key(&access_key_id(1)).map(|row| row.status)
@@ -170,7 +170,7 @@ async fn an_access_key_arrives_with_its_secret_and_follows_its_home_until_it_is_
 }
 
 #[tokio::test]
-async fn a_region_that_is_paired_later_is_told_of_every_account_and_access_key() {
+async fn region_paired_later_receives_all_accounts_and_access_keys() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     for number in 1..=3 {
         source.create_account(number);
@@ -193,17 +193,17 @@ async fn a_region_that_is_paired_later_is_told_of_every_account_and_access_key()
     for number in 1..=3 {
         let account = destination.state().account(account_id(number)).cloned();
         assert_eq!(account.unwrap().home, region_name("us-east-1"));
-        let (made, arrived) = (
+        let (created, arrived) = (
             source.access_key_secret(number),
             destination.access_key_secret(number),
         );
-        assert!(arrived.unwrap().ct_eq(&made.unwrap()));
+        assert!(arrived.unwrap().ct_eq(&created.unwrap()));
     }
     handle.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_dirty_keys_converge_in_batches() {
+async fn many_pending_keys_converge_in_batches() {
     const KEYS: u32 = 300;
     let world = World::new(&["https://live"]);
     for number in 0..KEYS {
@@ -246,14 +246,14 @@ async fn endpoints_are_tried_in_turn() {
 }
 
 #[tokio::test]
-async fn only_a_leader_ships() {
+async fn only_the_leader_ships() {
     let world = World::new(&["https://live"]);
     world.source.lead(false);
     eventually("the driver is idle", || world.handle.peers().is_empty()).await;
     world.serve().await;
     world.replicate(1);
     // Twice as long as a leader takes to look by itself.
-    tokio::time::sleep(2 * Limits::default().look_interval).await;
+    tokio::time::sleep(2 * Limits::default().poll_interval).await;
     assert!(world.destination.state().key(&key_name(1)).is_none());
     world.source.lead(true);
     world.until_settled().await;
@@ -262,7 +262,7 @@ async fn only_a_leader_ships() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_away_is_waited_for_and_its_failure_shown() {
+async fn unreachable_peer_is_retried_and_its_failure_reported() {
     let world = World::new(&["https://live"]);
     world.replicate(1);
     let peer = region_name("eu-west-1");
@@ -282,7 +282,7 @@ async fn a_peer_that_is_away_is_waited_for_and_its_failure_shown() {
 }
 
 #[tokio::test]
-async fn a_silent_peer_is_sent_a_bounded_number_of_records_however_many_wait() {
+async fn records_in_flight_to_an_unresponsive_peer_are_bounded() {
     let world = World::new(&["https://silent"]);
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     world.dial.set("https://silent", silent.local_addr().unwrap());
@@ -305,7 +305,7 @@ async fn a_silent_peer_is_sent_a_bounded_number_of_records_however_many_wait() {
 }
 
 #[tokio::test]
-async fn a_change_after_the_first_shipment_follows() {
+async fn change_after_the_first_shipment_is_replicated() {
     let world = World::new(&["https://live"]);
     world.serve().await;
     world.replicate(1);
@@ -329,7 +329,7 @@ async fn a_change_after_the_first_shipment_follows() {
 }
 
 #[test]
-fn a_receipt_counts_for_what_was_shipped_and_nothing_more() {
+fn key_receipt_must_match_its_shipment() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     source.pin(&destination, &["https://live"]);
     source.replicate(1, &destination);
@@ -339,7 +339,7 @@ fn a_receipt_counts_for_what_was_shipped_and_nothing_more() {
     let shipment = ship(&state, peer, &key_name(1), &reseal).unwrap().unwrap();
     let honest = receipt(&state, &shipment, AcceptOutcome::GoneNoted);
     let shipped = Shipped::of(&AnyShipment::Key(shipment), peer);
-    let answered = |receipt: &Receipt| shipped.is_answered_by(&AnyReceipt::Key(receipt.clone()), peer);
+    let answered = |receipt: &Receipt| shipped.matches_receipt(&AnyReceipt::Key(receipt.clone()), peer);
     assert!(answered(&honest));
 
     let mut forged: Vec<Receipt> = vec![honest; 5];
@@ -352,7 +352,7 @@ fn a_receipt_counts_for_what_was_shipped_and_nothing_more() {
 }
 
 #[test]
-fn a_receipt_counts_for_the_identity_and_revision_that_were_shipped_and_nothing_more() {
+fn identity_receipt_must_match_its_shipment() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     source.pin(&destination, &["https://live"]);
     source.create_account(1);
@@ -370,7 +370,7 @@ fn a_receipt_counts_for_the_identity_and_revision_that_were_shipped_and_nothing_
         outcome: IdentityOutcome::Adopted { revision: 1 },
     };
     let answered =
-        |receipt: &IdentityReceipt| shipped.is_answered_by(&AnyReceipt::Identity(receipt.clone()), peer);
+        |receipt: &IdentityReceipt| shipped.matches_receipt(&AnyReceipt::Identity(receipt.clone()), peer);
     assert!(answered(&honest));
     let mut forged = vec![honest; 4];
     forged[0].from = region_name("us-east-1");
@@ -381,7 +381,7 @@ fn a_receipt_counts_for_the_identity_and_revision_that_were_shipped_and_nothing_
 }
 
 #[test]
-fn an_active_access_key_waits_for_its_user_and_an_inactive_one_for_nobody() {
+fn only_an_active_access_key_waits_for_its_user() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     source
         .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level: IAM_LEVEL }))
@@ -392,7 +392,7 @@ fn an_active_access_key_waits_for_its_user_and_an_inactive_one_for_nobody() {
     let (id, peer) = (access_key_id(1), source.pinned(&destination));
     let shipped = |level| {
         let records = vec![IdentityId::AccessKey(id).into()];
-        let batch = make_batch(&source.state(), (&peer, level), records, &source.keys, 1 << 20);
+        let batch = build_batch(&source.state(), (&peer, level), records, &source.keys, 1 << 20);
         batch.unwrap().shipped.len()
     };
     assert_eq!([Some(IAM_LEVEL), None].map(shipped), [0, 0]);

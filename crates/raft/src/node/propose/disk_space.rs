@@ -32,7 +32,7 @@ impl Core {
 
     /// Takes what a leader sends, but for the proposals that this node has no room for: the leader sends them again. The
     /// node goes on voting and being led.
-    pub(crate) async fn take_entries(
+    pub(crate) async fn append_entries_that_fit(
         &self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>> {
@@ -51,7 +51,7 @@ impl Core {
 
     /// Refuses a proposal for which there is no room.
     pub(super) fn check_disk_space(&self, proposal: &Bytes) -> Result<(), Attempt> {
-        let mut disks = self.peers.disks.heard_within(2 * self.settings.lease());
+        let mut disks = self.peers.disks.responded_within(2 * self.settings.lease());
         let own_id = self.local.node_id();
         disks.insert(own_id, self.full_disk());
         if disks.values().all(Option::is_none) {
@@ -60,7 +60,7 @@ impl Core {
         let majority = writable_by_majority(&self.observed.membership.borrow(), &disks);
         let own = writable_on(disks.get(&own_id));
         if own < majority {
-            self.give_up_lead(&disks, majority);
+            self.start_leadership_transfer(&disks, majority);
             if own < Writable::KeptAside {
                 let full = names_of_full(&disks);
                 return Err(Attempt::LeaderDiskFull(disk_full(&format!(
@@ -89,7 +89,7 @@ impl Core {
     }
 
     /// Lets another node lead that has more room, the one whose log is the longest.
-    fn give_up_lead(&self, disks: &Disks, wanted: Writable) {
+    fn start_leadership_transfer(&self, disks: &Disks, wanted: Writable) {
         let metrics = self.raft.metrics();
         let replication = metrics.borrow_watched().replication.clone();
         let others = replication.into_iter().flatten();
@@ -98,7 +98,7 @@ impl Core {
         let Some((to, _)) = others.max_by_key(|(_, matched)| matched.as_ref().map(|id| id.index)) else {
             return;
         };
-        if !self.peers.disks.is_hand_over_due() {
+        if !self.peers.disks.begin_transfer_attempt() {
             return;
         }
         tracing::warn!(to, "this node's disk is full; transferring leadership");

@@ -41,7 +41,7 @@ impl DiskCalls for Disk {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_finds_no_room_is_put_off_until_there_is() {
+async fn snapshot_on_full_disk_is_retried_until_it_fits() {
     let folder = tempfile::TempDir::new().unwrap();
     let disk = Arc::new(Disk::default());
     let options = LogOptions {

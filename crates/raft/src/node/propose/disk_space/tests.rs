@@ -33,7 +33,7 @@ fn used_up() -> Option<pb::FullDisk> {
 }
 
 #[test]
-fn one_full_disk_of_three_stops_nobody_and_two_do() {
+fn writes_are_limited_only_when_no_majority_has_space() {
     let region = members(&[&[1, 2, 3]]);
     let cases = [
         (vec![(1, None), (2, None), (3, used_up())], Writable::Everything),
@@ -54,14 +54,14 @@ fn one_full_disk_of_three_stops_nobody_and_two_do() {
 }
 
 #[test]
-fn while_members_change_both_majorities_need_room() {
+fn joint_membership_needs_space_in_both_majorities() {
     let joint = members(&[&[1, 2, 3], &[3, 4, 5]]);
     let disks = Disks::from([(1, None), (2, None), (3, None), (4, full()), (5, full())]);
     assert_eq!(writable_by_majority(&joint, &disks), Writable::KeptAside);
 }
 
 #[test]
-fn what_takes_rights_away_is_told_from_what_gives_them() {
+fn only_revocations_may_use_reserved_space() {
     let account = "111122223333".parse().unwrap();
     let key = KeyName {
         account,

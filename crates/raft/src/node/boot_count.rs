@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Core;
-use super::quorum::SILENT_LEASES;
+use super::quorum::QUORUM_LOSS_LEASES;
 use crate::network::CallError;
 use crate::type_config::NodeId;
 
@@ -21,30 +21,30 @@ use crate::type_config::NodeId;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long one answer is waited for.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts the task, which ends with `cancel` or with the node.
 pub(super) fn start(core: &Arc<Core>, disk: Arc<DataFolder>, cancel: CancellationToken) {
     let core = Arc::clone(core);
     tokio::spawn(async move {
         tokio::select! {
-            () = live(&core, &disk) => {}
+            () = run(&core, &disk) => {}
             () = cancel.cancelled() => {}
         }
     });
 }
 
-async fn live(core: &Core, disk: &DataFolder) {
+async fn run(core: &Core, disk: &DataFolder) {
     let interval = Duration::from_millis(core.settings.boot_count_interval_ms);
     while core.observed.stopped.borrow().is_none() {
         let raise_at = Instant::now() + interval;
         let mut accepted_by = BTreeSet::new();
         while accepted_by.is_empty() || Instant::now() < raise_at {
             // If nobody speaks with this node any more, somebody may say why.
-            if core.quorum_heard.silence() > core.settings.lease() * SILENT_LEASES {
+            if core.quorum_contact.silence() > core.settings.lease() * QUORUM_LOSS_LEASES {
                 accepted_by.clear();
             }
-            show(core, &mut accepted_by).await;
+            announce(core, &mut accepted_by).await;
             if core.observed.stopped.borrow().is_some() {
                 return;
             }
@@ -65,28 +65,28 @@ async fn live(core: &Core, disk: &DataFolder) {
 }
 
 /// Calls every other member that has not accepted this life yet.
-async fn show(core: &Core, accepted_by: &mut BTreeSet<NodeId>) {
+async fn announce(core: &Core, accepted_by: &mut BTreeSet<NodeId>) {
     let membership = Arc::clone(&core.observed.membership.borrow());
-    let mut asking = JoinSet::new();
+    let mut calls = JoinSet::new();
     for (node_id, member) in membership.nodes() {
         if *node_id == core.local.node_id() || accepted_by.contains(node_id) {
             continue;
         }
         let peer = core.peers.shared(*node_id, member);
-        asking.spawn(async move {
+        calls.spawn(async move {
             let message = pb::ReadClockRequest {
                 header: peer.header(),
             };
-            let answer: Result<pb::ReadClockResponse, CallError> = peer
-                .call(message, ANSWER_TIMEOUT, |mut client, request| async move {
+            let response: Result<pb::ReadClockResponse, CallError> = peer
+                .call(message, RESPONSE_TIMEOUT, |mut client, request| async move {
                     client.read_clock(request).await
                 })
                 .await;
-            answer.map(|_| peer.node_id())
+            response.map(|_| peer.node_id())
         });
     }
-    while let Some(answer) = asking.join_next().await {
-        if let Ok(Ok(node_id)) = answer {
+    while let Some(response) = calls.join_next().await {
+        if let Ok(Ok(node_id)) = response {
             accepted_by.insert(node_id);
         }
     }

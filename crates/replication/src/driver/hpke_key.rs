@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use super::Shared;
-use super::connection::{answer_within, client};
+use super::connection::{call_with_timeout, client};
 use crate::ReplicationError;
 use crate::frame::Route;
-use crate::limits::SEALING_KEY_RESPONSE_BYTES_MAX;
+use crate::limits::HPKE_KEY_RESPONSE_BYTES_MAX;
 use crate::reseal::{life_of_peer, life_of_region};
 
 /// The wait after a failure: the peer may be down for a while, and nothing is urgent.
@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Asks again and again, for ever.
 pub(super) async fn keep_fresh(shared: Arc<Shared>, region: RegionName) {
-    let interval = shared.limits.sealing_key_interval;
+    let interval = shared.limits.hpke_key_interval;
     loop {
         let wait = match refresh(&shared, &region).await {
             Ok(()) => interval,
@@ -50,15 +50,15 @@ async fn refresh(shared: &Shared, region: &RegionName) -> Result<(), Replication
     };
     let mut last = ReplicationError::Dial("the paired region has no endpoints".to_owned());
     for endpoint in &peer.endpoints {
-        match ask(shared, &state, peer, endpoint).await {
-            Ok(answer) => return take(shared, &state, peer, &answer).await,
+        match fetch(shared, &state, peer, endpoint).await {
+            Ok(answer) => return pin_if_newer(shared, &state, peer, &answer).await,
             Err(error) => last = error,
         }
     }
     Err(last)
 }
 
-async fn ask(
+async fn fetch(
     shared: &Shared,
     state: &State,
     peer: &PeerRegion,
@@ -68,27 +68,27 @@ async fn ask(
         .region()
         .ok_or_else(|| ReplicationError::Region("it is not bootstrapped".to_owned()))?;
     let client = client(peer, endpoint, shared.dial.as_ref())?;
-    let mut client = client.max_decoding_message_size(SEALING_KEY_RESPONSE_BYTES_MAX);
+    let mut client = client.max_decoding_message_size(HPKE_KEY_RESPONSE_BYTES_MAX);
     let route = Route {
         cluster: region.cluster.clone(),
         from: life_of_region(region),
         to: life_of_peer(peer),
     };
     let timeout = shared.limits.call_timeout;
-    let mut request = Request::new(route.sealing_key_request());
+    let mut request = Request::new(route.hpke_key_request());
     request.set_timeout(timeout);
-    answer_within(timeout, client.sealing_key(request)).await
+    call_with_timeout(timeout, client.sealing_key(request)).await
 }
 
 /// Pins the key if it is newer than the one pinned and the peer's signing key vouches for it.
-async fn take(
+async fn pin_if_newer(
     shared: &Shared,
     state: &State,
     peer: &PeerRegion,
     answer: &SealingKeyResponse,
 ) -> Result<(), ReplicationError> {
     let Some(renewal) = renewal(state, peer, &answer.signed_hpke_key)
-        .map_err(|error| ReplicationError::SealingKey(error.to_string()))?
+        .map_err(|error| ReplicationError::HpkeKey(error.to_string()))?
     else {
         return Ok(());
     };

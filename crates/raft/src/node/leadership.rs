@@ -34,7 +34,7 @@ impl Node {
     /// # Errors
     /// [`MembershipError::Unreachable`] if it does not lead by `deadline`; it may do so later.
     pub async fn transfer_leader(&self, to: NodeId, deadline: Instant) -> Result<(), MembershipError> {
-        self.must_lead(deadline).await?;
+        self.require_leader(deadline).await?;
         if !self.voters().contains(&to) {
             return Err(MembershipError::Refused(format!("node {to} is not a voter")));
         }
@@ -43,8 +43,8 @@ impl Node {
         }
         let core = &self.inner.core;
         let moving = async {
-            let asked = core.raft.trigger().transfer_leader(to).await;
-            asked.map_err(|error| MembershipError::Fatal(error.to_string()))?;
+            let triggered = core.raft.trigger().transfer_leader(to).await;
+            triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
             let mut leadership = core.observed.leadership.clone();
             let moved = leadership.wait_for(|seen| seen.leader == Some(to)).await;
             moved
@@ -61,7 +61,7 @@ impl Node {
     }
 
     /// Gives the lead to the voter that is most up to date among those that answer.
-    pub(super) async fn hand_over(&self, deadline: Instant) {
+    pub(super) async fn transfer_to_successor(&self, deadline: Instant) {
         if let Some(to) = self.successor()
             && let Err(error) = self.transfer_leader(to, deadline).await
         {
@@ -71,15 +71,15 @@ impl Node {
 
     /// Refuses unless a majority confirms that this node leads: what any other node believes of the members is out of
     /// date, and would be bad advice.
-    pub(super) async fn must_lead(&self, deadline: Instant) -> Result<(), MembershipError> {
+    pub(super) async fn require_leader(&self, deadline: Instant) -> Result<(), MembershipError> {
         let until = deadline.min(Instant::now() + self.lease() * LEASES_TO_BE_CONFIRMED);
         loop {
-            self.must_think_that_it_leads()?;
+            self.require_leader_role()?;
             if self.inner.core.is_confirmed_leader(until).await {
                 return Ok(());
             }
             if Instant::now() >= until {
-                self.must_think_that_it_leads()?;
+                self.require_leader_role()?;
                 return Err(MembershipError::Unconfirmed(self.unconfirmed()));
             }
             tokio::time::sleep(PAUSE).await;
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// The same without asking anybody.
-    pub(super) fn must_think_that_it_leads(&self) -> Result<(), MembershipError> {
+    pub(super) fn require_leader_role(&self) -> Result<(), MembershipError> {
         let leadership = *self.inner.core.observed.leadership.borrow();
         if leadership.leads {
             return Ok(());
@@ -99,20 +99,20 @@ impl Node {
 
     fn unconfirmed(&self) -> String {
         let (voters, alive) = (self.voters(), self.alive());
-        let silent: BTreeSet<NodeId> = voters.difference(&alive).copied().collect();
+        let unresponsive: BTreeSet<NodeId> = voters.difference(&alive).copied().collect();
         format!(
             "node {} was the leader, but no majority of the voters ({}) confirms that it still is (not \
              responding: {}), so nothing was changed. Send the request to the current leader; if there is \
              none, restore quorum by bringing the unresponsive nodes back",
             self.node_id(),
             listed(&voters),
-            listed(&silent)
+            listed(&unresponsive)
         )
     }
 
     /// The nodes that this leader has heard within its lease, itself included.
     pub(super) fn alive(&self) -> BTreeSet<NodeId> {
-        self.heard_within(self.lease())
+        self.responded_within(self.lease())
     }
 
     pub(super) fn voters(&self) -> BTreeSet<NodeId> {

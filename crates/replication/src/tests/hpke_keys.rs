@@ -12,7 +12,7 @@ use super::fixture::{TestDial, TestRegion, clock, eventually};
 use crate::{DialRegion, Handle, Limits, LocalRegion, Options, start};
 
 /// Two paired regions; the first one's driver runs and asks often.
-async fn asking() -> (Arc<TestRegion>, Arc<TestRegion>, Handle) {
+async fn polling_pair() -> (Arc<TestRegion>, Arc<TestRegion>, Handle) {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     source.pin(&destination, &["https://live"]);
     destination.pin(&source, &["https://us"]);
@@ -25,9 +25,9 @@ async fn asking() -> (Arc<TestRegion>, Arc<TestRegion>, Handle) {
         dial: Arc::new(dial) as Arc<dyn DialRegion>,
         clock: clock(),
         limits: Limits {
-            sealing_key_interval: Duration::from_millis(10),
+            hpke_key_interval: Duration::from_millis(10),
             // A greeting looks at the region, too.
-            greeting_interval: (Duration::from_secs(3_600), Duration::from_secs(3_600)),
+            heartbeat_interval: (Duration::from_secs(3_600), Duration::from_secs(3_600)),
             ..Limits::default()
         },
     });
@@ -35,8 +35,8 @@ async fn asking() -> (Arc<TestRegion>, Arc<TestRegion>, Handle) {
 }
 
 #[tokio::test]
-async fn a_new_sealing_key_of_a_peer_is_pinned_and_nothing_beside_it_changes() {
-    let (source, destination, handle) = asking().await;
+async fn renewed_hpke_key_is_pinned_and_nothing_else_changes() {
+    let (source, destination, handle) = polling_pair().await;
     let before = source.pinned(&destination);
     destination.renew_hpke_key(&destination.keys.signing);
     eventually("the new key is pinned", || {
@@ -54,15 +54,15 @@ async fn a_new_sealing_key_of_a_peer_is_pinned_and_nothing_beside_it_changes() {
 }
 
 #[tokio::test]
-async fn a_sealing_key_that_the_pinned_signing_key_does_not_vouch_for_is_not_taken() {
-    let (source, destination, handle) = asking().await;
+async fn hpke_key_with_a_wrong_signature_is_not_pinned() {
+    let (source, destination, handle) = polling_pair().await;
     let before = source.pinned(&destination);
     let stranger = RegionSigningKey::generate(&mut rand::rng()).ok().unwrap();
     destination.renew_hpke_key(&stranger);
     // A genuine key behind it is taken, so the forged one was asked for and passed over.
-    let asked = destination.sealing_keys_told();
+    let served_before = destination.requests_served();
     eventually("the forged key was served several times", || {
-        destination.sealing_keys_told() > asked + 3
+        destination.requests_served() > served_before + 3
     })
     .await;
     assert_eq!(source.pinned(&destination), before);
@@ -75,7 +75,7 @@ async fn a_sealing_key_that_the_pinned_signing_key_does_not_vouch_for_is_not_tak
 }
 
 #[tokio::test]
-async fn a_region_that_is_not_paired_is_told_no_sealing_key() {
+async fn unpaired_region_cannot_fetch_the_hpke_key() {
     let (region, stranger) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     let address = region.serve(&stranger).await;
     let mut client = ReplicationInternalClient::connect(format!("http://{address}"))

@@ -14,7 +14,7 @@ use crate::{DialRegion, Greeting, Handle, Limits, LocalRegion, Options, start};
 
 const LIVE: &str = "https://live";
 
-fn greeting(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
+fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
     start(Options {
         witness: None,
         region: Arc::clone(source) as Arc<dyn LocalRegion>,
@@ -22,15 +22,19 @@ fn greeting(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
         dial: Arc::clone(dial) as Arc<dyn DialRegion>,
         clock: clock(),
         limits: Limits {
-            greeting_interval: (Duration::from_millis(10), Duration::from_millis(10)),
-            greeting_timeout: Duration::from_millis(500),
+            heartbeat_interval: (Duration::from_millis(10), Duration::from_millis(10)),
+            heartbeat_timeout: Duration::from_millis(500),
             ..Limits::default()
         },
     })
 }
 
 /// Waits for a greeting that is as it should be.
-async fn greeted(handle: &Handle, peer: &TestRegion, expected: impl Fn(&Greeting) -> bool) -> Greeting {
+async fn wait_for_heartbeat(
+    handle: &Handle,
+    peer: &TestRegion,
+    expected: impl Fn(&Greeting) -> bool,
+) -> Greeting {
     let name = peer.row().name.clone();
     eventually("a heartbeat has the expected outcome", || {
         handle.greeting(&name).is_some_and(|greeting| expected(&greeting))
@@ -39,7 +43,7 @@ async fn greeted(handle: &Handle, peer: &TestRegion, expected: impl Fn(&Greeting
     handle.greeting(&name).unwrap()
 }
 
-fn says(greeting: &Greeting, text: &str) -> bool {
+fn has_problem(greeting: &Greeting, text: &str) -> bool {
     greeting
         .problem
         .as_ref()
@@ -47,25 +51,25 @@ fn says(greeting: &Greeting, text: &str) -> bool {
 }
 
 #[tokio::test]
-async fn every_node_knows_whether_a_peer_region_answers_and_since_when_it_does_not() {
+async fn follower_tracks_whether_a_peer_region_responds() {
     let (source, peer) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     source.pin(&peer, &["https://dead", LIVE]);
     peer.pin(&source, &["https://us"]);
     source.lead(false);
     let dial = Arc::new(TestDial::default());
-    let handle = greeting(&source, &dial);
-    let silent = greeted(&handle, &peer, |greeting| greeting.problem.is_some()).await;
+    let handle = start_driver(&source, &dial);
+    let silent = wait_for_heartbeat(&handle, &peer, |greeting| greeting.problem.is_some()).await;
     assert_eq!(silent.heard_at, None);
 
     // One of two endpoints lives, and is found.
     dial.set(LIVE, peer.serve(&source).await);
-    let heard = greeted(&handle, &peer, |greeting| greeting.answer.is_some()).await;
+    let heard = wait_for_heartbeat(&handle, &peer, |greeting| greeting.answer.is_some()).await;
     assert_eq!(heard.problem, None);
     let answer = heard.answer.unwrap();
     assert_eq!((answer.feature_level, answer.clock_offset_ms), (1, 0));
     assert_eq!(answer.log_index, peer.applied_index());
     peer.create_account(1);
-    greeted(&handle, &peer, |greeting| {
+    wait_for_heartbeat(&handle, &peer, |greeting| {
         greeting
             .answer
             .is_some_and(|now| now.log_index > answer.log_index)
@@ -75,7 +79,7 @@ async fn every_node_knows_whether_a_peer_region_answers_and_since_when_it_does_n
 }
 
 #[tokio::test]
-async fn a_region_that_was_made_anew_or_runs_on_old_disks_is_found_out() {
+async fn heartbeat_detects_recreated_and_rolled_back_regions() {
     let (source, peer) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     source.pin(&peer, &[LIVE]);
     peer.pin(&source, &["https://us"]);
@@ -83,33 +87,33 @@ async fn a_region_that_was_made_anew_or_runs_on_old_disks_is_found_out() {
     peer.create_account(1);
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, peer.serve(&source).await);
-    let handle = greeting(&source, &dial);
-    greeted(&handle, &peer, |greeting| greeting.answer.is_some()).await;
+    let handle = start_driver(&source, &dial);
+    wait_for_heartbeat(&handle, &peer, |greeting| greeting.answer.is_some()).await;
     peer.run_on(old_disks);
-    greeted(&handle, &peer, |greeting| {
-        says(greeting, "old copies of its disks")
+    wait_for_heartbeat(&handle, &peer, |greeting| {
+        has_problem(greeting, "old copies of its disks")
     })
     .await;
 
     peer.run_on(TestRegion::new("eu-west-1").disks());
     peer.pin(&source, &["https://us"]);
-    greeted(&handle, &peer, |greeting| {
-        says(greeting, "was restored or re-created")
+    wait_for_heartbeat(&handle, &peer, |greeting| {
+        has_problem(greeting, "was restored or re-created")
     })
     .await;
     source.pin(&peer, &[LIVE]);
-    greeted(&handle, &peer, |greeting| greeting.problem.is_none()).await;
+    wait_for_heartbeat(&handle, &peer, |greeting| greeting.problem.is_none()).await;
     source.run_on(TestRegion::new("us-east-1").disks());
     source.pin(&peer, &[LIVE]);
-    greeted(&handle, &peer, |greeting| {
-        says(greeting, "an earlier incarnation of this region")
+    wait_for_heartbeat(&handle, &peer, |greeting| {
+        has_problem(greeting, "an earlier incarnation of this region")
     })
     .await;
     handle.shutdown().await;
 }
 
 /// A region of three whose third is silent. The other one has seen it with an account more than it has now, and is down.
-async fn put_back_to_old_disks(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Arc<TestDial>) {
+async fn rolled_back_region(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Arc<TestDial>) {
     let (witness, old) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     witness.pin(&old, &[LIVE]);
     old.pin(&witness, &["https://us"]);
@@ -121,26 +125,29 @@ async fn put_back_to_old_disks(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>,
     old.create_account(2);
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, old.serve(&witness).await);
-    let handle = greeting(&witness, &dial);
-    greeted(&handle, &old, |greeting| greeting.answer.is_some()).await;
+    let handle = start_driver(&witness, &dial);
+    wait_for_heartbeat(&handle, &old, |greeting| greeting.answer.is_some()).await;
     handle.shutdown().await;
     old.run_on(old_disks);
     (witness, old, dial)
 }
 
 #[tokio::test]
-async fn one_peer_that_was_restarted_has_a_region_on_old_disks_fence_itself_and_ships_it_nothing() {
-    let (witness, old, dial) = put_back_to_old_disks(OWN_DOUBT_LEVEL).await;
-    let handle = greeting(&witness, &dial);
-    greeted(&handle, &old, |greeting| {
-        says(greeting, "old copies of its disks")
+async fn one_restarted_peer_fences_a_rolled_back_region() {
+    let (witness, old, dial) = rolled_back_region(OWN_DOUBT_LEVEL).await;
+    let handle = start_driver(&witness, &dial);
+    wait_for_heartbeat(&handle, &old, |greeting| {
+        has_problem(greeting, "old copies of its disks")
     })
     .await;
     assert!(old.row().fenced);
 
     // It stays what it is when its log has outgrown the true one.
     (0..10).for_each(|_| drop(old.apply(Command::MarkAllDirty(witness.row().name.clone()))));
-    greeted(&handle, &old, |greeting| says(greeting, "has fenced itself")).await;
+    wait_for_heartbeat(&handle, &old, |greeting| {
+        has_problem(greeting, "has fenced itself")
+    })
+    .await;
     witness.create_account(3);
     eventually("replication is paused", || {
         let failure = handle.peer(&old.row().name).and_then(|peer| peer.last_failure);
@@ -152,16 +159,16 @@ async fn one_peer_that_was_restarted_has_a_region_on_old_disks_fence_itself_and_
 }
 
 #[tokio::test]
-async fn one_peer_of_two_fences_no_region_by_a_log_that_it_has_made_up_or_below_the_level() {
+async fn one_peer_cannot_fence_with_forged_position_or_old_level() {
     for (level, more_entries) in [(OWN_DOUBT_LEVEL, 1), (OWN_DOUBT_LEVEL - 1, 0)] {
-        let (witness, old, dial) = put_back_to_old_disks(level).await;
+        let (witness, old, dial) = rolled_back_region(level).await;
         let name = old.row().name.clone();
         let mut seen = pb::SeenLog::decode(witness.seen_of(&name).unwrap().unwrap().as_slice()).unwrap();
         seen.reach.as_mut().unwrap().log_index += more_entries;
         witness.note_seen(&name, seen.encode_to_vec()).await.unwrap();
-        let handle = greeting(&witness, &dial);
-        greeted(&handle, &old, |greeting| {
-            says(greeting, "old copies of its disks")
+        let handle = start_driver(&witness, &dial);
+        wait_for_heartbeat(&handle, &old, |greeting| {
+            has_problem(greeting, "old copies of its disks")
         })
         .await;
         assert_eq!(old.row().doubted_by, [witness.row().name.clone()].into());
@@ -171,7 +178,7 @@ async fn one_peer_of_two_fences_no_region_by_a_log_that_it_has_made_up_or_below_
 }
 
 #[tokio::test]
-async fn a_node_that_has_believed_an_old_copy_does_not_hold_that_against_the_newest_disks() {
+async fn position_from_a_rolled_back_copy_is_forgotten() {
     let (late, region) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     late.pin(&region, &[LIVE]);
     region.pin(&late, &["https://us"]);
@@ -184,14 +191,17 @@ async fn a_node_that_has_believed_an_old_copy_does_not_hold_that_against_the_new
     region.create_account(1);
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, region.serve(&late).await);
-    let handle = greeting(&late, &dial);
-    greeted(&handle, &region, |greeting| greeting.answer.is_some()).await;
+    let handle = start_driver(&late, &dial);
+    wait_for_heartbeat(&handle, &region, |greeting| greeting.answer.is_some()).await;
     region
         .apply(Command::NoteDoubt(region.row().name.clone()))
         .unwrap();
-    greeted(&handle, &region, |greeting| says(greeting, "has fenced itself")).await;
+    wait_for_heartbeat(&handle, &region, |greeting| {
+        has_problem(greeting, "has fenced itself")
+    })
+    .await;
     region.run_on(newest_disks);
-    greeted(&handle, &region, |greeting| greeting.problem.is_none()).await;
+    wait_for_heartbeat(&handle, &region, |greeting| greeting.problem.is_none()).await;
     assert!(!region.row().fenced);
     handle.shutdown().await;
 }

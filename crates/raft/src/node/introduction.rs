@@ -13,7 +13,7 @@ use crate::type_config::NodeId;
 use crate::wire::stored_membership_to_pb;
 
 /// The time for one answer: the other asks those whom the membership names.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The wait before somebody who did not believe this node is told again.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -24,14 +24,14 @@ pub(super) fn start(core: &Arc<Core>, cancel: CancellationToken) {
     tokio::spawn(async move {
         let introducing = async {
             loop {
-                let strangers = core.local.word.strangers().await;
-                let mut telling = JoinSet::new();
-                for node_id in strangers {
+                let unaware_members = core.local.reports.unaware_members().await;
+                let mut calls = JoinSet::new();
+                for node_id in unaware_members {
                     let core = Arc::clone(&core);
-                    telling.spawn(async move { introduce(&core, node_id).await });
+                    calls.spawn(async move { introduce(&core, node_id).await });
                 }
-                let told = telling.join_all().await;
-                if !told.into_iter().all(|believed| believed) {
+                let results = calls.join_all().await;
+                if !results.into_iter().all(|believed| believed) {
                     tokio::time::sleep(PAUSE).await;
                 }
             }
@@ -50,13 +50,13 @@ async fn introduce(core: &Core, node_id: NodeId) -> bool {
         header: peer.header(),
         membership: Some(stored_membership_to_pb(&membership)),
     };
-    let answer: Result<pb::IntroduceResponse, CallError> = peer
-        .call(message, ANSWER_TIMEOUT, |mut client, request| async move {
+    let response: Result<pb::IntroduceResponse, CallError> = peer
+        .call(message, RESPONSE_TIMEOUT, |mut client, request| async move {
             client.introduce(request).await
         })
         .await;
-    match answer {
-        Ok(answer) => answer.believed,
+    match response {
+        Ok(response) => response.believed,
         Err(error) => {
             tracing::debug!(%error, "failed to introduce this node to a member");
             false

@@ -6,7 +6,7 @@ use super::region::{TestRegion, create_key, in_seconds, pulse, until, write};
 use crate::{Node, ProposeError, RaftSettings};
 
 /// Purges so much of its log that a newcomer gets a snapshot.
-fn forgetful() -> RaftSettings {
+fn aggressive_purging() -> RaftSettings {
     RaftSettings {
         snapshot_every_entries: 20,
         keep_entries: 5,
@@ -42,7 +42,7 @@ async fn replace_all(region: &mut TestRegion) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_joins_a_region_of_which_no_first_member_is_left() {
+async fn node_joins_by_log_after_all_founders_are_replaced() {
     let mut region = TestRegion::of_with(3, in_small_steps()).await;
     let applied = write(&region.node(1), &create_key(1)).await;
     region.converge(applied.log_index).await;
@@ -61,8 +61,8 @@ async fn a_node_joins_a_region_of_which_no_first_member_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_joins_by_a_snapshot_when_no_first_member_is_left() {
-    let mut region = TestRegion::of_with(3, forgetful()).await;
+async fn node_joins_by_snapshot_after_all_founders_are_replaced() {
+    let mut region = TestRegion::of_with(3, aggressive_purging()).await;
     for number in 1..=60 {
         write(&region.node(1), &create_key(number)).await;
     }
@@ -75,7 +75,7 @@ async fn a_node_joins_by_a_snapshot_when_no_first_member_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_that_was_away_follows_whom_it_has_never_met_though_one_of_them_is_dead() {
+async fn returning_voter_forms_quorum_with_an_unknown_member() {
     let mut region = TestRegion::of(3).await;
     let applied = write(&region.node(1), &create_key(1)).await;
     region.converge(applied.log_index).await;
@@ -98,7 +98,7 @@ async fn a_voter_that_was_away_follows_whom_it_has_never_met_though_one_of_them_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_nodes_on_their_old_disks_do_not_come_between_their_successors() {
+async fn removed_founders_do_not_disrupt_their_replacements() {
     let mut region = TestRegion::of(3).await;
     replace_all(&mut region).await;
     let leader = region.leader().await;
@@ -126,7 +126,7 @@ async fn the_first_nodes_on_their_old_disks_do_not_come_between_their_successors
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_the_voters_that_a_dead_leader_left_half_done_is_finished() {
+async fn new_leader_completes_an_interrupted_membership_change() {
     let mut region = TestRegion::of(5).await;
     let leader = region.leader().await;
     let gone = region.follower().await;

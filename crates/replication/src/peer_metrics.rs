@@ -5,11 +5,11 @@ use std::time::Duration;
 use kms_domain::vocabulary::RegionName;
 
 /// Metrics that concern one peer region.
-pub(crate) struct Measures<'a> {
+pub(crate) struct PeerMetrics<'a> {
     peer: &'a RegionName,
 }
 
-impl<'a> Measures<'a> {
+impl<'a> PeerMetrics<'a> {
     pub(crate) fn of(peer: &'a RegionName) -> Self {
         Self { peer }
     }
@@ -24,7 +24,7 @@ impl<'a> Measures<'a> {
     }
 
     /// The peer was greeted.
-    pub(crate) fn greeted(&self, silent_for: Duration, clock_offset_ms: Option<i64>) {
+    pub(crate) fn heartbeat(&self, silent_for: Duration, clock_offset_ms: Option<i64>) {
         metrics::gauge!("kms_peer_region_silent_seconds", "peer" => self.peer())
             .set(silent_for.as_secs_f64());
         if let Some(offset_ms) = clock_offset_ms {
@@ -39,7 +39,7 @@ impl<'a> Measures<'a> {
     }
 
     /// A shipment was answered.
-    pub(crate) fn answered(&self, outcome: &'static str) {
+    pub(crate) fn acknowledged(&self, outcome: &'static str) {
         metrics::counter!("kms_replication_shipments_total", "peer" => self.peer(), "outcome" => outcome)
             .increment(1);
     }

@@ -11,33 +11,34 @@ use tonic::{Request, Status};
 
 use super::Receiver;
 use crate::calling_region::pinned_region;
-use crate::key_name::key_of;
-use crate::recovery::rollback_detection::{Reach, note_doubt, witness_of};
+use crate::key_name::decode_key_name;
+use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
 
 impl Receiver {
     /// Answers when a majority has confirmed the state that the answer rests on. Unlike other calls it is answered to a
     /// region that takes this one for another life, too: that is what it is to find out.
-    pub(super) async fn answer_greeting(
+    pub(super) async fn handle_heartbeat(
         &self,
         request: &Request<pb::GreetRequest>,
     ) -> Result<pb::GreetResponse, Status> {
         let identity = Self::identity(request)?;
         // Before the caller gives up: a region without a majority is to say so.
-        let deadline = Instant::now() + self.limits.greeting_timeout / 2;
+        let deadline = Instant::now() + self.limits.heartbeat_timeout / 2;
         let state = self.confirmed_state(deadline).await?;
         let peer = pinned_region(&state, identity)?;
         let region = Arc::clone(Self::bootstrapped(&state)?);
-        let asked = request.get_ref();
-        let reach = Reach::of(self.region.as_ref());
-        if let Some(known) = &asked.known_reach
-            && asked.known_life == region.incarnation.0
-            && reach.is_of_an_old_copy(&known.into())
+        let message = request.get_ref();
+        let reach = LogPosition::of(self.region.as_ref());
+        if let Some(known) = &message.known_reach
+            && message.known_life == region.incarnation.0
+            && reach.is_rolled_back_from(&known.into())
         {
-            let witness = witness_of(&state, &peer.name, known);
-            note_doubt(self.region.as_ref(), &self.clock, &state, witness).await;
+            let witness = rollback_reporter(&state, &peer.name, known);
+            record_rollback_report(self.region.as_ref(), &self.clock, &state, witness).await;
         }
-        let ended_by = state.replaced_by(&peer.name, &asked.incarnation);
-        let sought = key_of(asked.key.as_ref()).zip(asked.material_id.as_slice().try_into().ok());
+        let ended_by = state.replaced_by(&peer.name, &message.incarnation);
+        let sought =
+            decode_key_name(message.key.as_ref()).zip(message.material_id.as_slice().try_into().ok());
         Ok(pb::GreetResponse {
             lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),
             life: Some(pb::RegionLife {

@@ -25,7 +25,7 @@ use crate::node::{RaftHandle, is_quorum};
 use crate::type_config::{Member, NodeId, StoredMembership, removed_from};
 
 /// How long others are asked about a caller.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long the word of the members in this node's log counts for a caller that does not introduce itself.
 const CONFIRMED_FOR: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ const MEMBERS_MAX: usize = 64;
 
 /// What a caller is that this node's newest membership does not name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stranger {
+pub(super) enum CallerStatus {
     /// A member all the same, on this disk.
     Member(StoreId),
     /// It was removed for good.
@@ -49,7 +49,7 @@ pub(super) enum Stranger {
 
 /// What a member says of a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Word {
+enum MemberReport {
     /// It names the caller, in the membership at this index.
     Names(u64),
     /// The last membership that it knows to be committed is at this index and does not name the caller.
@@ -59,26 +59,26 @@ enum Word {
 }
 
 /// Finds out about strangers.
-pub(crate) struct Vouching {
+pub(crate) struct CallerVerifier {
     local: Arc<LocalNode>,
     peers: Arc<Peers>,
     raft: RaftHandle,
     /// The newest membership that was brought and believed. Of no use once this node's log is as new.
-    brought: Mutex<Option<Arc<StoredMembership>>>,
+    presented: Mutex<Option<Arc<StoredMembership>>>,
     confirmed: Mutex<BTreeMap<(NodeId, StoreId), Instant>>,
     /// Who is introducing itself, and about whom this node's own members are being asked. Those may be long gone and take
     /// all the time there is to say nothing: an introduction does not wait for them.
     introducing: Mutex<BTreeSet<NodeId>>,
-    asking: Mutex<BTreeSet<NodeId>>,
+    queries: Mutex<BTreeSet<NodeId>>,
 }
 
 /// What this node's log says: the newest membership in it, and the newest that is known to be committed.
-struct Known {
+struct LocalMemberships {
     effective: Arc<StoredMembership>,
     committed: Arc<StoredMembership>,
 }
 
-impl Known {
+impl LocalMemberships {
     /// The membership that names the node on this disk. A change that leaves it out counts when it is committed.
     fn naming(&self, node_id: NodeId, store_id: StoreId) -> Option<&StoredMembership> {
         let both = [&self.effective, &self.committed].into_iter();
@@ -87,21 +87,21 @@ impl Known {
     }
 }
 
-impl Vouching {
+impl CallerVerifier {
     pub(crate) fn new(local: Arc<LocalNode>, peers: Arc<Peers>, raft: RaftHandle) -> Self {
         Self {
             local,
             peers,
             raft,
-            brought: Mutex::default(),
+            presented: Mutex::default(),
             confirmed: Mutex::default(),
             introducing: Mutex::default(),
-            asking: Mutex::default(),
+            queries: Mutex::default(),
         }
     }
 
-    async fn known(&self) -> Option<Known> {
-        let known = self.raft.with_raft_state(|state| Known {
+    async fn known(&self) -> Option<LocalMemberships> {
+        let known = self.raft.with_raft_state(|state| LocalMemberships {
             effective: Arc::clone(state.membership_state.effective()),
             committed: Arc::clone(state.membership_state.committed()),
         });
@@ -109,129 +109,134 @@ impl Vouching {
     }
 
     /// What is known of a caller that `membership`, the newest in this node's log, does not name.
-    pub(super) async fn stranger(
+    pub(super) async fn classify(
         self: &Arc<Self>,
         membership: &StoredMembership,
         node_id: NodeId,
         store_id: StoreId,
-    ) -> Stranger {
-        if let Some(member) = self.brought_later_than(membership, node_id) {
-            return Stranger::Member(member.store_id);
+    ) -> CallerStatus {
+        if let Some(member) = self.member_in_presented(membership, node_id) {
+            return CallerStatus::Member(member.store_id);
         }
         if let Some(known) = self.known().await
             && known.naming(node_id, store_id).is_some()
         {
-            return Stranger::Member(store_id);
+            return CallerStatus::Member(store_id);
         }
         let removed = removed_from(membership.membership());
         if removed.contains_key(&node_id) || removed.values().any(|gone| *gone == store_id) {
-            return Stranger::Removed;
+            return CallerStatus::Removed;
         }
         let confirmed = lock(&self.confirmed).get(&(node_id, store_id)).copied();
         if confirmed.is_some_and(|until| until > Instant::now()) {
-            return Stranger::Member(store_id);
+            return CallerStatus::Member(store_id);
         }
-        self.ask_own_members(membership, node_id, store_id);
-        Stranger::Unknown
+        self.query_known_members(membership, node_id, store_id);
+        CallerStatus::Unknown
     }
 
-    fn brought_later_than(&self, membership: &StoredMembership, node_id: NodeId) -> Option<Member> {
-        let mut brought = lock(&self.brought);
-        if brought
+    fn member_in_presented(&self, membership: &StoredMembership, node_id: NodeId) -> Option<Member> {
+        let mut presented = lock(&self.presented);
+        if presented
             .as_ref()
-            .is_some_and(|brought| index_of(brought) <= index_of(membership))
+            .is_some_and(|presented| index_of(presented) <= index_of(membership))
         {
-            *brought = None;
+            *presented = None;
         }
-        brought.as_ref()?.get_node(&node_id).cloned()
+        presented.as_ref()?.get_node(&node_id).cloned()
     }
 
-    /// Judges the membership that a caller brings. `Stranger::Member` if its members are taken for such from now on.
+    /// Judges the membership that a caller brings. `CallerStatus::Member` if its members are taken for such from now on.
     pub(super) async fn introduce(
         &self,
         node_id: NodeId,
         store_id: StoreId,
-        brought: StoredMembership,
-    ) -> Stranger {
-        let index = index_of(&brought);
-        if !names(&brought, node_id, store_id) || brought.nodes().count() > MEMBERS_MAX {
-            return Stranger::Unknown;
+        presented: StoredMembership,
+    ) -> CallerStatus {
+        let index = index_of(&presented);
+        if !names(&presented, node_id, store_id) || presented.nodes().count() > MEMBERS_MAX {
+            return CallerStatus::Unknown;
         }
         let Some(known) = self.known().await else {
-            return Stranger::Unknown;
+            return CallerStatus::Unknown;
         };
         if known.naming(node_id, store_id).is_some() || known.effective.nodes().next().is_none() {
-            return Stranger::Member(store_id);
+            return CallerStatus::Member(store_id);
         }
         if index_of(&known.committed) >= index {
-            return Stranger::Removed;
+            return CallerStatus::Removed;
         }
-        let Some(_asking) = Asking::begin(&self.introducing, node_id) else {
-            return Stranger::Unknown;
+        let Some(_guard) = QueryGuard::begin(&self.introducing, node_id) else {
+            return CallerStatus::Unknown;
         };
         let own_id = self.local.node_id();
-        let voters: Vec<NodeId> = brought.voter_ids().collect();
+        let voters: Vec<NodeId> = presented.voter_ids().collect();
         let others = voters.iter().filter(|id| **id != own_id && **id != node_id);
-        let others = others.filter_map(|id| Some((*id, brought.get_node(id)?.clone())));
+        let others = others.filter_map(|id| Some((*id, presented.get_node(id)?.clone())));
         // Versions that only say yes say so of a membership later than this.
-        let mut words = self.ask(others.collect(), node_id, store_id, index.saturating_sub(1));
-        let mut heard = BTreeSet::from([own_id, node_id]);
+        let mut reports = self.query_members(others.collect(), node_id, store_id, index.saturating_sub(1));
+        let mut responded = BTreeSet::from([own_id, node_id]);
         let mut naming = BTreeSet::from([node_id]);
-        while let Some(Ok((member_id, word))) = words.join_next().await {
-            match word {
-                Word::DoesNotName(known) if known > index => return Stranger::Removed,
-                Word::DoesNotName(_) => {
-                    heard.insert(member_id);
+        while let Some(Ok((member_id, report))) = reports.join_next().await {
+            match report {
+                MemberReport::DoesNotName(known) if known > index => return CallerStatus::Removed,
+                MemberReport::DoesNotName(_) => {
+                    responded.insert(member_id);
                 }
-                Word::Names(_) => {
-                    heard.insert(member_id);
+                MemberReport::Names(_) => {
+                    responded.insert(member_id);
                     naming.insert(member_id);
                 }
-                Word::Nothing => {}
+                MemberReport::Nothing => {}
             }
             // Without this node's own ignorance there is a quorum: nobody has to be waited for.
-            if is_quorum(brought.membership(), &naming) {
+            if is_quorum(presented.membership(), &naming) {
                 break;
             }
         }
-        if !is_quorum(brought.membership(), &heard) {
-            return Stranger::Unknown;
+        if !is_quorum(presented.membership(), &responded) {
+            return CallerStatus::Unknown;
         }
         tracing::info!(
             peer = node_id,
             membership = index,
             "accepted a member that is not in this node's log yet"
         );
-        let mut place = lock(&self.brought);
-        if place.as_ref().is_none_or(|known| index_of(known) < index) {
-            *place = Some(Arc::new(brought));
+        let mut stored = lock(&self.presented);
+        if stored.as_ref().is_none_or(|known| index_of(known) < index) {
+            *stored = Some(Arc::new(presented));
         }
-        Stranger::Member(store_id)
+        CallerStatus::Member(store_id)
     }
 
     /// Asks the members that this node's log names about a caller that may be of a version which does not introduce itself.
     /// The caller does not wait: it comes again.
-    fn ask_own_members(self: &Arc<Self>, membership: &StoredMembership, node_id: NodeId, store_id: StoreId) {
+    fn query_known_members(
+        self: &Arc<Self>,
+        membership: &StoredMembership,
+        node_id: NodeId,
+        store_id: StoreId,
+    ) {
         let own_id = self.local.node_id();
         let members = membership.nodes().filter(|(id, _)| **id != own_id);
         let members: Vec<(NodeId, Member)> = members.map(|(id, member)| (*id, member.clone())).collect();
         let index = index_of(membership);
-        let vouching = Arc::clone(self);
+        let verifier = Arc::clone(self);
         tokio::spawn(async move {
-            let Some(_asking) = Asking::begin(&vouching.asking, node_id) else {
+            let Some(_guard) = QueryGuard::begin(&verifier.queries, node_id) else {
                 return;
             };
-            let mut words = vouching.ask(members, node_id, store_id, index);
+            let mut reports = verifier.query_members(members, node_id, store_id, index);
             let (mut newest, mut is_named) = (index, false);
-            while let Some(Ok((_, word))) = words.join_next().await {
-                match word {
-                    Word::Names(known) if known > newest => (newest, is_named) = (known, true),
-                    Word::DoesNotName(known) if known > newest => (newest, is_named) = (known, false),
+            while let Some(Ok((_, report))) = reports.join_next().await {
+                match report {
+                    MemberReport::Names(known) if known > newest => (newest, is_named) = (known, true),
+                    MemberReport::DoesNotName(known) if known > newest => (newest, is_named) = (known, false),
                     _ => {}
                 }
             }
             if is_named {
-                let mut confirmed = lock(&vouching.confirmed);
+                let mut confirmed = lock(&verifier.confirmed);
                 confirmed.retain(|_, until| *until > Instant::now());
                 if confirmed.len() < CONFIRMED_MAX {
                     confirmed.insert((node_id, store_id), Instant::now() + CONFIRMED_FOR);
@@ -241,14 +246,14 @@ impl Vouching {
     }
 
     /// Asks each of `members` whether it knows a membership later than at `index` that names the node.
-    fn ask(
+    fn query_members(
         &self,
         members: Vec<(NodeId, Member)>,
         node_id: NodeId,
         store_id: StoreId,
         index: u64,
-    ) -> JoinSet<(NodeId, Word)> {
-        let mut asking = JoinSet::new();
+    ) -> JoinSet<(NodeId, MemberReport)> {
+        let mut queries = JoinSet::new();
         for (member_id, member) in members {
             // A connection of its own: what somebody else says of a member's address is not for other calls.
             let peer = self.peers.connect(member_id, &member);
@@ -258,71 +263,71 @@ impl Vouching {
                 store_id: store_id.0.to_vec().into(),
                 membership_index: index,
             };
-            asking.spawn(async move {
-                let answer = peer.exchange(message, ASK_TIMEOUT, |mut client, request| async move {
+            queries.spawn(async move {
+                let response = peer.exchange(message, QUERY_TIMEOUT, |mut client, request| async move {
                     client.confirm_member(request).await
                 });
-                let word = match answer.await {
-                    Ok((answer, header)) if header.store_id[..] == member.store_id.0 => {
-                        word_of(&answer, index)
+                let report = match response.await {
+                    Ok((response, header)) if header.store_id[..] == member.store_id.0 => {
+                        report_of(&response, index)
                     }
-                    _ => Word::Nothing,
+                    _ => MemberReport::Nothing,
                 };
-                (member_id, word)
+                (member_id, report)
             });
         }
-        asking
+        queries
     }
 
     /// Answers another member that asks about a caller it does not know.
     pub(super) async fn confirm(
         &self,
-        question: &pb::ConfirmMemberRequest,
+        request: &pb::ConfirmMemberRequest,
         header: Option<pb::CallHeader>,
     ) -> pb::ConfirmMemberResponse {
-        let mut answer = pb::ConfirmMemberResponse {
+        let mut response = pb::ConfirmMemberResponse {
             header,
             ..Default::default()
         };
-        let (Some(known), Ok(store_id)) = (self.known().await, question.store_id.as_ref().try_into()) else {
-            return answer;
+        let (Some(known), Ok(store_id)) = (self.known().await, request.store_id.as_ref().try_into()) else {
+            return response;
         };
-        let naming = known.naming(question.node_id, StoreId(store_id));
+        let naming = known.naming(request.node_id, StoreId(store_id));
         let newest = naming.unwrap_or(&known.committed);
-        answer.is_named = naming.is_some();
-        answer.membership_index = Some(index_of(newest));
+        response.is_named = naming.is_some();
+        response.membership_index = Some(index_of(newest));
         // An older membership than the asker's may still name a node that has been removed since.
-        answer.is_member = answer.is_named && index_of(newest) > question.membership_index;
-        answer
+        response.is_member = response.is_named && index_of(newest) > request.membership_index;
+        response
     }
 }
 
-fn word_of(answer: &pb::ConfirmMemberResponse, asked_index: u64) -> Word {
-    match answer.membership_index {
-        Some(index) if answer.is_named => Word::Names(index),
-        Some(index) => Word::DoesNotName(index),
-        None if answer.is_member => Word::Names(asked_index + 1),
-        None => Word::Nothing,
+fn report_of(response: &pb::ConfirmMemberResponse, queried_index: u64) -> MemberReport {
+    match response.membership_index {
+        Some(index) if response.is_named => MemberReport::Names(index),
+        Some(index) => MemberReport::DoesNotName(index),
+        None if response.is_member => MemberReport::Names(queried_index + 1),
+        None => MemberReport::Nothing,
     }
 }
 
 /// One question about a caller at a time: it comes again while the answer is awaited.
-struct Asking<'a> {
-    about: &'a Mutex<BTreeSet<NodeId>>,
+struct QueryGuard<'a> {
+    in_progress: &'a Mutex<BTreeSet<NodeId>>,
     node_id: NodeId,
 }
 
-impl<'a> Asking<'a> {
-    fn begin(about: &'a Mutex<BTreeSet<NodeId>>, node_id: NodeId) -> Option<Self> {
-        let is_first = lock(about).insert(node_id);
+impl<'a> QueryGuard<'a> {
+    fn begin(in_progress: &'a Mutex<BTreeSet<NodeId>>, node_id: NodeId) -> Option<Self> {
+        let is_first = lock(in_progress).insert(node_id);
         // Made only then: one that is dropped ends the question that is under way.
-        is_first.then(|| Self { about, node_id })
+        is_first.then(|| Self { in_progress, node_id })
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for QueryGuard<'_> {
     fn drop(&mut self) {
-        lock(self.about).remove(&self.node_id);
+        lock(self.in_progress).remove(&self.node_id);
     }
 }
 
@@ -345,13 +350,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_question_about_a_caller_leaves_the_first_alone() {
-        let about = Mutex::default();
-        let first = Asking::begin(&about, 4);
+    fn second_query_about_a_caller_leaves_the_first_running() {
+        let in_progress = Mutex::default();
+        let first = QueryGuard::begin(&in_progress, 4);
         assert!(first.is_some());
-        assert!(Asking::begin(&about, 4).is_none());
-        assert!(lock(&about).contains(&4));
+        assert!(QueryGuard::begin(&in_progress, 4).is_none());
+        assert!(lock(&in_progress).contains(&4));
         drop(first);
-        assert!(Asking::begin(&about, 4).is_some());
+        assert!(QueryGuard::begin(&in_progress, 4).is_some());
     }
 }

@@ -13,46 +13,46 @@ use super::peer::{CallError, Peer};
 
 /// A stream to whoever was asked last.
 #[derive(Default)]
-pub(crate) struct VoteLine {
+pub(crate) struct VoteStream {
     /// Nothing while a question is under way: a stream whose answer nobody waited for must not answer the next.
-    idle: Mutex<Option<OpenLine>>,
+    idle: Mutex<Option<OpenStream>>,
 }
 
-struct OpenLine {
+struct OpenStream {
     peer: Peer,
-    questions: mpsc::Sender<pb::ReadVoteRequest>,
-    answers: Streaming<pb::ReadVoteResponse>,
+    requests: mpsc::Sender<pb::ReadVoteRequest>,
+    responses: Streaming<pb::ReadVoteResponse>,
 }
 
-impl VoteLine {
+impl VoteStream {
     /// What the peer answers to a question that is sent after this was called.
     ///
     /// # Errors
     /// [`CallError`], as a call of its own would give; the next question is asked on a new stream.
-    pub(crate) async fn ask(
+    pub(crate) async fn request_vote(
         &self,
         peer: &Peer,
         timeout: Duration,
     ) -> Result<pb::ReadVoteResponse, CallError> {
-        let asking = async {
-            let kept = self.idle().take().filter(|line| line.peer.is_same_as(peer));
-            if let Some(line) = kept
-                && let Ok(answer) = self.ask_on(line).await
+        let exchange = async {
+            let cached = self.idle().take().filter(|open| open.peer.is_same_as(peer));
+            if let Some(open) = cached
+                && let Ok(response) = self.request_on(open).await
             {
-                return Ok(answer);
+                return Ok(response);
             }
             // None was kept, or it has ended meanwhile, as it does from time to time.
-            self.ask_on(OpenLine::to(peer).await?).await
+            self.request_on(OpenStream::connect(peer).await?).await
         };
-        let answer = tokio::time::timeout(timeout, asking).await;
-        answer.unwrap_or_else(|_| Err(peer.no_answer_within(timeout)))
+        let response = tokio::time::timeout(timeout, exchange).await;
+        response.unwrap_or_else(|_| Err(peer.timeout_error(timeout)))
     }
 
     /// Asks, and keeps the stream if there was an answer.
-    async fn ask_on(&self, mut line: OpenLine) -> Result<pb::ReadVoteResponse, CallError> {
-        let answer = line.ask().await?;
-        *self.idle() = Some(line);
-        Ok(answer)
+    async fn request_on(&self, mut open: OpenStream) -> Result<pb::ReadVoteResponse, CallError> {
+        let response = open.request_vote().await?;
+        *self.idle() = Some(open);
+        Ok(response)
     }
 
     /// Whether a stream is kept for the next question.
@@ -61,40 +61,42 @@ impl VoteLine {
         self.idle().is_some()
     }
 
-    fn idle(&self) -> MutexGuard<'_, Option<OpenLine>> {
+    fn idle(&self) -> MutexGuard<'_, Option<OpenStream>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl OpenLine {
-    async fn to(peer: &Peer) -> Result<Self, CallError> {
-        let (questions, asked) = mpsc::channel(1);
-        let asked = stream::unfold(asked, async |mut asked| Some((asked.recv().await?, asked)));
-        let opened = peer.client()?.read_votes(asked).await;
+impl OpenStream {
+    async fn connect(peer: &Peer) -> Result<Self, CallError> {
+        let (requests, outgoing) = mpsc::channel(1);
+        let outgoing = stream::unfold(outgoing, async |mut outgoing| {
+            Some((outgoing.recv().await?, outgoing))
+        });
+        let opened = peer.client()?.read_votes(outgoing).await;
         match opened {
-            Ok(answers) => Ok(Self {
+            Ok(responses) => Ok(Self {
                 peer: peer.clone(),
-                questions,
-                answers: answers.into_inner(),
+                requests,
+                responses: responses.into_inner(),
             }),
             Err(status) => Err(peer.failed(&status).await),
         }
     }
 
-    async fn ask(&mut self) -> Result<pb::ReadVoteResponse, CallError> {
-        let question = pb::ReadVoteRequest {
+    async fn request_vote(&mut self) -> Result<pb::ReadVoteResponse, CallError> {
+        let request = pb::ReadVoteRequest {
             header: self.peer.header(),
         };
         // If the stream has ended, its answers say why.
-        let _ = self.questions.send(question).await;
-        match self.answers.message().await {
-            Ok(Some(answer)) => {
-                self.peer.check(&answer).await?;
-                Ok(answer)
+        let _ = self.requests.send(request).await;
+        match self.responses.message().await {
+            Ok(Some(response)) => {
+                self.peer.check(&response).await?;
+                Ok(response)
             }
             Ok(None) => {
                 let reason = "the ReadVotes stream was closed".to_owned();
-                Err(CallError::NoAnswer(self.peer.node_id(), reason))
+                Err(CallError::NoResponse(self.peer.node_id(), reason))
             }
             Err(status) => Err(self.peer.failed(&status).await),
         }

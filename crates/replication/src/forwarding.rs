@@ -9,7 +9,7 @@ use kms_domain::vocabulary::RegionName;
 use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse};
 
 use crate::ReplicationError;
-use crate::driver::{Handle, answer_within, client};
+use crate::driver::{Handle, call_with_timeout, client};
 use crate::frame::Route;
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::reseal::{life_of_peer, life_of_region};
@@ -45,7 +45,7 @@ impl Handle {
             from: life_of_region(own),
             to: life_of_peer(peer),
         };
-        route.name_in(&mut request);
+        route.set_route_of(&mut request);
         let deadline = tokio::time::Instant::now() + ANSWER_TIMEOUT;
         for endpoint in &peer.endpoints {
             let client = client(peer, endpoint, shared.dial.as_ref())?;
@@ -57,7 +57,7 @@ impl Handle {
             } else {
                 left
             };
-            match answer_within(left, client.hand_on(request.clone())).await {
+            match call_with_timeout(left, client.hand_on(request.clone())).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => last = error,
             }

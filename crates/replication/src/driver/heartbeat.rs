@@ -17,12 +17,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Response};
 
 use super::Shared;
-use super::connection::{Connections, answer_within};
+use super::connection::{Connections, call_with_timeout};
 use crate::ReplicationError;
-use crate::limits::GREETING_RESPONSE_BYTES_MAX;
-use crate::measures::Measures;
-use crate::recovery::peer_log_positions::Seen;
-use crate::recovery::rollback_detection::{note_doubt, witnesses};
+use crate::limits::HEARTBEAT_RESPONSE_BYTES_MAX;
+use crate::peer_metrics::PeerMetrics;
+use crate::recovery::peer_log_positions::PeerLogPosition;
+use crate::recovery::rollback_detection::{record_rollback_report, replacement_reporters};
 
 /// After this long without an answer a region is called silent in the log.
 const SILENT_AFTER: Duration = Duration::from_secs(10);
@@ -37,22 +37,22 @@ pub struct Greeting {
     /// Why the last greeting failed, or what is wrong with what the region told.
     pub problem: Option<String>,
     /// What it told last; nothing if its version does not tell.
-    pub answer: Option<GreetingAnswer>,
+    pub answer: Option<HeartbeatResponse>,
 }
 
 impl Greeting {
     /// The region's, if it is known. A version that knows no greetings has the first.
     pub(super) fn feature_level(&self) -> Option<u32> {
-        let knows_none = self.heard_at.is_some() && self.problem.is_none();
+        let predates_heartbeats = self.heard_at.is_some() && self.problem.is_none();
         self.answer
             .map(|answer| answer.feature_level)
-            .or(knows_none.then_some(1))
+            .or(predates_heartbeats.then_some(1))
     }
 }
 
 /// What a region tells of itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GreetingAnswer {
+pub struct HeartbeatResponse {
     /// The semantics that it has agreed on.
     pub feature_level: u32,
     /// The last entry of its log that its answer rests on.
@@ -71,7 +71,7 @@ pub struct GreetingAnswer {
     pub has_former_blocks: bool,
 }
 
-impl GreetingAnswer {
+impl HeartbeatResponse {
     /// Whether it has decided otherwise than this region: one of both did so without a majority.
     pub fn disagrees(&self, state: &State) -> bool {
         let same = state.resolution(self.newest_resolution);
@@ -86,11 +86,11 @@ struct Contact {
     since: Instant,
     heard_at: Option<Timestamp>,
     problem: Option<String>,
-    told: Option<GreetingAnswer>,
+    response: Option<HeartbeatResponse>,
     /// Whether the log says that it is silent.
     silent: bool,
     /// The life of which it was an old copy when it last answered.
-    old_copy_of: Option<Incarnation>,
+    rolled_back_incarnation: Option<Incarnation>,
     /// By which it has answered its last greeting, if nothing was wrong with that.
     client: Option<ReplicationInternalClient<Channel>>,
     /// How often it has answered again after a failure.
@@ -99,26 +99,26 @@ struct Contact {
 
 /// What is known of all regions that this node greets.
 #[derive(Debug, Default)]
-pub(crate) struct Greetings {
+pub(crate) struct Heartbeats {
     regions: Mutex<BTreeMap<RegionName, Contact>>,
 }
 
-impl Greetings {
+impl Heartbeats {
     pub(crate) fn of(&self, region: &RegionName) -> Option<Greeting> {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         regions.get(region).map(|known| Greeting {
             heard_at: known.heard_at,
             silent_for: known.since.elapsed(),
             problem: known.problem.clone(),
-            answer: known.told,
+            answer: known.response,
         })
     }
 
-    pub(super) fn is_old_copy(&self, peer: &PeerRegion) -> bool {
+    pub(super) fn is_rolled_back(&self, peer: &PeerRegion) -> bool {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         regions
             .get(&peer.name)
-            .is_some_and(|known| known.old_copy_of == Some(peer.incarnation))
+            .is_some_and(|known| known.rolled_back_incarnation == Some(peer.incarnation))
     }
 
     pub(super) fn client_of(&self, region: &RegionName) -> Option<ReplicationInternalClient<Channel>> {
@@ -144,50 +144,50 @@ impl Greetings {
 }
 
 /// Greets every pinned region until cancelled.
-pub(super) async fn greet_all(shared: Arc<Shared>, cancel: CancellationToken) {
-    let mut greeting = JoinSet::new();
-    let mut greeted = BTreeMap::new();
+pub(super) async fn run_all(shared: Arc<Shared>, cancel: CancellationToken) {
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeMap::new();
     loop {
-        greeted.retain(|_, task: &mut tokio::task::AbortHandle| !task.is_finished());
-        while greeting.try_join_next().is_some() {}
+        running.retain(|_, task: &mut tokio::task::AbortHandle| !task.is_finished());
+        while tasks.try_join_next().is_some() {}
         for peer in shared.region.state().peers() {
-            if !greeted.contains_key(&peer.name) {
-                let task = greeting.spawn(Greeter::new(Arc::clone(&shared), peer.name.clone()).run());
-                greeted.insert(peer.name.clone(), task);
+            if !running.contains_key(&peer.name) {
+                let task = tasks.spawn(HeartbeatTask::new(Arc::clone(&shared), peer.name.clone()).run());
+                running.insert(peer.name.clone(), task);
             }
         }
         tokio::select! {
-            () = cancel.cancelled() => return greeting.shutdown().await,
-            () = tokio::time::sleep(shared.limits.look_interval) => {}
+            () = cancel.cancelled() => return tasks.shutdown().await,
+            () = tokio::time::sleep(shared.limits.poll_interval) => {}
         }
     }
 }
 
 /// Greets one region.
-struct Greeter {
+struct HeartbeatTask {
     shared: Arc<Shared>,
     region: RegionName,
     connections: Connections,
     known: Contact,
     /// The life of the region that is pinned, of which `known` speaks.
     life: Option<Incarnation>,
-    seen: Seen,
+    log_position: PeerLogPosition,
 }
 
-impl Greeter {
+impl HeartbeatTask {
     fn new(shared: Arc<Shared>, region: RegionName) -> Self {
         let known = Contact {
             since: Instant::now(),
             heard_at: None,
             problem: None,
-            told: None,
+            response: None,
             silent: false,
-            old_copy_of: None,
+            rolled_back_incarnation: None,
             client: None,
             recoveries: 0,
         };
         Self {
-            seen: Seen::recall(shared.region.as_ref(), &region),
+            log_position: PeerLogPosition::load(shared.region.as_ref(), &region),
             shared,
             region,
             connections: Connections::default(),
@@ -198,7 +198,7 @@ impl Greeter {
 
     /// Greets for as long as the region is pinned.
     async fn run(mut self) {
-        let (leading, following) = self.shared.limits.greeting_interval;
+        let (leading, following) = self.shared.limits.heartbeat_interval;
         let mut last: Option<Instant> = None;
         loop {
             let state = self.shared.region.state();
@@ -214,17 +214,17 @@ impl Greeter {
                     && !answer.ended_by.is_empty()
                 {
                     let (region, clock) = (self.shared.region.as_ref(), &self.shared.clock);
-                    for witness in witnesses(&state, &peer.name, &answer.ended_by) {
-                        note_doubt(region, clock, &state, &witness).await;
+                    for witness in replacement_reporters(&state, &peer.name, &answer.ended_by) {
+                        record_rollback_report(region, clock, &state, &witness).await;
                     }
                 }
-                self.note(&own, &peer, answer, leads).await;
+                self.record_outcome(&own, &peer, answer, leads).await;
             }
             tokio::time::sleep(leading).await;
         }
-        self.shared.greetings.forget(&self.region);
+        self.shared.heartbeats.forget(&self.region);
         // A gauge keeps its last value, and nobody waits for this region any more.
-        Measures::of(&self.region).greeted(Duration::ZERO, None);
+        PeerMetrics::of(&self.region).heartbeat(Duration::ZERO, None);
     }
 
     /// The region's answer; none from a version that has none.
@@ -233,7 +233,7 @@ impl Greeter {
         peer: &PeerRegion,
         own: &Region,
     ) -> Result<Option<pb::GreetResponse>, ReplicationError> {
-        let known = self.seen.of(peer);
+        let known = self.log_position.of(peer);
         let request = pb::GreetRequest {
             incarnation: own.incarnation.0.to_vec(),
             known_life: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
@@ -242,21 +242,21 @@ impl Greeter {
         };
         let connection = self.connections.connect(peer, self.shared.dial.as_ref())?;
         let client = connection.client.clone();
-        let mut client = client.max_decoding_message_size(GREETING_RESPONSE_BYTES_MAX);
-        let greeted = async {
+        let mut client = client.max_decoding_message_size(HEARTBEAT_RESPONSE_BYTES_MAX);
+        let call = async {
             match client.greet(request).await {
                 Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
                 answered => answered.map(|answer| answer.map(Some)),
             }
         };
-        let answer = answer_within(self.shared.limits.greeting_timeout, greeted).await;
+        let answer = call_with_timeout(self.shared.limits.heartbeat_timeout, call).await;
         if answer.is_err() {
-            self.connections.give_up();
+            self.connections.discard();
         }
         answer
     }
 
-    async fn note(
+    async fn record_outcome(
         &mut self,
         own: &Region,
         peer: &PeerRegion,
@@ -266,7 +266,7 @@ impl Greeter {
         let now = (self.shared.clock)();
         let had_problem = self.known.problem.is_some();
         if self.life.replace(peer.incarnation) != Some(peer.incarnation) {
-            self.known.told = None;
+            self.known.response = None;
         }
         match answer {
             Ok(answer) => {
@@ -274,23 +274,23 @@ impl Greeter {
                 self.known.since = Instant::now();
                 self.known.heard_at = Some(now);
                 let problem = answer.as_ref().and_then(|answer| problem_with(answer, own, peer));
-                let doubt = match answer.as_ref().filter(|_| problem.is_none()) {
+                let rollback = match answer.as_ref().filter(|_| problem.is_none()) {
                     Some(answer) => self
-                        .seen
-                        .believe(self.shared.region.as_ref(), peer, answer)
+                        .log_position
+                        .validate_and_update(self.shared.region.as_ref(), peer, answer)
                         .await
                         .err(),
                     None => None,
                 };
-                self.known.old_copy_of = doubt.as_ref().map(|_| peer.incarnation);
-                self.known.problem = problem.or(doubt);
+                self.known.rolled_back_incarnation = rollback.as_ref().map(|_| peer.incarnation);
+                self.known.problem = problem.or(rollback);
                 if let (Some(witness), Some(answer)) = (&self.shared.witness, &answer)
                     && !answer.trail_heads.is_empty()
                 {
                     witness.heard(&peer.name, &answer.trail_heads);
                 }
                 if self.known.problem.is_none() {
-                    self.known.told = answer.map(|answer| told(&answer, now));
+                    self.known.response = answer.map(|answer| decode_response(&answer, now));
                 }
                 if std::mem::take(&mut self.known.silent) {
                     tracing::info!(peer = %self.region, silent_s, "the peer region is reachable again");
@@ -310,20 +310,20 @@ impl Greeter {
             .current()
             .filter(|_| self.known.problem.is_none());
         self.known.client = connection.map(|connection| connection.client.clone());
-        let offset_ms = self.known.told.map(|told| told.clock_offset_ms);
-        Measures::of(&self.region).greeted(self.known.since.elapsed(), offset_ms);
+        let offset_ms = self.known.response.map(|response| response.clock_offset_ms);
+        PeerMetrics::of(&self.region).heartbeat(self.known.since.elapsed(), offset_ms);
         let has_recovered = had_problem && self.known.problem.is_none();
         self.known.recoveries += u64::from(has_recovered);
-        self.shared.greetings.set(&self.region, self.known.clone());
+        self.shared.heartbeats.set(&self.region, self.known.clone());
         if has_recovered {
             self.shared.wake(&self.region);
         }
     }
 }
 
-fn told(answer: &pb::GreetResponse, now: Timestamp) -> GreetingAnswer {
+fn decode_response(answer: &pb::GreetResponse, now: Timestamp) -> HeartbeatResponse {
     let ahead = i128::from(answer.unix_ms) - i128::from(now.0);
-    GreetingAnswer {
+    HeartbeatResponse {
         feature_level: answer.feature_level,
         log_index: answer.log_index,
         clock_offset_ms: i64::try_from(ahead).unwrap_or(i64::MAX),

@@ -9,18 +9,18 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Core;
-use super::levels::known_by;
-use crate::network::{CallError, Peer, Refused};
+use super::levels::feature_level_of;
+use crate::network::{CallError, Peer, PeerRejection};
 use crate::type_config::{Member, NodeId};
 
 /// The longest that a node may take to answer at an address, connection and handshake included.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// How long a node that is asked for another may take: that one's time, and its own.
-const WORD_TIMEOUT: Duration = Duration::from_millis(3_500);
+const INDIRECT_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 /// How long a node that does not listen yet is waited for: it may be starting.
-const START_PATIENCE: Duration = Duration::from_secs(3);
+const STARTUP_WAIT: Duration = Duration::from_secs(3);
 
 /// The wait between two tries.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -46,7 +46,7 @@ impl Core {
         let message = pb::IdentifyRequest {
             header: peer.header(),
         };
-        peer.exchange(message, ANSWER_TIMEOUT, |mut client, request| async move {
+        peer.exchange(message, RESPONSE_TIMEOUT, |mut client, request| async move {
             client.identify(request).await
         })
         .await
@@ -64,30 +64,30 @@ impl Core {
         address: &str,
         deadline: Instant,
     ) -> Result<Identified, String> {
-        let until = deadline.min(Instant::now() + START_PATIENCE);
-        let (answer, header) = loop {
+        let until = deadline.min(Instant::now() + STARTUP_WAIT);
+        let (response, header) = loop {
             match self.reach(node_id, address).await {
-                Ok(answer) => break answer,
+                Ok(response) => break response,
                 Err(CallError::NotSent(..)) if Instant::now() < until => tokio::time::sleep(PAUSE).await,
-                Err(error) => return Err(not_there(&error, node_id, address)),
+                Err(error) => return Err(unreachable_message(&error, node_id, address)),
             }
         };
-        let other_root_key = self.other_root_key(node_id, &answer.root_key_id);
-        let refused = |error: Refused| {
+        let other_root_key = self.other_root_key(node_id, &response.root_key_id);
+        let refused = |error: PeerRejection| {
             format!("{error}: a node id cannot be reused with a different disk; give the node a new id")
         };
         let store_id = if node_id == self.local.node_id() {
             self.local.store_id()
         } else if other_root_key.is_none() {
-            self.local.check_life(&header, None).await.map_err(refused)?
+            self.local.check_boot(&header, None).await.map_err(refused)?
         } else {
             // Not remembered: the node is to come again with another disk.
             Member::unidentified(address).store_id
         };
         Ok(Identified {
             member: Member::new(store_id, address),
-            initialized: answer.initialized,
-            feature_level: known_by(&answer),
+            initialized: response.initialized,
+            feature_level: feature_level_of(&response),
             other_root_key,
         })
     }
@@ -107,26 +107,28 @@ impl Core {
         })
     }
 
-    /// Has each of `askers` call the node at its address: an address may be good for this node and mean nothing, or
+    /// Has each of `verifiers` call the node at its address: an address may be good for this node and mean nothing, or
     /// another machine, to others. Those that cannot be asked are passed over, and so are those of a version that does
     /// not know the question.
     ///
     /// # Errors
     /// What one of them met instead of the node.
-    pub(super) async fn must_be_reached_by(
+    pub(super) async fn verify_address_from(
         &self,
-        askers: impl Iterator<Item = (NodeId, Member)>,
+        verifiers: impl Iterator<Item = (NodeId, Member)>,
         node_id: NodeId,
         member: &Member,
     ) -> Result<(), String> {
-        let mut asking = JoinSet::new();
-        for (asker_id, asker) in askers.filter(|(id, _)| *id != node_id && *id != self.local.node_id()) {
-            let asker = self.peers.connect(asker_id, &asker);
+        let mut calls = JoinSet::new();
+        for (verifier_id, verifier) in
+            verifiers.filter(|(id, _)| *id != node_id && *id != self.local.node_id())
+        {
+            let verifier = self.peers.connect(verifier_id, &verifier);
             let member = member.clone();
-            asking.spawn(async move { ask_to_reach(&asker, node_id, &member).await });
+            calls.spawn(async move { verify_from(&verifier, node_id, &member).await });
         }
-        while let Some(answer) = asking.join_next().await {
-            if let Ok(Err(problem)) = answer {
+        while let Some(response) = calls.join_next().await {
+            if let Ok(Err(problem)) = response {
                 return Err(problem);
             }
         }
@@ -134,47 +136,47 @@ impl Core {
     }
 }
 
-async fn ask_to_reach(asker: &Peer, node_id: NodeId, member: &Member) -> Result<(), String> {
+async fn verify_from(verifier: &Peer, node_id: NodeId, member: &Member) -> Result<(), String> {
     let message = pb::ReachRequest {
-        header: asker.header(),
+        header: verifier.header(),
         node_id,
         address: member.address.clone(),
     };
-    let asked = asker.exchange(message, WORD_TIMEOUT, |mut client, request| async move {
+    let call = verifier.exchange(message, INDIRECT_TIMEOUT, |mut client, request| async move {
         client.reach(request).await
     });
-    let answer: pb::ReachResponse = match asked.await {
-        Ok((answer, _)) => answer,
+    let response: pb::ReachResponse = match call.await {
+        Ok((response, _)) => response,
         Err(error) => {
             tracing::debug!(%error, "skipping a member that could not be asked to verify an address");
             return Ok(());
         }
     };
-    let asker_id = asker.node_id();
-    if !answer.problem.is_empty() {
+    let verifier_id = verifier.node_id();
+    if !response.problem.is_empty() {
         return Err(format!(
-            "node {asker_id} cannot reach node {node_id} at {}: {}; {WHICH_ADDRESS}",
-            member.address, answer.problem
+            "node {verifier_id} cannot reach node {node_id} at {}: {}; {ADDRESS_HINT}",
+            member.address, response.problem
         ));
     }
-    if answer.store_id[..] != member.store_id.0 {
+    if response.store_id[..] != member.store_id.0 {
         return Err(format!(
-            "at {} node {asker_id} finds node {node_id} with store {}, not {}; {WHICH_ADDRESS}",
+            "at {} node {verifier_id} finds node {node_id} with store {}, not {}; {ADDRESS_HINT}",
             member.address,
-            hex(&answer.store_id),
+            hex(&response.store_id),
             member.store_id
         ));
     }
     Ok(())
 }
 
-const WHICH_ADDRESS: &str = "use the address at which the other nodes reach its raft listener";
+const ADDRESS_HINT: &str = "use the address at which the other nodes reach its raft listener";
 
-fn not_there(error: &CallError, node_id: NodeId, address: &str) -> String {
+fn unreachable_message(error: &CallError, node_id: NodeId, address: &str) -> String {
     match error {
         CallError::NotSent(_, reason) => {
-            format!("cannot reach node {node_id} at {address}: {reason}; {WHICH_ADDRESS}")
+            format!("cannot reach node {node_id} at {address}: {reason}; {ADDRESS_HINT}")
         }
-        error => format!("at {address}: {error}; {WHICH_ADDRESS}"),
+        error => format!("at {address}: {error}; {ADDRESS_HINT}"),
     }
 }
