@@ -44,7 +44,8 @@ Examples:
         #[command(flatten)]
         criteria: EventFilter,
         /// Maximum number of events to show
-        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), value_name = "EVENTS")]
+        #[arg(long, default_value_t = 100, value_name = "EVENTS")]
+        #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
         /// Only events up to this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
         #[arg(long, value_parser = parse::time_or_age, value_name = "TIME")]

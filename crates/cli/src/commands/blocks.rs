@@ -58,9 +58,8 @@ impl BlocksCommand {
                 let response = connection.call(Repeat::Safe, request, send).await?;
                 if !response.peers_without_copy.is_empty() {
                     output::tell(&format!(
-                        "note: no copy of this block is stored yet in {}. It survives a \
-                         restore of this region once \
-                         a peer has one; copying is retried automatically.",
+                        "note: no copy of this block is stored yet in {}. It survives a restore of this \
+                         region once a peer has one; copying is retried automatically.",
                         response.peers_without_copy.join(", ")
                     ));
                 }

@@ -96,8 +96,8 @@ pub(super) async fn acknowledge_loss(
             .any(is_lost)
         {
             return Err(Failure::Usage(format!(
-                "`kmsctl audit verify` does not report the trail of node {node} as lost; \
-                 nothing was acknowledged"
+                "`kmsctl audit verify` does not report the trail of node {node} as lost; nothing was \
+                 acknowledged"
             )));
         }
     }
@@ -197,8 +197,8 @@ async fn read_all(
     let region = &status.region;
     if witness.is_some_and(|witness| !verifier.hear(witness, region)) {
         return Err(Failure::Usage(format!(
-            "the witness has no record of the audit trails of {region}: choose another \
-             region that is paired with it"
+            "the witness has no record of the audit trails of {region}: choose another region that is \
+             paired with it"
         )));
     }
     let members = || status.members.iter().map(|member| member.node_id);

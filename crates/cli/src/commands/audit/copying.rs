@@ -66,17 +66,15 @@ impl TrailCopy {
         if is_unwritable {
             return Err(Failure::Local {
                 doing: format!(
-                    "node {node_id} was not removed, because its audit trail cannot be \
-                     copied. Free some space, or \
-                     run `kmsctl audit export` and stop the node first"
+                    "node {node_id} was not removed, because its audit trail cannot be copied. Free some \
+                     space, or run `kmsctl audit export` and stop the node first"
                 ),
                 source: io::Error::other(problems),
             });
         }
         output::tell(&format!(
-            "warning: the audit trail of node {node_id} was not copied ({problems}). \
-             `kmsctl audit verify` will \
-             report it as lost"
+            "warning: the audit trail of node {node_id} was not copied ({problems}). `kmsctl audit verify` \
+             will report it as lost"
         ));
         Ok(None)
     }
@@ -105,9 +103,8 @@ impl TrailCopy {
             }
         }
         output::tell(&format!(
-            "warning: node {holder_id} has not confirmed the last lines of node \
-             {node_id}'s audit trail ({}). Run \
-             `kmsctl audit verify` before you stop node {node_id}",
+            "warning: node {holder_id} has not confirmed the last lines of node {node_id}'s audit trail \
+             ({}). Run `kmsctl audit verify` before you stop node {node_id}",
             problem.as_deref().unwrap_or("it is still copying")
         ));
     }

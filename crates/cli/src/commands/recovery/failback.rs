@@ -202,11 +202,10 @@ impl Settle {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let keep = &self.keep;
         let question = format!(
-            "This region will take over the state of keys, accounts and access keys from \
-             {keep}. Key settings \
-             that were changed only here are rolled back (see `kmsctl disaster review`), and access keys \
-             that were created only here become inactive. Data encrypted here can still be decrypted, but \
-             the owner of an imported key may have to reimport its material."
+            "This region will take over the state of keys, accounts and access keys from {keep}. Key \
+             settings that were changed only here are rolled back (see `kmsctl disaster review`), and \
+             access keys that were created only here become inactive. Data encrypted here can still be \
+             decrypted, but the owner of an imported key may have to reimport its material."
         );
         confirm(&question, self.yes)?;
         let request = SettleLossRequest { keep: keep.clone() };

@@ -212,18 +212,18 @@ impl Promote {
             let lost = self.lost.join(", ");
             let question = match self.break_glass {
                 None if self.readmits => format!(
-                    "{lost} will rejoin the council and receive the changes that it missed. Its primary keys \
-                     and accounts move to the other regions. The vote cannot be undone."
+                    "{lost} will rejoin the council and receive the changes that it missed. Its primary \
+                     keys and accounts move to the other regions. The vote cannot be undone."
                 ),
                 Some(_) => {
                     "ALL other regions will be declared lost. Any that are still running keep accepting \
-                            writes (split brain) until you run `kmsctl disaster settle` in each."
+                     writes (split brain) until you run `kmsctl disaster settle` in each."
                         .to_owned()
                 }
                 None => format!(
-                    "The primary keys of {lost} will fail over to other regions, even if \
-                     they are still being \
-                     served there. Unacknowledged changes may be rolled back. The vote cannot be undone."
+                    "The primary keys of {lost} will fail over to other regions, even if they are still \
+                     being served there. Unacknowledged changes may be rolled back. The vote cannot be \
+                     undone."
                 ),
             };
             confirm(&question, self.yes)?;
@@ -249,10 +249,9 @@ impl Promote {
     fn text(&self, response: &PromoteAfterLossResponse, value: &Value) -> String {
         if let Some(approval) = &response.approval {
             return format!(
-                "The council has no majority, so this region will continue alone. \
-                 Warning: other regions that \
-                 are still running keep accepting writes (split brain) until you run \
-                 `kmsctl disaster settle` in each.\n{}",
+                "The council has no majority, so this region will continue alone. Warning: other regions \
+                 that are still running keep accepting writes (split brain) until you run `kmsctl disaster \
+                 settle` in each.\n{}",
                 to_be_repeated(approval)
             );
         }
@@ -275,8 +274,8 @@ impl Promote {
         if response.waiting > 0 {
             let waiting = count(response.waiting, "key");
             text.push_str(&format!(
-                "\n{waiting} cannot fail over: every surviving replica is being created, pending deletion or \
-                 pending import"
+                "\n{waiting} cannot fail over: every surviving replica is being created, pending deletion \
+                 or pending import"
             ));
         }
         if self.keys {

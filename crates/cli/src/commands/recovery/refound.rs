@@ -53,8 +53,9 @@ pub(crate) struct Refound {
 
 const REGIONS: &[Column] = &[("REGION", "/Region"), ("TAKES PART", "/Restored")];
 
-const DATA_LOSS_WARNING: &str = "These regions will continue from the combined state of their backups. Changes made \
-    after the latest backup are permanently lost. Never start a node from a disk that predates the restore.";
+const DATA_LOSS_WARNING: &str = "These regions will continue from the combined state of their backups. \
+    Changes made after the latest backup are permanently lost. Never start a node from a disk that predates \
+    the restore.";
 
 impl Refound {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
@@ -85,16 +86,15 @@ impl Refound {
             Some(approval) => format!("{DATA_LOSS_WARNING}\n{}", to_be_repeated(approval)),
             None if self.dry_run => {
                 format!(
-                    "{DATA_LOSS_WARNING}\nRe-forming the council takes two operators. The \
-                     first one runs this command with \
-                     --break-glass."
+                    "{DATA_LOSS_WARNING}\nRe-forming the council takes two operators. The first one runs \
+                     this command with --break-glass."
                 )
             }
             None => format!(
                 "The council is re-formed (resolution {}). Each region stays fenced until it has caught up \
                  with the others; `kmsctl region unfence --dry-run` shows what it is waiting for. For each \
-                 region that was left out, restore it and run `kmsctl disaster readmit`, or run \
-                 `kmsctl council dismiss`.",
+                 region that was left out, restore it and run `kmsctl disaster readmit`, or run `kmsctl \
+                 council dismiss`.",
                 response.resolution
             ),
         }
