@@ -48,12 +48,12 @@ pub struct Authorized {
 /// A refusal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "User: {} is not authorized to perform: {} on {}", .ruling.caller.principal(), .ruling.action, .because
+    "User: {} is not authorized to perform: {} on {}", .ruling.caller.principal(), .ruling.action, .detail
 )]
 pub struct Denied {
     ruling: Arc<Ruling>,
     /// In the words of AWS, which tools parse. Callers of the account hear which kind of policy it was.
-    because: String,
+    detail: String,
 }
 
 impl Denied {
@@ -67,7 +67,7 @@ impl From<Denied> for KmsError {
     /// The same text whether the resource exists or not. A caller whose access key proves nothing is told so and not
     /// what it may do.
     fn from(denied: Denied) -> Self {
-        let ended = [Reason::AccessKeyEnded, Reason::AccountNotActive, Reason::Blocked];
+        let invalid_credentials = [Reason::AccessKeyEnded, Reason::AccountNotActive, Reason::Blocked];
         let decision = &denied.ruling.decision;
         let signed = matches!(
             denied.ruling.caller,
@@ -76,7 +76,12 @@ impl From<Denied> for KmsError {
         if let Caller::WebIdentity(_) = denied.ruling.caller {
             return Self::AccessDenied(format!("Not authorized to perform {}", denied.ruling.action));
         }
-        if signed && decision.reasons.iter().any(|reason| ended.contains(reason)) {
+        if signed
+            && decision
+                .reasons
+                .iter()
+                .any(|reason| invalid_credentials.contains(reason))
+        {
             return Self::AccessKeyEnded;
         }
         Self::AccessDenied(denied.to_string())
@@ -102,23 +107,23 @@ pub fn authorize(state: &Arc<State>, request: Request<'_>) -> Result<Authorized,
             state: Arc::clone(state),
         }),
         Verdict::Deny => Err(Denied {
-            because: because(&ruling, &request.context.region),
+            detail: denial_detail(&ruling, &request.context.region),
             ruling,
         }),
     }
 }
 
 /// What the first refusal says of the resource and of the policies.
-fn because(ruling: &Ruling, region: &RegionName) -> String {
-    let refusals = ruling.resources.iter().zip(&ruling.decision.reasons);
-    let refusal = refusals.into_iter().find(|(_, reason)| !reason.allows());
-    let (resource, reason) = match refusal {
+fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
+    let outcomes = ruling.resources.iter().zip(&ruling.decision.reasons);
+    let denial = outcomes.into_iter().find(|(_, reason)| !reason.allows());
+    let (resource, reason) = match denial {
         Some((resource, Reason::Policies(reason))) => (resource, reason),
         Some((role @ Resource::Role(..), _)) => return format!("resource: {}", role.arn(region)),
-        Some((_, Reason::OtherAccount)) => return OF_ANOTHER_ACCOUNT.to_owned(),
+        Some((_, Reason::OtherAccount)) => return CROSS_ACCOUNT_DETAIL.to_owned(),
         _ => return "this resource".to_owned(),
     };
-    let called = |layer: Layer| match layer {
+    let layer_name = |layer: Layer| match layer {
         Layer::Identity => "identity-based policy",
         Layer::Resource => "resource-based policy",
         Layer::Boundary => "permissions boundary",
@@ -134,13 +139,13 @@ fn because(ruling: &Ruling, region: &RegionName) -> String {
             };
             format!(
                 "resource: {arn} with an explicit deny in {article} {}",
-                called(statement.layer)
+                layer_name(statement.layer)
             )
         }
         kms_policy::Reason::NotAllowed(layer) | kms_policy::Reason::TooCostly(layer) => {
             format!(
                 "resource: {arn} because no {} allows the {} action",
-                called(*layer),
+                layer_name(*layer),
                 ruling.action
             )
         }
@@ -149,7 +154,7 @@ fn because(ruling: &Ruling, region: &RegionName) -> String {
 }
 
 /// The same whether there is such a resource or not.
-const OF_ANOTHER_ACCOUNT: &str = "this resource because the resource does not exist in this Region, no resource-based policies \
+const CROSS_ACCOUNT_DETAIL: &str = "this resource because the resource does not exist in this Region, no resource-based policies \
                                   allow access, or a resource-based policy explicitly denies access";
 
 impl Authorized {

@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_lists_every_condition_key() {
+    fn manual_lists_every_condition_key() {
         let manual = include_str!("../../../docs/reference/policies.md").to_lowercase();
         let parameters = Operation::ALL.iter().flat_map(|operation| read_of(*operation));
         let listed = SCOPED

@@ -1,9 +1,9 @@
 //! The order in which a request is judged: who is let in at all, then who administers, then what policies and grants say.
 
-use crate::facts::{Found, RequestFacts};
-use crate::grants::granted_to;
+use crate::facts::{FactCache, RequestFacts};
+use crate::grants::find_grantee;
 use crate::identity::Identity;
-use crate::key_policy::{principal_named, resource_named};
+use crate::key_policy::{find_iam_resource, principal_named};
 use crate::services::ServicePrincipals;
 use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict};
 use kms_domain::iam::IamResource;
@@ -48,16 +48,16 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
         resource.add_to(state, &mut depended_on);
     }
     let identity = Identity::of(state, caller, &mut depended_on);
-    let refusal = refusal_of(state, caller, request.context.time);
-    let asked = Asked {
+    let denial = caller_denial(state, caller, request.context.time);
+    let evaluation = Evaluation {
         state,
         request,
         key_policy,
     };
-    let mut reasons: Vec<Reason> = match (refusal, identity) {
-        (Some(refusal), _) => request.resources.iter().map(|_| refusal).collect(),
+    let mut reasons: Vec<Reason> = match (denial, identity) {
+        (Some(denial), _) => request.resources.iter().map(|_| denial).collect(),
         (None, None) => request.resources.iter().map(|_| Reason::AccessKeyEnded).collect(),
-        (None, Some(identity)) => asked.reasons(identity, &mut depended_on),
+        (None, Some(identity)) => evaluation.reasons(identity, &mut depended_on),
     };
     if reasons.is_empty() {
         reasons.push(Reason::NothingNamed);
@@ -71,7 +71,7 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
 }
 
 /// Why the caller may do nothing at all, whatever it asks for.
-fn refusal_of(state: &State, caller: &Caller, now: Timestamp) -> Option<Reason> {
+fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reason> {
     match caller {
         // An operator is of no account, and proved by a certificate alone.
         Caller::Operator(_) => return None,
@@ -79,7 +79,7 @@ fn refusal_of(state: &State, caller: &Caller, now: Timestamp) -> Option<Reason> 
             principal,
             id,
             revision,
-        } if !access_key_holds(state, principal, id, *revision) => return Some(Reason::AccessKeyEnded),
+        } if !access_key_is_valid(state, principal, id, *revision) => return Some(Reason::AccessKeyEnded),
         Caller::Session(session) if session.ends <= now => return Some(Reason::AccessKeyEnded),
         Caller::AccessKey { .. } | Caller::Session(_) | Caller::WebIdentity(_) | Caller::Administrator(_) => {
         }
@@ -109,7 +109,7 @@ fn is_blocked(state: &State, caller: &Caller) -> bool {
     all.iter().flatten().any(|id| state.block(id).is_some())
 }
 
-fn access_key_holds(state: &State, principal: &Principal, id: &AccessKeyId, revision: u64) -> bool {
+fn access_key_is_valid(state: &State, principal: &Principal, id: &AccessKeyId, revision: u64) -> bool {
     state.access_key(id).is_some_and(|row| {
         let is_same = row.revision == revision && state.principal_of(row) == *principal;
         row.status == AccessKeyStatus::Active && is_same
@@ -123,7 +123,7 @@ fn account_is_active(state: &State, account: AccountId) -> bool {
 }
 
 /// What services do for those who ask them: they use keys, and look at them.
-fn is_for_services(action: Action) -> bool {
+fn is_allowed_for_services(action: Action) -> bool {
     match action {
         Action::Kms(operation) => operation.uses_keys() || operation == Operation::DescribeKey,
         Action::ReEncryptFrom | Action::ReEncryptTo | Action::GetCallerIdentity => true,
@@ -132,7 +132,7 @@ fn is_for_services(action: Action) -> bool {
 }
 
 /// Whether a refusal is for the key's policy to end.
-fn is_of_key(reason: kms_policy::Reason) -> bool {
+fn is_resource_policy_denial(reason: kms_policy::Reason) -> bool {
     use kms_policy::Reason::{Denied, NotAllowed, TooCostly};
     match reason {
         Denied(statement) => statement.layer == Layer::Resource,
@@ -142,45 +142,45 @@ fn is_of_key(reason: kms_policy::Reason) -> bool {
 }
 
 /// Lets everybody in whose own policies do.
-static ANYBODY: LazyLock<Option<Document>> = LazyLock::new(|| {
+static ALLOW_ALL_KEY_POLICY: LazyLock<Option<Document>> = LazyLock::new(|| {
     let text = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
     Document::parse(text, Kind::Key).ok()
 });
 
 /// A request whose caller is let in.
-struct Asked<'a> {
+struct Evaluation<'a> {
     state: &'a State,
     request: &'a Request<'a>,
     key_policy: Option<&'a Document>,
 }
 
-impl Asked<'_> {
+impl Evaluation<'_> {
     /// One for each resource.
     fn reasons(&self, identity: Identity<'_>, guard: &mut Guard) -> Vec<Reason> {
         let resources = &self.request.resources;
         let quick: Option<Vec<Reason>> = resources
             .iter()
-            .map(|resource| self.without_policies(&identity, resource))
+            .map(|resource| self.decide_without_policies(&identity, resource))
             .collect();
         quick.unwrap_or_else(|| {
-            let identity = identity.spelled_out(self.state, &self.request.context.caller);
-            self.note_rows_for_policies(&identity, guard);
-            let reason = |resource| self.by_policies(&identity, resource);
+            let identity = identity.resolve_administrator(self.state, &self.request.context.caller);
+            self.guard_rows_read_by_policies(&identity, guard);
+            let reason = |resource| self.decide_with_policies(&identity, resource);
             resources.iter().map(reason).collect()
         })
     }
 
     /// Policies see more than the caller's rights: the user whom a certificate names, and path, tags and boundary of what is asked for.
-    fn note_rows_for_policies(&self, identity: &Identity<'_>, guard: &mut Guard) {
-        let asked_for = self
+    fn guard_rows_read_by_policies(&self, identity: &Identity<'_>, guard: &mut Guard) {
+        let targets = self
             .request
             .resources
             .iter()
             .filter_map(|resource| match resource {
-                Resource::Iam(_, arn) => resource_named(self.state, arn).map(|row| &**row),
+                Resource::Iam(_, arn) => find_iam_resource(self.state, arn).map(|row| &**row),
                 _ => None,
             });
-        for row in asked_for.chain(identity.user) {
+        for row in targets.chain(identity.user) {
             let read = (row.id, Some(row.revision));
             // No guard holds that names somebody who is blocked, and those have to be managed, too.
             if !guard.iam.contains(&read) && self.state.block(&IdentityId::IamResource(row.id)).is_none() {
@@ -190,7 +190,7 @@ impl Asked<'_> {
     }
 
     /// What is clear before anybody reads a policy: that is nearly every request of an administrator.
-    fn without_policies(&self, identity: &Identity<'_>, resource: &Resource) -> Option<Reason> {
+    fn decide_without_policies(&self, identity: &Identity<'_>, resource: &Resource) -> Option<Reason> {
         let caller = &self.request.context.caller;
         let owner = resource.account();
         let has_policy = match resource {
@@ -205,22 +205,22 @@ impl Asked<'_> {
             (Caller::Operator(_), _) => Reason::Operator,
             (_, Resource::Region) => Reason::NoOperator,
             (Caller::Session(session), _)
-                if session.via.is_some() && !is_for_services(self.request.action) =>
+                if session.via.is_some() && !is_allowed_for_services(self.request.action) =>
             {
                 Reason::ServiceActs
             }
             (Caller::Session(session), Resource::Iam(..)) if session.of.kind() == IamKind::User => {
                 Reason::SessionOfUser
             }
-            _ if owner == Some(caller.principal().account()) && identity.is_unbounded() && !has_policy => {
+            _ if owner == Some(caller.principal().account()) && identity.is_unrestricted() && !has_policy => {
                 Reason::AdministersAccount
             }
             _ => return None,
         })
     }
 
-    fn by_policies(&self, identity: &Identity<'_>, resource: &Resource) -> Reason {
-        if let Some(reason) = self.without_policies(identity, resource) {
+    fn decide_with_policies(&self, identity: &Identity<'_>, resource: &Resource) -> Reason {
+        if let Some(reason) = self.decide_without_policies(identity, resource) {
             return reason;
         }
         if identity.is_incomplete {
@@ -228,26 +228,32 @@ impl Asked<'_> {
         }
         let account = self.request.context.caller.principal().account();
         let is_own = resource.account().is_none_or(|owner| owner == account);
-        match self.judged(identity, resource) {
+        match self.evaluate_policies(identity, resource) {
             Ok(decision) if decision.allowed || is_own => return Reason::Policies(decision.reason),
             Err(reason) if is_own => return reason,
             _ => {}
         }
         // What its own policies say of a key that lets everybody in is for the caller to hear, whether there is that key or not.
         let open = Self {
-            key_policy: ANYBODY.as_ref(),
+            key_policy: ALLOW_ALL_KEY_POLICY.as_ref(),
             ..*self
         };
-        let own = resource.unseen().map(|unseen| open.judged(identity, &unseen));
+        let own = resource
+            .as_absent()
+            .map(|absent| open.evaluate_policies(identity, &absent));
         match own {
-            Some(Ok(decision)) if !decision.allowed && !is_of_key(decision.reason) => {
+            Some(Ok(decision)) if !decision.allowed && !is_resource_policy_denial(decision.reason) => {
                 Reason::Policies(decision.reason)
             }
             _ => Reason::OtherAccount,
         }
     }
 
-    fn judged(&self, identity: &Identity<'_>, resource: &Resource) -> Result<kms_policy::Decision, Reason> {
+    fn evaluate_policies(
+        &self,
+        identity: &Identity<'_>,
+        resource: &Resource,
+    ) -> Result<kms_policy::Decision, Reason> {
         let (state, request) = (self.state, self.request);
         let principal = request.context.caller.principal();
         let (account, owner) = (
@@ -259,18 +265,18 @@ impl Asked<'_> {
             Resource::Key(resolved) => Some(&resolved.key),
             _ => None,
         };
-        let given = key.map(|key| &key.policy).filter(|policy| !policy.is_empty());
-        let kept = match resource {
+        let key_policy_text = key.map(|key| &key.policy).filter(|policy| !policy.is_empty());
+        let stored = match resource {
             Resource::Role(_, arn) => {
                 let role = principal_named(state, arn).and_then(|role| role.trust.as_ref());
                 Some(role.and_then(|trust| trust.document(Kind::Trust)))
             }
-            _ => given.map(|policy| policy.document(Kind::Key)),
+            _ => key_policy_text.map(|policy| policy.document(Kind::Key)),
         };
-        let document = match (self.key_policy, kept) {
+        let document = match (self.key_policy, stored) {
             (Some(other), _) => Some(other),
             (None, Some(None)) => return Err(Reason::PolicyMissing),
-            (None, kept) => kept.flatten(),
+            (None, stored) => stored.flatten(),
         };
         let role = identity.user.filter(|row| row.kind() == IamKind::Role);
         let role_arn = role.map(IamResource::arn).unwrap_or_default();
@@ -299,7 +305,7 @@ impl Asked<'_> {
                 Some(session) => [session.as_str(), id, &root],
                 None => [id, principal.arn(), &root],
             };
-            Some(match granted_to(state, request, key.name, &grantees)? {
+            Some(match find_grantee(state, request, key.name, &grantees)? {
                 named if named == root => Grantee::Account,
                 named if Some(named) == session.as_deref() => Grantee::Session,
                 _ => grantee,
@@ -313,7 +319,7 @@ impl Asked<'_> {
             resource,
             caller: (principal.arn(), id),
             service_names: &services.own,
-            found: Found::default(),
+            cache: FactCache::default(),
         };
         let caller = kms_policy::Caller {
             account: account.as_str(),
@@ -324,15 +330,17 @@ impl Asked<'_> {
                 via: &services.via,
             },
         };
-        let question = kms_policy::Request {
+        let policy_request = kms_policy::Request {
             caller,
             action: &request.action.to_string(),
             resource: &resource.arn(&request.context.region),
             owner: owner.as_str(),
             facts: &facts,
         };
-        let is_stranger = owner != account && grant.is_none() && self.key_policy.is_none();
-        if is_stranger && !document.is_some_and(|document| consents(document, &question)) {
+        let needs_resource_policy = owner != account && grant.is_none() && self.key_policy.is_none();
+        if needs_resource_policy
+            && !document.is_some_and(|document| resource_policy_allows(document, &policy_request))
+        {
             return Err(Reason::OtherAccount);
         }
         let policies = Policies {
@@ -340,22 +348,24 @@ impl Asked<'_> {
             boundary: identity.boundary,
             session: &identity.session,
             grant,
-            ..alone(document)
+            ..resource_policy_only(document)
         };
-        Ok(kms_policy::decide(&question, &policies))
+        Ok(kms_policy::decide(&policy_request, &policies))
     }
 }
 
 /// Whether a key's or role's policy lets a caller of another account in, whatever that account says. It is asked first, so that the time of a
 /// refusal tells nothing: a policy that does not name the caller is not gone through, and the caller's own policies, which it can make as slow as
 /// it likes for one tag or key spec, never see a key that is closed to it.
-fn consents(document: &Document, question: &kms_policy::Request<'_>) -> bool {
-    document.may_let_in(&question.caller)
-        && !is_of_key(kms_policy::decide(question, &alone(Some(document))).reason)
+fn resource_policy_allows(document: &Document, policy_request: &kms_policy::Request<'_>) -> bool {
+    document.may_let_in(&policy_request.caller)
+        && !is_resource_policy_denial(
+            kms_policy::decide(policy_request, &resource_policy_only(Some(document))).reason,
+        )
 }
 
 /// The policy of a resource, and no other.
-fn alone(document: Option<&Document>) -> Policies<'_> {
+fn resource_policy_only(document: Option<&Document>) -> Policies<'_> {
     Policies {
         resource: document.map(|document| ResourcePolicy {
             document,

@@ -2,9 +2,9 @@
 //! (<https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>,
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html>).
 
-use crate::any_case::AnyCase;
+use crate::case_insensitive::CaseInsensitiveIndex;
 use crate::identity::Identity;
-use crate::key_policy::{POLICY_NAME, resource_named};
+use crate::key_policy::{POLICY_NAME, find_iam_resource};
 use crate::parameters::{constraint_type, reads_boundary};
 use crate::{Action, Caller, Parameter, Request, Resource, Via};
 use kms_domain::grant::Grant;
@@ -28,30 +28,30 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) caller: (&'a str, &'a str),
     /// The caller's service principals, if it is a configured service.
     pub(crate) service_names: &'a [String],
-    pub(crate) found: Found<'a>,
+    pub(crate) cache: FactCache<'a>,
 }
 
 /// What is looked up once for all questions of a decision, each of which pays for little work only.
 #[derive(Default)]
-pub(crate) struct Found<'a> {
-    context: AnyCase<'a>,
-    resource_tags: AnyCase<'a>,
-    session_tags: AnyCase<'a>,
-    principal_tags: AnyCase<'a>,
-    request_tags: AnyCase<'a>,
+pub(crate) struct FactCache<'a> {
+    context: CaseInsensitiveIndex<'a>,
+    resource_tags: CaseInsensitiveIndex<'a>,
+    session_tags: CaseInsensitiveIndex<'a>,
+    principal_tags: CaseInsensitiveIndex<'a>,
+    request_tags: CaseInsensitiveIndex<'a>,
     iam_resource: OnceCell<Option<&'a IamResource>>,
 }
 
 #[cfg(test)]
 thread_local! {
     /// What conditions have asked on this thread: the work of a decision, told without a clock.
-    pub(crate) static ASKED: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
+    pub(crate) static QUERIED_KEYS: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
 }
 
 impl Facts for RequestFacts<'_> {
     fn fact(&self, key: &str) -> Fact<'_> {
         #[cfg(test)]
-        ASKED.with_borrow_mut(|asked| asked.push(key.to_owned()));
+        QUERIED_KEYS.with_borrow_mut(|keys| keys.push(key.to_owned()));
         if let Some(given) = self.request.parameters.get(key) {
             return given;
         }
@@ -64,18 +64,18 @@ impl Facts for RequestFacts<'_> {
             return claimed;
         }
         match key.split_once(':') {
-            Some(("kms", name)) => self.of_kms(name),
-            Some(("aws", name)) => self.global(name),
-            Some(("iam", name)) => self.of_iam(name),
+            Some(("kms", name)) => self.kms_fact(name),
+            Some(("aws", name)) => self.global_fact(name),
+            Some(("iam", name)) => self.iam_fact(name),
             _ => Fact::Absent,
         }
     }
 }
 
 impl<'a> RequestFacts<'a> {
-    fn of_kms(&self, name: &str) -> Fact<'_> {
+    fn kms_fact(&self, name: &str) -> Fact<'_> {
         if let Some(pair) = name.strip_prefix("encryptioncontext:") {
-            return self.found.context.get(self.context(), pair);
+            return self.cache.context.get(self.context(), pair);
         }
         match name {
             "viaservice" => match self.via() {
@@ -132,7 +132,7 @@ impl<'a> RequestFacts<'a> {
                 }
                 None => Fact::Absent,
             },
-            _ => self.key().map_or(Fact::Absent, |key| of_key(key, name)),
+            _ => self.key().map_or(Fact::Absent, |key| key_fact(key, name)),
         }
     }
 
@@ -155,7 +155,7 @@ impl<'a> RequestFacts<'a> {
         own.flat_map(|context| context.pairs()).chain(of_grant)
     }
 
-    fn global(&self, name: &str) -> Fact<'_> {
+    fn global_fact(&self, name: &str) -> Fact<'_> {
         let context = self.request.context;
         if let Some(tag) = name.strip_prefix("resourcetag/") {
             let tags = self.key().map(|key| &key.tags);
@@ -165,7 +165,7 @@ impl<'a> RequestFacts<'a> {
                 .request
                 .tags
                 .filter(|_| self.is_one_of(&[Operation::CreateKey])));
-            return self.found.resource_tags.get(pairs_of(tags), tag);
+            return self.cache.resource_tags.get(pairs_of(tags), tag);
         }
         let session = match &context.caller {
             Caller::Session(session) => Some(session),
@@ -176,13 +176,13 @@ impl<'a> RequestFacts<'a> {
             // What a session was given counts before what its role has.
             let of_session = pairs_of(session.map(|session| &session.tags));
             let of_principal = pairs_of(self.identity.user.map(|user| &user.tags));
-            return match self.found.session_tags.get(of_session, tag) {
-                Fact::Absent => self.found.principal_tags.get(of_principal, tag),
+            return match self.cache.session_tags.get(of_session, tag) {
+                Fact::Absent => self.cache.principal_tags.get(of_principal, tag),
                 given => given,
             };
         }
         if let Some(tag) = name.strip_prefix("requesttag/") {
-            return self.found.request_tags.get(pairs_of(self.request.tags), tag);
+            return self.cache.request_tags.get(pairs_of(self.request.tags), tag);
         }
         let (arn, id) = self.caller;
         if let Caller::WebIdentity(identity) = &context.caller {
@@ -291,12 +291,12 @@ impl<'a> RequestFacts<'a> {
         given.or_else(|| self.source_arn()?.split(':').nth(4))
     }
 
-    fn of_iam(&self, name: &str) -> Fact<'_> {
+    fn iam_fact(&self, name: &str) -> Fact<'_> {
         let Some(row) = self.iam_resource() else {
             return Fact::Absent;
         };
         if let Some(tag) = name.strip_prefix("resourcetag/") {
-            return self.found.resource_tags.get(pairs_of(Some(&row.tags)), tag);
+            return self.cache.resource_tags.get(pairs_of(Some(&row.tags)), tag);
         }
         let boundary = row.boundary.filter(|_| name == "permissionsboundary");
         match boundary.filter(|_| reads_boundary(self.request.action.name())) {
@@ -314,9 +314,9 @@ impl<'a> RequestFacts<'a> {
         match self.resource {
             Resource::Iam(owner, _) if *owner != own => None,
             Resource::Iam(_, arn) | Resource::Role(_, arn) => *self
-                .found
+                .cache
                 .iam_resource
-                .get_or_init(|| resource_named(self.state, arn).map(|row| &**row)),
+                .get_or_init(|| find_iam_resource(self.state, arn).map(|row| &**row)),
             _ => None,
         }
     }
@@ -333,7 +333,7 @@ fn one(value: String) -> Fact<'static> {
     Fact::One(value.into())
 }
 
-fn of_key(key: &Key, name: &str) -> Fact<'static> {
+fn key_fact(key: &Key, name: &str) -> Fact<'static> {
     let copy = key.multi_region.as_ref();
     match name {
         "keyspec" => Fact::One(key.spec.as_str().into()),
@@ -384,14 +384,14 @@ mod tests {
     use kms_domain::vocabulary::Timestamp;
 
     #[test]
-    fn times_are_told_as_aws_does() {
-        for (seconds, told) in [
+    fn timestamps_are_formatted_as_iso_8601() {
+        for (seconds, expected) in [
             (0, "1970-01-01T00:00:00Z"),
             (951_782_400, "2000-02-29T00:00:00Z"),
             (1_798_120_172, "2026-12-24T13:49:32Z"),
             (4_107_542_399, "2100-02-28T23:59:59Z"),
         ] {
-            assert_eq!(iso_8601(Timestamp(seconds * 1_000)), told);
+            assert_eq!(iso_8601(Timestamp(seconds * 1_000)), expected);
         }
     }
 }

@@ -10,20 +10,20 @@ use std::iter::once;
 
 impl Action {
     /// What a grant calls it, if one can allow it.
-    pub(crate) fn as_granted(self) -> Option<GrantOperation> {
+    pub(crate) fn grant_operation(self) -> Option<GrantOperation> {
         self.name().parse().ok()
     }
 }
 
 /// The first of these grantees to whom a grant on a key allows the request. Nobody needs a grant token: a grant counts as soon as CreateGrant
 /// has returned.
-pub(crate) fn granted_to<'a>(
+pub(crate) fn find_grantee<'a>(
     state: &State,
     request: &Request<'_>,
     key: KeyName,
     grantees: &[&'a str],
 ) -> Option<&'a str> {
-    let operation = request.action.as_granted()?;
+    let operation = request.action.grant_operation()?;
     let mut known = grantees.iter().copied().filter(|grantee| !grantee.is_empty());
     if operation == GrantOperation::RetireGrant {
         let grant = request.grant?;

@@ -30,7 +30,7 @@ pub(crate) struct Identity<'s> {
     /// What bounds its session.
     pub(crate) session: Vec<&'s Document>,
     /// Its only policy is the one that makes administrators, which is not among the documents yet.
-    administers: bool,
+    is_administrator: bool,
     /// Something that bears on it is not here or cannot be read: a Deny may stand in it.
     pub(crate) is_incomplete: bool,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Identity<'s> {
 impl<'s> Identity<'s> {
     /// `None` for a caller whose user or role is gone, or not here yet.
     pub(crate) fn of(state: &'s State, caller: &'s Caller, guard: &mut Guard) -> Option<Self> {
-        let Some(id) = row_of(state, caller) else {
+        let Some(id) = principal_id(state, caller) else {
             return Some(Self::administrator());
         };
         let row = state.iam_resource(&id);
@@ -67,7 +67,7 @@ impl<'s> Identity<'s> {
 
     fn administrator() -> Self {
         Self {
-            administers: true,
+            is_administrator: true,
             ..Self::default()
         }
     }
@@ -119,23 +119,23 @@ impl<'s> Identity<'s> {
     }
 
     /// Whether it may do everything that its account may: nothing else is to be looked at.
-    pub(crate) fn is_unbounded(&self) -> bool {
-        self.administers && self.session.is_empty() && !self.is_incomplete
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.is_administrator && self.session.is_empty() && !self.is_incomplete
     }
 
     /// The same for policies that mean one of several administrators: who a certificate's bearer is, and what an administrator is allowed.
-    pub(crate) fn spelled_out(mut self, state: &'s State, caller: &Caller) -> Self {
+    pub(crate) fn resolve_administrator(mut self, state: &'s State, caller: &Caller) -> Self {
         if let (None, Caller::Administrator(principal)) = (self.user, caller) {
             let (_, name) = principal.arn().rsplit_once('/').unwrap_or_default();
             let user = state.iam_named(principal.account(), IamKind::User, name);
             self.user = user.map(|user| &**user);
         }
-        self.with_documents()
+        self.with_administrator_policy()
     }
 
     /// The same with the policy that makes an administrator among the others.
-    pub(crate) fn with_documents(mut self) -> Self {
-        if std::mem::take(&mut self.administers) {
+    pub(crate) fn with_administrator_policy(mut self) -> Self {
+        if std::mem::take(&mut self.is_administrator) {
             let document = ADMINISTRATOR.as_ref().and_then(|id| BUILT_IN.get(id));
             self.is_incomplete |= document.is_none();
             self.documents.extend(document);
@@ -145,7 +145,7 @@ impl<'s> Identity<'s> {
 }
 
 /// The user, role or provider whom a caller proves.
-fn row_of(state: &State, caller: &Caller) -> Option<IamId> {
+fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
     match caller {
         // Whoever holds a certificate administers the account.
         Caller::Administrator(_) | Caller::Operator(_) => None,
@@ -156,28 +156,28 @@ fn row_of(state: &State, caller: &Caller) -> Option<IamId> {
 }
 
 /// The name of the policy that stands at this place among the documents of a user or role.
-pub(crate) fn policy_name<'s>(state: &'s State, of: &'s IamResource, mut place: usize) -> Option<&'s str> {
+pub(crate) fn policy_name<'s>(state: &'s State, of: &'s IamResource, mut index: usize) -> Option<&'s str> {
     let groups = of
         .groups
         .iter()
         .filter_map(|group| Some(&**state.iam_resource(group)?));
     for row in std::iter::once(of).chain(groups) {
-        if let Some(name) = row.inline_policies.keys().nth(place) {
+        if let Some(name) = row.inline_policies.keys().nth(index) {
             return Some(name);
         }
-        place -= row.inline_policies.len();
-        if let Some(id) = row.attached_policies.iter().nth(place) {
+        index -= row.inline_policies.len();
+        if let Some(id) = row.attached_policies.iter().nth(index) {
             let own = state.iam_resource(id).map(|policy| policy.name.as_str());
             return own.or_else(|| Some(BuiltInPolicy::of(id)?.name));
         }
-        place -= row.attached_policies.len();
+        index -= row.attached_policies.len();
     }
     None
 }
 
 impl Decision {
     /// The name of the caller's policy that a reason has by its place; `None` if places may have changed since.
-    pub fn policy_name<'s>(&self, state: &'s State, caller: &Caller, place: usize) -> Option<&'s str> {
+    pub fn policy_name<'s>(&self, state: &'s State, caller: &Caller, index: usize) -> Option<&'s str> {
         let mut holders = self
             .depended_on
             .iam
@@ -185,9 +185,9 @@ impl Decision {
             .filter(|(id, _)| id.kind() != IamKind::Policy);
         let is_as_read = holders.all(|(id, read)| state.iam_resource(id).map(|row| row.revision) == *read);
         let row = state
-            .iam_resource(&row_of(state, caller)?)
+            .iam_resource(&principal_id(state, caller)?)
             .filter(|_| is_as_read)?;
-        policy_name(state, row, place)
+        policy_name(state, row, index)
     }
 }
 

@@ -14,19 +14,19 @@ pub const POLICY_NAME: &str = "default";
 pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String {
     match document {
         "" => default_policy(account),
-        kept => principals_shown(state, kept),
+        stored => principals_shown(state, stored),
     }
 }
 
 /// A document with the ARNs of those whom it keeps by their ids; deleted ones stay ids.
-pub fn principals_shown(state: &State, kept: &str) -> String {
-    with_principals(kept, |name| {
-        session_shown(state, name).or_else(|| Some(principal_with_id(state, name)?.arn()))
+pub fn principals_shown(state: &State, stored: &str) -> String {
+    with_principals(stored, |name| {
+        display_session_arn(state, name).or_else(|| Some(principal_with_id(state, name)?.arn()))
     })
 }
 
 /// A session's ARN as it is stored, with the unique id of its role. `None` if there is no such role.
-pub fn session_kept(state: &State, arn: &str) -> Option<String> {
+pub fn stored_session_arn(state: &State, arn: &str) -> Option<String> {
     let session = SessionArn::of(arn)?;
     Some(
         session
@@ -36,8 +36,8 @@ pub fn session_kept(state: &State, arn: &str) -> Option<String> {
 }
 
 /// A stored session ARN with the name of its role. `None` if the role was deleted.
-pub fn session_shown(state: &State, kept: &str) -> Option<String> {
-    let session = SessionArn::of(kept)?;
+pub fn display_session_arn(state: &State, stored: &str) -> Option<String> {
+    let session = SessionArn::of(stored)?;
     Some(session.with_role(&role_of(state, session)?.name).to_string())
 }
 
@@ -112,11 +112,11 @@ pub fn policy_kept(
             "Policy contains a statement with one or more invalid principals.".into(),
         ));
     }
-    let kept = with_principals(text, |name| {
-        let session = session_kept(state, name).filter(|_| sessions_by_id);
+    let stored = with_principals(text, |name| {
+        let session = stored_session_arn(state, name).filter(|_| sessions_by_id);
         session.or_else(|| principal_named(state, name).map(|row| row.id.to_string()))
     });
-    Ok(without_empty_principal_lists(kept))
+    Ok(without_empty_principal_lists(stored))
 }
 
 /// Whether the user or role exists that a principal names. True for all other kinds of principal.
@@ -133,11 +133,11 @@ pub(crate) fn principal_exists(state: &State, name: &PrincipalName) -> bool {
 
 /// The user or role with this ARN.
 pub fn principal_named<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
-    resource_named(state, arn).filter(|row| matches!(row.kind(), IamKind::User | IamKind::Role))
+    find_iam_resource(state, arn).filter(|row| matches!(row.kind(), IamKind::User | IamKind::Role))
 }
 
 /// The user, group, role, managed policy or provider with this ARN.
-pub(crate) fn resource_named<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
+pub(crate) fn find_iam_resource<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
     let (account, resource) = arn.strip_prefix("arn:aws:iam::")?.split_once(':')?;
     let (kind, path) = resource.split_once('/')?;
     let kind = IamKind::ALL

@@ -20,8 +20,8 @@
 
 #![forbid(unsafe_code)]
 
-mod any_case;
 mod authorized;
+mod case_insensitive;
 mod condition_keys;
 mod decision;
 mod evaluator;

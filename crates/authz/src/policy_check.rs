@@ -1,7 +1,7 @@
 //! Checks policies against what exists in this region: actions, condition keys, services and principals.
 
 use crate::condition_keys::{is_present_for, why_never_present};
-use crate::key_policy::{principal_exists, resource_named};
+use crate::key_policy::{find_iam_resource, principal_exists};
 use crate::services::principals_of;
 use crate::{Action, Context};
 use kms_domain::vocabulary::IamKind;
@@ -152,7 +152,7 @@ impl Environment for PolicyChecker<'_> {
             }
             PrincipalName::Federated(provider) => {
                 let account = self.context.caller.principal().account();
-                let exists = resource_named(self.state, provider)
+                let exists = find_iam_resource(self.state, provider)
                     .is_some_and(|row| row.kind() == IamKind::Provider && row.account == account);
                 (!exists)
                     .then(|| format!("{provider:.256} is not an OpenID Connect provider of this account"))

@@ -169,7 +169,7 @@ impl Resource {
     }
 
     /// A key or role as callers see it who may not know whether it is there; `None` for what is named by something that only its account knows.
-    pub(crate) fn unseen(&self) -> Option<Self> {
+    pub(crate) fn as_absent(&self) -> Option<Self> {
         match self {
             Self::Key(resolved) if resolved.alias.is_none() => Some(Self::AbsentKey(resolved.name())),
             Self::AbsentKey(name) => Some(Self::AbsentKey(*name)),

@@ -44,7 +44,7 @@ impl<'s> Rights<'s> {
     pub fn of(state: &'s State, principal: &'s IamResource) -> Self {
         Self {
             state: Some(state),
-            identity: Identity::of_user(state, principal, &mut Guard::default()).with_documents(),
+            identity: Identity::of_user(state, principal, &mut Guard::default()).with_administrator_policy(),
             account: principal.account.to_string(),
             arn: principal.arn(),
         }
@@ -67,27 +67,27 @@ impl<'s> Rights<'s> {
     }
 
     /// The name of its policy at this place.
-    pub fn policy_name(&self, place: usize) -> Option<&str> {
-        policy_name(self.state?, self.identity.user?, place)
+    pub fn policy_name(&self, index: usize) -> Option<&str> {
+        policy_name(self.state?, self.identity.user?, index)
     }
 
     /// What would be decided.
-    pub fn simulate(&self, asked: &Simulated<'_>) -> Decision {
-        let documents = asked
+    pub fn simulate(&self, simulated: &Simulated<'_>) -> Decision {
+        let documents = simulated
             .documents
             .iter()
             .chain(self.identity.documents.iter().copied());
         let documents: Vec<&Document> = documents.collect();
         let id = self.identity.user.map_or("", |user| user.id.as_str());
         // `arn:aws:kms:REGION:ACCOUNT:...`; whatever names no account is the caller's own.
-        let owner = asked
+        let owner = simulated
             .resource
             .split(':')
             .nth(4)
             .filter(|account| account.len() == 12);
         let role = self.identity.user.filter(|row| row.kind() == IamKind::Role);
         let session = role.map(|role| role.session_arn("simulated"));
-        let (arn, kind) = match (asked.caller_arn.filter(|arn| *arn != self.arn), &session) {
+        let (arn, kind) = match (simulated.caller_arn.filter(|arn| *arn != self.arn), &session) {
             (Some(another), _) => (another, CallerKind::User { id: "" }),
             (None, Some(session)) => (
                 session.as_str(),
@@ -105,18 +105,18 @@ impl<'s> Rights<'s> {
                 kind,
                 services: kms_policy::Services::default(),
             },
-            action: asked.action,
-            resource: asked.resource,
-            owner: owner.or(asked.resource_owner).unwrap_or(&self.account),
-            facts: &Given(asked.context),
+            action: simulated.action,
+            resource: simulated.resource,
+            owner: owner.or(simulated.resource_owner).unwrap_or(&self.account),
+            facts: &SimulatedFacts(simulated.context),
         };
         let policies = Policies {
-            resource: asked.resource_policy.map(|document| ResourcePolicy {
+            resource: simulated.resource_policy.map(|document| ResourcePolicy {
                 document,
                 ids: &|_| None,
             }),
             identity: &documents,
-            boundary: asked.boundary.or(self.identity.boundary),
+            boundary: simulated.boundary.or(self.identity.boundary),
             session: &[],
             grant: None,
         };
@@ -125,9 +125,9 @@ impl<'s> Rights<'s> {
 }
 
 /// What a request to simulate says of its circumstances.
-struct Given<'a>(&'a BTreeMap<String, Vec<String>>);
+struct SimulatedFacts<'a>(&'a BTreeMap<String, Vec<String>>);
 
-impl Facts for Given<'_> {
+impl Facts for SimulatedFacts<'_> {
     fn fact(&self, key: &str) -> Fact<'_> {
         match self.0.get(key).map(Vec::as_slice) {
             None => Fact::Absent,

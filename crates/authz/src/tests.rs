@@ -59,18 +59,18 @@ fn decide(state: &State, caller: &Caller, resources: Vec<Resource>) -> Decision 
     evaluate(state, &request(&context(caller), DELETION, resources))
 }
 
-fn ask(state: &State, caller: &Caller, resources: Vec<Resource>) -> Result<Authorized, Denied> {
+fn try_authorize(state: &State, caller: &Caller, resources: Vec<Resource>) -> Result<Authorized, Denied> {
     let state = Arc::new(state.clone());
     authorize(&state, request(&context(caller), DELETION, resources))
 }
 
 #[test]
-fn an_administrator_may_do_everything_in_its_own_account() {
+fn administrator_is_allowed_everything_in_own_account() {
     let caller = administrator();
     for operation in Operation::ALL {
         let (context, own) = (context(&caller), Resource::Account(account("111122223333")));
-        let asked = request(&context, Action::Kms(*operation), vec![own.clone()]);
-        let authorized = authorize(&Arc::default(), asked).expect("allowed");
+        let authz_request = request(&context, Action::Kms(*operation), vec![own.clone()]);
+        let authorized = authorize(&Arc::default(), authz_request).expect("allowed");
         let ruling = authorized.ruling();
         assert_eq!(
             (&ruling.caller, ruling.action),
@@ -82,7 +82,7 @@ fn an_administrator_may_do_everything_in_its_own_account() {
 }
 
 #[test]
-fn one_resource_of_another_account_denies_the_whole_request() {
+fn one_cross_account_resource_denies_the_whole_request() {
     let caller = administrator();
     let own = || Resource::AbsentKey(key_of("111122223333"));
     let foreign = || Resource::AbsentKey(key_of("999999999999"));
@@ -94,7 +94,7 @@ fn one_resource_of_another_account_denies_the_whole_request() {
 }
 
 #[test]
-fn an_operator_has_no_rights_on_keys_and_nothing_named_is_denied() {
+fn operator_key_access_and_empty_requests_are_denied() {
     let caller = Caller::Operator("arn:aws:iam::111122223333:user/op".parse().expect("principal"));
     let own = Resource::Account(account("111122223333"));
     let decision = decide(&State::default(), &caller, vec![own]);
@@ -108,7 +108,7 @@ fn an_operator_has_no_rights_on_keys_and_nothing_named_is_denied() {
 }
 
 #[test]
-fn the_region_is_for_operators_and_who_it_is_everybody_may_know() {
+fn region_is_operator_only_and_own_identity_is_always_allowed() {
     let operator = Caller::Operator(
         "arn:aws:iam::000000000000:operator/op"
             .parse()
@@ -129,10 +129,10 @@ fn the_region_is_for_operators_and_who_it_is_everybody_may_know() {
 }
 
 #[test]
-fn a_denial_says_who_and_what_but_not_whether_the_key_exists() {
+fn denial_does_not_reveal_whether_the_key_exists() {
     let caller = administrator();
     let foreign = Resource::AbsentKey(key_of("999999999999"));
-    let denied = ask(&State::default(), &caller, vec![foreign]).expect_err("denied");
+    let denied = try_authorize(&State::default(), &caller, vec![foreign]).expect_err("denied");
     let error = KmsError::from(denied);
     assert_eq!(error.exception(), "AccessDeniedException");
     let text = "User: arn:aws:iam::111122223333:user/alice is not authorized to perform: \
@@ -142,7 +142,7 @@ fn a_denial_says_who_and_what_but_not_whether_the_key_exists() {
 }
 
 #[test]
-fn a_guard_names_everything_that_was_read_absent_rows_included() {
+fn guard_lists_all_rows_read_including_absent_ones() {
     let caller = administrator();
     let name = key_of("111122223333");
     let alias: kms_domain::vocabulary::AliasName = "alias/a".parse().expect("alias");
@@ -151,7 +151,7 @@ fn a_guard_names_everything_that_was_read_absent_rows_included() {
         Resource::Alias(name.account, alias.clone()),
         Resource::Account(name.account),
     ];
-    let authorized = ask(&State::default(), &caller, resources).expect("allowed");
+    let authorized = try_authorize(&State::default(), &caller, resources).expect("allowed");
     let guard = authorized.guard();
     assert_eq!(guard.keys, [(name, None)]);
     assert_eq!(guard.aliases, [(name.account, alias, None)]);
@@ -266,7 +266,7 @@ fn denied(reason: Reason) -> (Verdict, Vec<Reason>) {
 }
 
 #[test]
-fn an_active_access_key_administers_its_account_and_no_other() {
+fn active_access_key_administers_only_its_own_account() {
     let identities = Identities::new();
     assert_eq!(identities.decide(&signer(1)), allowed());
     let foreign = Resource::AbsentKey(key_of("999999999999"));
@@ -275,7 +275,7 @@ fn an_active_access_key_administers_its_account_and_no_other() {
 }
 
 #[test]
-fn an_access_key_that_is_not_active_at_that_very_revision_proves_nothing() {
+fn inactive_or_changed_access_key_is_denied() {
     let mut identities = Identities::new();
     let ended = denied(Reason::AccessKeyEnded);
     assert_eq!(identities.decide(&signer(0)), ended);
@@ -295,7 +295,7 @@ fn an_access_key_that_is_not_active_at_that_very_revision_proves_nothing() {
 }
 
 #[test]
-fn an_access_key_proves_its_own_principal_only() {
+fn access_key_is_denied_for_another_principal() {
     let identities = Identities::new();
     let other = Caller::AccessKey {
         principal: "arn:aws:iam::111122223333:user/other".parse().expect("principal"),
@@ -306,7 +306,7 @@ fn an_access_key_proves_its_own_principal_only() {
 }
 
 #[test]
-fn nobody_acts_in_an_account_that_is_disabled_or_deleted() {
+fn disabled_or_deleted_account_denies_all_callers() {
     let mut identities = Identities::new();
     identities.set_account(false);
     for caller in [signer(1), administrator()] {
@@ -325,11 +325,11 @@ fn nobody_acts_in_an_account_that_is_disabled_or_deleted() {
 }
 
 #[test]
-fn a_signer_whose_access_key_or_account_ended_is_told_so_and_not_what_it_may_do() {
+fn invalid_signer_gets_authentication_error_not_access_denied() {
     let mut identities = Identities::new();
     let refusal = |identities: &Identities, caller: &Caller| {
         let own = Resource::Account(account("111122223333"));
-        let denied = ask(&identities.state, caller, vec![own]).expect_err("denied");
+        let denied = try_authorize(&identities.state, caller, vec![own]).expect_err("denied");
         KmsError::from(denied)
     };
     assert_eq!(refusal(&identities, &signer(9)), KmsError::AccessKeyEnded);
@@ -340,7 +340,7 @@ fn a_signer_whose_access_key_or_account_ended_is_told_so_and_not_what_it_may_do(
 }
 
 #[test]
-fn a_guard_names_the_access_key_and_the_account_absent_ones_included() {
+fn guard_lists_access_key_and_account_even_if_absent() {
     let identities = Identities::new();
     let id = account("111122223333");
     let guard_of = |state: &State, caller: &Caller| {

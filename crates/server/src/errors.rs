@@ -80,7 +80,7 @@ impl OperationError {
     /// The AWS KMS exception that names this error.
     pub const fn exception(&self) -> &'static str {
         match self {
-            Self::Kms(refusal) => refusal.exception(),
+            Self::Kms(error) => error.exception(),
             Self::NoSuchPolicy => "NotFoundException",
             Self::AliasAsKey => "InvalidArnException",
             Self::NotPrimary(..) => "KMSInvalidStateException",
@@ -108,7 +108,7 @@ impl OperationError {
     /// The gRPC status code.
     pub const fn code(&self) -> Code {
         match self {
-            Self::Kms(refusal) => kms_code(refusal),
+            Self::Kms(error) => kms_code(error),
             Self::NoSuchPolicy => Code::NotFound,
             Self::AliasAsKey
             | Self::InvalidGrantId
@@ -166,8 +166,8 @@ impl OperationError {
     }
 }
 
-const fn kms_code(refusal: &KmsError) -> Code {
-    match refusal {
+const fn kms_code(error: &KmsError) -> Code {
+    match error {
         KmsError::KeyNotFound(_)
         | KmsError::AliasNotFound(_)
         | KmsError::InvalidKeyId(_)
@@ -211,7 +211,7 @@ const fn kms_code(refusal: &KmsError) -> Code {
 impl From<CryptoError> for OperationError {
     /// What the caller is to blame for is told; the rest is logged, and shown without its cause.
     fn from(error: CryptoError) -> Self {
-        let refusal = match error {
+        let error = match error {
             // To ImportKeyMaterial, material that does not unwrap is an invalid ciphertext.
             CryptoError::InvalidCiphertext | CryptoError::ImportUnwrap => KmsError::InvalidCiphertext,
             CryptoError::InvalidSignature => KmsError::InvalidSignature,
@@ -227,10 +227,10 @@ impl From<CryptoError> for OperationError {
             CryptoError::SpecNotSupported(_) => KmsError::UnsupportedOperation(error.to_string()),
             _ => {
                 tracing::error!(%error, fault = ?error.fault(), "cryptographic operation failed");
-                KmsError::Internal(blame(error.fault()).to_owned())
+                KmsError::Internal(fault_message(error.fault()).to_owned())
             }
         };
-        Self::Kms(refusal)
+        Self::Kms(error)
     }
 }
 
@@ -257,7 +257,7 @@ impl From<ReadError> for OperationError {
     }
 }
 
-const fn blame(fault: Fault) -> &'static str {
+const fn fault_message(fault: Fault) -> &'static str {
     match fault {
         Fault::Caller | Fault::Own => "an internal error occurred",
         Fault::StoredData => "stored key material cannot be decrypted",
@@ -285,7 +285,7 @@ mod tests {
 
     const KEY: &str = "arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab";
 
-    fn every_refusal() -> Vec<(KmsError, &'static str, Code)> {
+    fn every_kms_error() -> Vec<(KmsError, &'static str, Code)> {
         let key = || KEY.parse().unwrap();
         let text = String::new;
         let alias = AliasArn {
@@ -462,34 +462,30 @@ mod tests {
     }
 
     #[test]
-    fn every_refusal_carries_its_aws_exception_in_error_info() {
-        for (refusal, exception, code) in every_refusal() {
-            let status = status(&OperationError::Kms(refusal.clone()));
+    fn every_error_carries_its_aws_exception_in_error_info() {
+        for (error, exception, code) in every_kms_error() {
+            let status = status(&OperationError::Kms(error.clone()));
             let info = status.get_details_error_info().unwrap();
             assert_eq!(
                 (status.code(), info.reason.as_str(), info.domain.as_str()),
                 (code, exception, ERROR_DOMAIN)
             );
-            assert_eq!(status.message(), refusal.to_string());
+            assert_eq!(status.message(), error.to_string());
         }
     }
 
     #[test]
-    fn over_http_a_fault_of_the_service_is_500_and_every_refusal_400() {
-        for (refusal, exception, _) in every_refusal() {
+    fn http_status_is_500_for_service_faults_and_400_otherwise() {
+        for (error, exception, _) in every_kms_error() {
             let fault = matches!(
-                refusal,
+                error,
                 KmsError::KeyUnavailable(_)
                     | KmsError::StaleGuard
                     | KmsError::DependencyTimeout(_)
                     | KmsError::Internal(_)
             );
             let expected = if fault { 500 } else { 400 };
-            assert_eq!(
-                OperationError::Kms(refusal).http_status(),
-                expected,
-                "{exception}"
-            );
+            assert_eq!(OperationError::Kms(error).http_status(), expected, "{exception}");
         }
         let text = || "no quorum".to_owned();
         for unanswered in [
@@ -503,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_is_never_shown_as_a_refusal_or_as_nothing_done() {
+    fn unknown_outcome_and_unavailable_have_distinct_grpc_codes() {
         let unknown = status(&OperationError::Unknown("it may still commit".to_owned()));
         let not_done = status(&OperationError::Unavailable("no leader".to_owned()));
         assert_eq!(unknown.code(), Code::Unknown);
@@ -525,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_is_throttling_and_not_a_fault_of_the_service() {
+    fn full_queue_is_reported_as_throttling() {
         let full = || "too many are waiting".to_owned();
         let errors: [OperationError; 2] = [
             ProposeError::Overloaded(full()).into(),
@@ -543,7 +539,7 @@ mod tests {
 
     /// Not throttling: repeating it more slowly does not help, and the caller's own rate is not to blame.
     #[test]
-    fn a_full_disk_is_the_service_s_fault_and_is_named() {
+    fn full_disk_is_reported_as_a_service_fault() {
         let reason = "disk full: /var/lib/kmsd of node 2";
         let error = OperationError::from(ProposeError::DiskFull(reason.to_owned()));
         assert_eq!(error, OperationError::Unavailable(reason.to_owned()));
@@ -551,13 +547,13 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_ciphertext_signature_or_mac_says_nothing_more() {
-        for refusal in [
+    fn invalid_ciphertext_signature_or_mac_has_no_message() {
+        for error in [
             KmsError::InvalidCiphertext,
             KmsError::InvalidSignature,
             KmsError::InvalidMac,
         ] {
-            let error = OperationError::from(refusal);
+            let error = OperationError::from(error);
             assert_eq!((status(&error).message(), error.message()), ("", None));
         }
     }

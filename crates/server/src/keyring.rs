@@ -3,13 +3,13 @@
 //! for as long as the process does. Permission is decided elsewhere, before anyone asks here.
 
 mod access_keys;
-mod found;
+mod generate;
 mod import;
 mod sessions;
 #[cfg(test)]
 mod tests;
 
-pub use found::HPKE_VALIDITY_DAYS;
+pub use generate::HPKE_VALIDITY_DAYS;
 
 use crate::errors::OperationError;
 use kms_crypto::region::{HpkeKeyPair, RegionSigningKey, SessionKey, handover_fields};
@@ -41,7 +41,7 @@ const IMPORT_WRAPPING_LABEL: &str = "concord.kms/import-wrapping-place/v1";
 
 /// Keys opened so far. A key's bytes never change under its id, so nothing here is ever evicted.
 #[derive(Default)]
-struct Opened {
+struct KeyCache {
     wrapping: BTreeMap<WrappingKeyId, Arc<WrappingKey>>,
     hpke: BTreeMap<HpkeKeyId, Arc<HpkeKeyPair>>,
     signing: BTreeMap<Incarnation, Arc<RegionSigningKey>>,
@@ -52,7 +52,7 @@ pub struct Keyring {
     root: RootKey,
     marker_key: SecretKey256,
     import_token_key: SecretKey256,
-    opened: Mutex<Opened>,
+    cache: Mutex<KeyCache>,
     session_keys: Cache<[u8; 32], Arc<SessionKey>>,
 }
 
@@ -66,7 +66,7 @@ impl Keyring {
             marker_key: root.derive(MARKER_PURPOSE)?,
             import_token_key: root.derive(IMPORT_TOKEN_PURPOSE)?,
             root,
-            opened: Mutex::default(),
+            cache: Mutex::default(),
             session_keys: Cache::new(SESSION_KEYS_MAX),
         })
     }
@@ -166,7 +166,7 @@ impl Keyring {
         let row = state
             .wrapping_key(id)
             .ok_or_else(|| missing("wrapping key", id))?;
-        Ok(self.open_wrapping_key(region_of(state)?, row)?)
+        Ok(self.unwrap_wrapping_key(region_of(state)?, row)?)
     }
 
     /// The region's HPKE key pair with this counter.
@@ -175,7 +175,7 @@ impl Keyring {
     /// When there is no such row, or it does not open.
     pub fn hpke_key_pair(&self, state: &State, id: HpkeKeyId) -> Result<Arc<HpkeKeyPair>, OperationError> {
         let row = state.hpke_key(id).ok_or_else(|| missing("HPKE key", id))?;
-        Ok(self.open_hpke_key(region_of(state)?, row)?)
+        Ok(self.unwrap_hpke_key(region_of(state)?, row)?)
     }
 
     /// The key that signs for the region in its present life.
@@ -183,29 +183,29 @@ impl Keyring {
     /// # Errors
     /// Before bootstrap; when the row does not open.
     pub fn signing_key(&self, state: &State) -> Result<Arc<RegionSigningKey>, OperationError> {
-        Ok(self.open_signing_key(region_of(state)?)?)
+        Ok(self.unwrap_signing_key(region_of(state)?)?)
     }
 
-    fn open_wrapping_key(
+    fn unwrap_wrapping_key(
         &self,
         region: &Region,
         row: &WrappingKeyRow,
     ) -> Result<Arc<WrappingKey>, CryptoError> {
-        if let Some(opened) = self.opened().wrapping.get(&row.id) {
-            return Ok(Arc::clone(opened));
+        if let Some(cached) = self.cache().wrapping.get(&row.id) {
+            return Ok(Arc::clone(cached));
         }
         let (cluster, name) = (&region.cluster, &region.name);
         let key = self
             .root
             .unwrap_wrapping_key(cluster, name, row.id, &row.wrapped)?;
         let key = Arc::new(key);
-        self.opened().wrapping.insert(row.id, Arc::clone(&key));
+        self.cache().wrapping.insert(row.id, Arc::clone(&key));
         Ok(key)
     }
 
-    fn open_hpke_key(&self, region: &Region, row: &HpkeKeyRow) -> Result<Arc<HpkeKeyPair>, CryptoError> {
-        if let Some(opened) = self.opened().hpke.get(&row.id) {
-            return Ok(Arc::clone(opened));
+    fn unwrap_hpke_key(&self, region: &Region, row: &HpkeKeyRow) -> Result<Arc<HpkeKeyPair>, CryptoError> {
+        if let Some(cached) = self.cache().hpke.get(&row.id) {
+            return Ok(Arc::clone(cached));
         }
         let place = private_place(region).number(row.id);
         let seed = self
@@ -217,13 +217,13 @@ impl Keyring {
                 "an HPKE private key does not match its public key",
             ));
         }
-        self.opened().hpke.insert(row.id, Arc::clone(&pair));
+        self.cache().hpke.insert(row.id, Arc::clone(&pair));
         Ok(pair)
     }
 
-    fn open_signing_key(&self, region: &Region) -> Result<Arc<RegionSigningKey>, CryptoError> {
-        if let Some(opened) = self.opened().signing.get(&region.incarnation) {
-            return Ok(Arc::clone(opened));
+    fn unwrap_signing_key(&self, region: &Region) -> Result<Arc<RegionSigningKey>, CryptoError> {
+        if let Some(cached) = self.cache().signing.get(&region.incarnation) {
+            return Ok(Arc::clone(cached));
         }
         let place = private_place(region);
         let wrapped = &region.signing_private_wrapped;
@@ -234,7 +234,7 @@ impl Keyring {
                 "the region's signing key does not match its public key",
             ));
         }
-        self.opened().signing.insert(region.incarnation, Arc::clone(&key));
+        self.cache().signing.insert(region.incarnation, Arc::clone(&key));
         Ok(key)
     }
 
@@ -268,23 +268,23 @@ impl Keyring {
         self.wrapping_key(state, region.wrapping_key).map(drop)
     }
 
-    fn opened(&self) -> MutexGuard<'_, Opened> {
-        self.opened.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, KeyCache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Replication re-seals material with the same opened keys.
 impl KeyRing for Keyring {
     fn wrapping_key(&self, region: &Region, row: &WrappingKeyRow) -> Result<Arc<WrappingKey>, KeyRingError> {
-        self.open_wrapping_key(region, row).map_err(key_ring_error)
+        self.unwrap_wrapping_key(region, row).map_err(key_ring_error)
     }
 
     fn signing_key(&self, region: &Region) -> Result<Arc<RegionSigningKey>, KeyRingError> {
-        self.open_signing_key(region).map_err(key_ring_error)
+        self.unwrap_signing_key(region).map_err(key_ring_error)
     }
 
     fn hpke_key(&self, region: &Region, row: &HpkeKeyRow) -> Result<Arc<HpkeKeyPair>, KeyRingError> {
-        self.open_hpke_key(region, row).map_err(key_ring_error)
+        self.unwrap_hpke_key(region, row).map_err(key_ring_error)
     }
 }
 

@@ -20,7 +20,7 @@ mod rates;
 pub(crate) mod sessions;
 pub mod spare_pairs;
 pub(crate) mod unflushed_uses;
-pub(crate) mod usable;
+pub(crate) mod usable_key;
 pub mod usage;
 pub mod validation;
 pub mod work_pool;
@@ -35,7 +35,6 @@ use self::marker::Markers;
 use self::rates::Rates;
 use self::spare_pairs::SparePairs;
 use self::unflushed_uses::UnflushedUses;
-use self::usable::KeyToUse;
 use self::usage::KeyUsages;
 use self::validation::KeyForms;
 use self::work_pool::WorkPool;
@@ -45,7 +44,7 @@ use crate::errors::OperationError;
 use crate::keyring::Keyring;
 use crate::node::Running;
 use crate::web_identity::WebIdentities;
-use confirmation::{AboutKey, Silent};
+use confirmation::{ChangeTarget, TimedOutRegions};
 use kms_authz::{Action, Caller, ConfiguredServices, Context};
 use kms_crypto::data_key_pair::DataKeyPair;
 use kms_crypto::import_token::ImportTokens;
@@ -65,6 +64,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use usable_key::UsableKey;
 
 /// A decision older than this when its answer is ready is made again.
 const DECISION_AGE_MAX: Duration = Duration::from_secs(1);
@@ -98,8 +98,8 @@ pub struct Service {
     /// Who acts for others, by the names of the services.
     pub(crate) services: ConfiguredServices,
     rates: Rates,
-    silent: Silent,
-    slow: Silent,
+    unresponsive: TimedOutRegions,
+    slow: TimedOutRegions,
     /// On-demand rotations in a key's life.
     pub(crate) on_demand_rotations_max: u32,
 }
@@ -130,8 +130,8 @@ impl Service {
             region: running.config.region.clone(),
             services: Arc::new(running.config.services.clone()),
             rates: Rates::new(running.config.rates.clone()),
-            silent: Silent::default(),
-            slow: Silent::default(),
+            unresponsive: TimedOutRegions::default(),
+            slow: TimedOutRegions::default(),
             on_demand_rotations_max: running.config.limits.on_demand_rotations_max,
         }
     }
@@ -161,11 +161,11 @@ impl Service {
         call: &Call<A>,
         answer: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
-        self.look_and_work(call, answer, |answer| ready(Ok(answer))).await
+        self.read_then_run(call, answer, |answer| ready(Ok(answer))).await
     }
 
     /// [`Service::look`], where the answer takes work after the decision that may wait its turn.
-    pub(crate) async fn look_and_work<A: Copy + Into<Action>, D, T, W>(
+    pub(crate) async fn read_then_run<A: Copy + Into<Action>, D, T, W>(
         &self,
         call: &Call<A>,
         decide: impl Fn(&Asked<'_, A>) -> Result<D, OperationError>,
@@ -181,7 +181,7 @@ impl Service {
                 Some(seen) => seen,
                 None => self.see(call.deadline).await?,
             };
-            call.decide_anew();
+            call.clear_rulings();
             let decided = decide(&Asked::new(call, &view.state))?;
             drop(view);
             let result = work(decided).await?;
@@ -197,13 +197,13 @@ impl Service {
     }
 
     /// [`Service::look`] on a view that is read now, so that it includes changes since the call arrived.
-    pub(crate) async fn look_again<T>(
+    pub(crate) async fn read_latest<T>(
         &self,
         call: &Call,
         answer: impl Fn(&Asked<'_>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
         let seen = self.see(call.deadline).await?;
-        call.decide_anew();
+        call.clear_rulings();
         answer(&Asked::new(call, &seen.view.state))
     }
 
@@ -234,7 +234,7 @@ impl Service {
     ///
     /// `authorize` runs first and alone, so that a repeated request is authorized anew before its remembered answer
     /// is given.
-    pub async fn change<T: AboutKey>(
+    pub async fn change<T: ChangeTarget>(
         &self,
         call: &Call,
         parameters: &impl Message,
@@ -246,7 +246,7 @@ impl Service {
     }
 
     /// [`Service::change`] under a request key of the operation's own.
-    pub(crate) async fn change_as<T: AboutKey>(
+    pub(crate) async fn change_as<T: ChangeTarget>(
         &self,
         call: &Call,
         request: RequestKey,
@@ -255,14 +255,14 @@ impl Service {
     ) -> Result<Changed<T>, OperationError> {
         self.rates.count(call)?;
         self.await_catch_up(call.deadline).await?;
-        let wanted = Wanted {
+        let change = Wanted {
             call,
             request,
             deadline: call.deadline,
             now: &|| self.clock.now(),
         };
-        let changed = carry_out(&self.node, &wanted, authorize, |allowed| {
-            self.expect_confirmation(call, &self.node.view().state, allowed)?;
+        let changed = carry_out(&self.node, &change, authorize, |allowed| {
+            self.check_confirmable(call, &self.node.view().state, allowed)?;
             decide(allowed)
         });
         let changed = changed.await?;
@@ -284,13 +284,13 @@ impl Service {
             action: String::new(),
             parameters: parameters.clone(),
         };
-        let wanted = Wanted {
+        let change = Wanted {
             call,
             request: request_key(call, &parameters),
             deadline: call.deadline,
             now: &|| self.clock.now(),
         };
-        carry_out(&self.node, &wanted, authorize, decide).await
+        carry_out(&self.node, &change, authorize, decide).await
     }
 
     /// [`Service::change`] of one key by one command: what most changes are. The key is named by the parameter `member`.
@@ -304,7 +304,7 @@ impl Service {
         self.change(
             call,
             parameters,
-            |asked| asked.key(member, key_id, KeyForms::IdOrArn),
+            |authorizer| authorizer.key(member, key_id, KeyForms::IdOrArn),
             |key| Ok(key.decided(command(key))),
         )
         .await
@@ -317,14 +317,14 @@ impl Service {
         answer: impl Fn(&Asked<'_>) -> Result<(T, KeyName), OperationError>,
     ) -> Result<T, OperationError> {
         let (answer, key) = self.look(call, answer).await?;
-        self.note_use(call, key);
+        self.record_key_use(call, key);
         Ok(answer)
     }
 
     /// Remembers a successful cryptographic use of a key.
-    pub(crate) fn note_use(&self, call: &Call, key: KeyName) {
+    pub(crate) fn record_key_use(&self, call: &Call, key: KeyName) {
         let request_id = call.request_id.as_ref().map(RequestId::as_str);
-        self.usage.note(key, call.action, self.clock.now(), request_id);
+        self.usage.record(key, call.action, self.clock.now(), request_id);
     }
 
     /// Material made here. That of RSA keys is made away from the async workers, and may take longer than its caller waits.
@@ -357,7 +357,7 @@ impl Service {
     /// The material that encrypts, signs or agrees: its row, and the material opened.
     pub(crate) fn current_material<'k>(
         &self,
-        key: &'k KeyToUse,
+        key: &'k UsableKey,
     ) -> Result<(&'k Material, Arc<KeyMaterial>), OperationError> {
         let unavailable = || OperationError::from(KmsError::KeyUnavailable(key.arn().clone()));
         let current = key.row().current_material.ok_or_else(unavailable)?;
@@ -368,7 +368,7 @@ impl Service {
     /// by this node's clock is gone already, although no Pulse has removed it yet.
     pub(crate) fn material<'k>(
         &self,
-        key: &'k KeyToUse,
+        key: &'k UsableKey,
         id: &MaterialId,
     ) -> Result<Option<(&'k Material, Arc<KeyMaterial>)>, OperationError> {
         let state = key.state();
@@ -384,10 +384,10 @@ impl Service {
         {
             return Err(KmsError::InvalidState(key.arn().clone(), StateProblem::PendingImport).into());
         }
-        let opened = self
+        let unwrapped = self
             .cache
-            .get_or_open(row, || self.keyring.open_material(state, key.row(), row))?;
-        Ok(Some((row, opened)))
+            .get_or_unwrap(row, || self.keyring.open_material(state, key.row(), row))?;
+        Ok(Some((row, unwrapped)))
     }
 }
 

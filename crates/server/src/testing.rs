@@ -151,11 +151,11 @@ pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
 
 /// The state of a region that has just been bootstrapped.
 pub(crate) fn founded_state() -> State {
-    founded_state_with_keyring().0
+    bootstrapped_state_with_keyring().0
 }
 
 /// The same, with what opens it.
-pub(crate) fn founded_state_with_keyring() -> (State, Keyring) {
+pub(crate) fn bootstrapped_state_with_keyring() -> (State, Keyring) {
     let keyring = Keyring::new(RootKey::generate(&mut UnwrapErr(SysRng)))
         .ok()
         .unwrap();

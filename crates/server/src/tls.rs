@@ -4,14 +4,14 @@
 //! checked by the standard verifiers only; what a certificate's URI means is [`crate::identity`]'s.
 
 mod accept;
+mod coalesce;
 mod credentials;
 mod dial;
-mod gather;
-mod refuse;
+mod lifetime;
+mod reject;
 mod reload;
 mod revocation;
 mod serve;
-mod term;
 #[cfg(test)]
 mod tests;
 

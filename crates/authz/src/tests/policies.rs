@@ -1,8 +1,8 @@
 //! What policies and grants of an account say, on whole states. How documents are read and compared is tested in `kms-policy`.
 
+mod cross_account;
 mod every_operation;
-mod stale;
-mod strangers;
+mod stale_guards;
 
 use super::{Identities, access_key_id, account, request, signer};
 use crate::key_policy::{default_policy, policy_kept, policy_shown, principals_shown, read_policy};
@@ -117,9 +117,9 @@ impl Account {
             user_agent: None,
             services: Default::default(),
         };
-        let mut asked = request(&context, action, vec![Resource::Key(resolved)]);
-        asked.encryption_context = Some(&pairs);
-        let decision = evaluate(self.state(), &asked);
+        let mut authz_request = request(&context, action, vec![Resource::Key(resolved)]);
+        authz_request.encryption_context = Some(&pairs);
+        let decision = evaluate(self.state(), &authz_request);
         let allows = decision.reasons.iter().all(|reason| reason.allows());
         assert_eq!(allows, decision.verdict == Verdict::Allow);
         decision.reasons
@@ -132,26 +132,26 @@ impl Account {
     }
 
     /// What a caller hears who may not.
-    fn refusal(&self, action: Action) -> String {
+    fn denial_message(&self, action: Action) -> String {
         let context = super::context(&self.caller());
         let reference = KeyReference::KeyId(self.key.key_id);
         let resolved = self
             .state()
             .resolve(self.key.account, &reference)
             .expect("the key");
-        let asked = request(&context, action, vec![Resource::Key(resolved)]);
-        let denied = authorize(&Arc::new(self.state().clone()), asked).expect_err("denied");
+        let authz_request = request(&context, action, vec![Resource::Key(resolved)]);
+        let denied = authorize(&Arc::new(self.state().clone()), authz_request).expect_err("denied");
         KmsError::from(denied).to_string()
     }
 }
 
 #[test]
-fn a_user_does_what_its_policy_says_and_nothing_else() {
+fn user_is_allowed_only_what_its_policy_allows() {
     let mut account = Account::new();
     assert!(account.may(ENCRYPT, &[]) && account.may(DECRYPT, &[]));
     account.restrict(r#"{"Effect":"Allow","Action":"kms:Decrypt","Resource":"*"}"#);
     assert!(!account.may(ENCRYPT, &[]) && account.may(DECRYPT, &[]));
-    let text = account.refusal(ENCRYPT);
+    let text = account.denial_message(ENCRYPT);
     let key = account.state().key_arn(&account.key).expect("an arn");
     assert_eq!(
         text,
@@ -163,7 +163,7 @@ fn a_user_does_what_its_policy_says_and_nothing_else() {
 }
 
 #[test]
-fn groups_attached_policies_and_boundaries_count() {
+fn group_policies_attached_policies_and_boundaries_apply() {
     let mut account = Account::new();
     let owner = account.key.account;
     let home = account.user().home;
@@ -215,7 +215,7 @@ fn groups_attached_policies_and_boundaries_count() {
     assert!(account.may(ENCRYPT, &[]) && !account.may(DECRYPT, &[]));
     assert!(
         account
-            .refusal(DECRYPT)
+            .denial_message(DECRYPT)
             .ends_with("because no permissions boundary allows the kms:Decrypt action")
     );
 }
@@ -233,7 +233,7 @@ fn conditions_read_the_request_and_the_key() {
 }
 
 #[test]
-fn a_key_policy_without_the_account_shuts_its_administrators_out() {
+fn key_policy_without_the_account_denies_its_administrators() {
     let mut account = Account::new();
     account.put_key_policy(
         r#"{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::111122223333:user/app"},"Action":"kms:Encrypt","Resource":"*"}"#,
@@ -244,7 +244,7 @@ fn a_key_policy_without_the_account_shuts_its_administrators_out() {
     assert!(!reasons[0].allows(), "{reasons:?}");
     assert!(
         account
-            .refusal(DECRYPT)
+            .denial_message(DECRYPT)
             .ends_with("because no resource-based policy allows the kms:Decrypt action")
     );
     account.put_key_policy(
@@ -255,32 +255,32 @@ fn a_key_policy_without_the_account_shuts_its_administrators_out() {
     assert!(account.reasons(&administrator, DECRYPT, &[])[0].allows());
     assert!(
         account
-            .refusal(DECRYPT)
+            .denial_message(DECRYPT)
             .ends_with("with an explicit deny in a resource-based policy")
     );
 }
 
 #[test]
-fn a_user_made_again_under_an_old_name_inherits_nothing_of_a_key_policy() {
+fn key_policy_does_not_apply_to_recreated_user() {
     let mut account = Account::new();
     let arn = "arn:aws:iam::111122223333:user/app";
     account.put_key_policy(&format!(
         r#"{{"Effect":"Allow","Principal":{{"AWS":"{arn}"}},"Action":"kms:*","Resource":"*"}}"#
     ));
-    let kept = account
+    let stored = account
         .state()
         .key(&account.key)
         .expect("a key")
         .policy
         .to_string();
     let old = account.user();
-    assert!(kept.contains(old.id.as_str()) && !kept.contains(arn));
-    assert!(principals_shown(account.state(), &kept).contains(arn));
+    assert!(stored.contains(old.id.as_str()) && !stored.contains(arn));
+    assert!(principals_shown(account.state(), &stored).contains(arn));
     account.identities.run(Command::DeleteAccessKey(access_key_id()));
     account.put(old.ended());
-    assert!(principals_shown(account.state(), &kept).contains(old.id.as_str()));
-    let document = read_policy(&principals_shown(account.state(), &kept), Kind::Key).expect("a policy");
-    let refused = policy_kept(account.state(), &kept, &document, true).expect_err("the user was deleted");
+    assert!(principals_shown(account.state(), &stored).contains(old.id.as_str()));
+    let document = read_policy(&principals_shown(account.state(), &stored), Kind::Key).expect("a policy");
+    let refused = policy_kept(account.state(), &stored, &document, true).expect_err("the user was deleted");
     assert_eq!(
         refused.to_string(),
         "Policy contains a statement with one or more invalid principals."
@@ -306,7 +306,7 @@ fn session_of(role: &IamResource, name: &str) -> Session {
 
 impl Account {
     /// Makes a role without any right.
-    fn make_role(&mut self, name: &str, number: u8) -> IamResource {
+    fn create_role(&mut self, name: &str, number: u8) -> IamResource {
         let id = IamId::from_random(IamKind::Role, [number; 17]);
         let trust = r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"111122223333"},"Action":"sts:AssumeRole"}}"#;
         let role = IamResource {
@@ -318,15 +318,15 @@ impl Account {
         IamResource::clone(self.state().iam_resource(&id).expect("its row"))
     }
 
-    fn lets(&self, session: Session) -> bool {
+    fn session_may_encrypt(&self, session: Session) -> bool {
         self.reasons(&Caller::Session(Arc::new(session)), ENCRYPT, &[])[0].allows()
     }
 }
 
 #[test]
-fn a_role_made_again_inherits_nothing_of_a_policy_that_names_one_of_its_sessions() {
+fn session_principal_does_not_match_recreated_role() {
     let mut account = Account::new();
-    let old = account.make_role("deploy", 1);
+    let old = account.create_role("deploy", 1);
     let arn = "arn:aws:sts::111122223333:assumed-role/deploy/ci";
     let statement =
         format!(r#"{{"Effect":"Allow","Principal":{{"AWS":"{arn}"}},"Action":"kms:*","Resource":"*"}}"#);
@@ -338,7 +338,10 @@ fn a_role_made_again_inherits_nothing_of_a_policy_that_names_one_of_its_sessions
         )
     };
     assert!(shown(&account).contains(arn));
-    assert!(account.lets(session_of(&old, "ci")) && !account.lets(session_of(&old, "other")));
+    assert!(
+        account.session_may_encrypt(session_of(&old, "ci"))
+            && !account.session_may_encrypt(session_of(&old, "other"))
+    );
 
     account.put(old.ended());
     let text = format!(r#"{{"Statement":{statement}}}"#);
@@ -350,16 +353,16 @@ fn a_role_made_again_inherits_nothing_of_a_policy_that_names_one_of_its_sessions
         "for older regions"
     );
     for (name, number) in [("deploy", 2), (old.id.as_str(), 3)] {
-        let again = account.make_role(name, number);
-        assert!(!account.lets(session_of(&again, "ci")), "{name}");
+        let again = account.create_role(name, number);
+        assert!(!account.session_may_encrypt(session_of(&again, "ci")), "{name}");
     }
     assert!(shown(&account).contains(&format!("assumed-role/{}/ci", old.id)));
 }
 
 #[test]
-fn conditions_see_who_vouched_for_a_session_and_that_it_has_no_second_factor() {
+fn conditions_read_federated_claims_and_mfa_absence() {
     let mut account = Account::new();
-    let role = account.make_role("job", 1);
+    let role = account.create_role("job", 1);
     let provider = "arn:aws:iam::111122223333:oidc-provider/Issuer.example:8443/id";
     let federated = Session {
         federated: Some(Federated {
@@ -394,19 +397,19 @@ fn conditions_see_who_vouched_for_a_session_and_that_it_has_no_second_factor() {
         account.put_key_policy(&format!(
             r#"{{"Effect":"Allow","Principal":"*","Action":"kms:*","Resource":"*","Condition":{{{condition}}}}}"#
         ));
-        let lets = (
-            account.lets(session_of(&role, "one")),
-            account.lets(federated.clone()),
+        let session_may_encrypt = (
+            account.session_may_encrypt(session_of(&role, "one")),
+            account.session_may_encrypt(federated.clone()),
         );
-        assert_eq!(lets, (plain, vouched), "{condition}");
+        assert_eq!(session_may_encrypt, (plain, vouched), "{condition}");
         assert!(!account.may(ENCRYPT, &[]), "an access key: {condition}");
     }
 }
 
 #[test]
-fn a_denial_by_its_boundary_keeps_a_role_from_getting_another_trust_policy() {
+fn deny_on_permissions_boundary_key_blocks_role_changes() {
     let mut account = Account::new();
-    let role = account.make_role("job", 1);
+    let role = account.create_role("job", 1);
     let boundary = ADMINISTRATOR_ACCESS.arn();
     account.put(IamResource {
         boundary: ADMINISTRATOR_ACCESS.id(),
@@ -418,12 +421,12 @@ fn a_denial_by_its_boundary_keeps_a_role_from_getting_another_trust_policy() {
     ));
     let context = super::context(&account.caller());
     let may = |operation| {
-        let asked = request(
+        let authz_request = request(
             &context,
             Action::Iam(operation),
             vec![Resource::Iam(role.account, role.arn())],
         );
-        evaluate(account.state(), &asked).verdict == Verdict::Allow
+        evaluate(account.state(), &authz_request).verdict == Verdict::Allow
     };
     for operation in [
         "UpdateAssumeRolePolicy",
@@ -439,7 +442,7 @@ fn a_denial_by_its_boundary_keeps_a_role_from_getting_another_trust_policy() {
 }
 
 #[test]
-fn a_grant_lets_its_grantee_do_what_it_says_until_it_ends() {
+fn grant_allows_its_operations_until_it_is_removed() {
     let mut account = Account::new();
     account.restrict(r#"{"Effect":"Allow","Action":"kms:ListKeys","Resource":"*"}"#);
     assert!(!account.may(ENCRYPT, &[]));
@@ -469,7 +472,7 @@ fn a_grant_lets_its_grantee_do_what_it_says_until_it_ends() {
 }
 
 #[test]
-fn whatever_earlier_versions_took_for_the_default_policy_still_is_one() {
+fn legacy_spellings_of_default_policy_still_allow_the_account() {
     let shown = policy_shown(&State::default(), "", account("111122223333"));
     assert_eq!(shown, default_policy(account("111122223333")));
     let one = |statement: &str| format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#);

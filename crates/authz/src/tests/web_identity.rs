@@ -58,7 +58,7 @@ fn role() -> Resource {
 }
 
 #[test]
-fn a_web_identity_assumes_the_role_that_asks_for_its_claims() {
+fn web_identity_assumes_role_when_claims_match() {
     let state = state("system:serviceaccount:shop:*");
     let orders = caller("system:serviceaccount:shop:orders");
     assert_eq!(verdict(&state, &orders, ASSUME, role()), Verdict::Allow);
@@ -69,7 +69,7 @@ fn a_web_identity_assumes_the_role_that_asks_for_its_claims() {
 }
 
 #[test]
-fn a_web_identity_does_nothing_else() {
+fn web_identity_is_denied_all_other_actions() {
     let (state, caller) = (state("*"), caller("x"));
     assert_eq!(
         verdict(&state, &caller, Action::Sts("AssumeRole"), role()),
@@ -95,7 +95,7 @@ fn a_web_identity_does_nothing_else() {
 }
 
 #[test]
-fn without_its_provider_a_web_identity_is_nobody() {
+fn web_identity_is_denied_after_provider_is_deleted() {
     let state = state("*");
     let rows = state.rows().map(|row| match row {
         Row::IamResource(row) if row.kind() == IamKind::Provider => Row::IamResource(Arc::new(row.ended())),

@@ -14,7 +14,7 @@ impl Keyring {
     ///
     /// # Errors
     /// Before bootstrap; when a row of the state does not open.
-    pub fn make_access_key_secret(
+    pub fn create_access_key_secret(
         &self,
         state: &State,
         account: AccountId,

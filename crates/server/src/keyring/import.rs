@@ -79,7 +79,7 @@ impl Keyring {
     ///
     /// # Errors
     /// When a row does not open.
-    pub fn open_import_key(
+    pub fn unwrap_import_key(
         &self,
         state: &State,
         row: &ImportParameters,

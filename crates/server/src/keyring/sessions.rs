@@ -21,16 +21,16 @@ const PLACE_LABEL: &str = "concord.kms/session-key-place/v1";
 /// Of a caller's session, and of one in which a service acts for a caller. Whoever does not know the second would take it for the first,
 /// and let the service do everything that the caller may.
 const VERSION: &[u8] = &[1];
-const VERSION_OF_SERVICE: &[u8] = &[2];
+const SERVICE_SESSION_VERSION: &[u8] = &[2];
 
 /// A session that a token holds.
-pub struct OpenedSession {
+pub struct DecryptedSession {
     /// The region that began it.
     pub source: RegionName,
     /// What it is.
     pub session: SecretBytes,
     /// Whether a service acts for somebody in it.
-    pub is_of_service: bool,
+    pub is_service_session: bool,
     /// Of the token without the session.
     pub rest: Digest,
 }
@@ -41,27 +41,27 @@ impl Keyring {
     ///
     /// # Errors
     /// Before bootstrap; when a row of the state does not open.
-    pub fn seal_session(
+    pub fn encrypt_session(
         &self,
         state: &State,
         id: AccessKeyId,
         mut session: impl FnMut(&[u8]) -> Result<Zeroizing<Vec<u8>>, OperationError>,
-        (everywhere, is_of_service, bytes_max): (bool, bool, usize),
+        (everywhere, is_service_session, bytes_max): (bool, bool, usize),
     ) -> Result<Vec<u8>, OperationError> {
         let region = region_of(state)?;
         let key = self.with_rng(|rng| SessionKey::generate(rng));
         let wrapping_key = self.wrapping_key(state, region.wrapping_key)?;
         let own =
             self.with_rng(|rng| wrapping_key.wrap(PURPOSE, place(region, id).as_bytes(), key.bytes(), rng))?;
-        let mut sealed_with = |rest: &[u8]| -> Result<Vec<u8>, OperationError> {
+        let mut encrypt_part = |rest: &[u8]| -> Result<Vec<u8>, OperationError> {
             let (session, mut part) = (session(digest(&SHA256, rest).as_ref())?, Vec::new());
             push(&mut part, &self.with_rng(|rng| key.seal(id, &session, rng))?);
             Ok(part)
         };
-        let bytes_max = bytes_max.saturating_sub(sealed_with(&[])?.len());
+        let bytes_max = bytes_max.saturating_sub(encrypt_part(&[])?.len());
         let mut token = Vec::new();
-        let version = if is_of_service {
-            VERSION_OF_SERVICE
+        let version = if is_service_session {
+            SERVICE_SESSION_VERSION
         } else {
             VERSION
         };
@@ -89,34 +89,34 @@ impl Keyring {
                 break;
             }
         }
-        let sealed = sealed_with(&token)?;
-        token.splice(session_at..session_at, sealed);
+        let ciphertext = encrypt_part(&token)?;
+        token.splice(session_at..session_at, ciphertext);
         Ok(token)
     }
 
-    /// Opens what [`Keyring::seal_session`] made for the same access key, here or in another region.
+    /// Opens what [`Keyring::encrypt_session`] made for the same access key, here or in another region.
     ///
     /// # Errors
     /// [`KmsError::AccessKeyEnded`], whatever is wrong with the token.
-    pub fn open_session(
+    pub fn decrypt_session(
         &self,
         state: &State,
         id: AccessKeyId,
         token: &[u8],
-    ) -> Result<OpenedSession, OperationError> {
-        let ended = || OperationError::from(KmsError::AccessKeyEnded);
-        let parts = parts(token).ok_or_else(ended)?;
+    ) -> Result<DecryptedSession, OperationError> {
+        let invalid = || OperationError::from(KmsError::AccessKeyEnded);
+        let parts = parts(token).ok_or_else(invalid)?;
         let [
-            version @ (VERSION | VERSION_OF_SERVICE),
+            version @ (VERSION | SERVICE_SESSION_VERSION),
             source,
             own,
-            sealed,
+            ciphertext,
             others @ ..,
         ] = parts.as_slice()
         else {
-            return Err(ended());
+            return Err(invalid());
         };
-        let is_of_service = *version == VERSION_OF_SERVICE;
+        let is_service_session = *version == SERVICE_SESSION_VERSION;
         let mut rest = Vec::with_capacity(token.len());
         for part in [version, source, own].into_iter().chain(others) {
             push(&mut rest, part);
@@ -124,32 +124,34 @@ impl Keyring {
         let source: RegionName = std::str::from_utf8(source)
             .ok()
             .and_then(|name| name.parse().ok())
-            .ok_or_else(ended)?;
+            .ok_or_else(invalid)?;
         let region = region_of(state)?;
         let key = if source == region.name {
-            let key_id = WrappingKey::id_of(own).map_err(|_| ended())?;
-            state.wrapping_key(key_id).ok_or_else(ended)?;
+            let key_id = WrappingKey::id_of(own).map_err(|_| invalid())?;
+            state.wrapping_key(key_id).ok_or_else(invalid)?;
             let wrapping_key = self.wrapping_key(state, key_id)?;
             let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), own);
             opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
         } else {
-            let peer = state.peer(&source).ok_or_else(ended)?;
+            let peer = state.peer(&source).ok_or_else(invalid)?;
             let mut frames = others.chunks_exact(2);
             let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
-            self.open_session_key(state, peer, id, frame.ok_or_else(ended)?[1])
+            self.decrypt_session_key(state, peer, id, frame.ok_or_else(invalid)?[1])
         };
-        let session = key.and_then(|key| key.open(id, sealed)).map_err(|_| ended())?;
-        Ok(OpenedSession {
+        let session = key
+            .and_then(|key| key.open(id, ciphertext))
+            .map_err(|_| invalid())?;
+        Ok(DecryptedSession {
             source,
             session,
-            is_of_service,
+            is_service_session,
             rest: digest(&SHA256, &rest),
         })
     }
 
     /// The key to a session of another region. Opening it takes longer than all else that a request needs, so it is remembered: under
     /// everything that vouches for it.
-    fn open_session_key(
+    fn decrypt_session_key(
         &self,
         state: &State,
         peer: &PeerRegion,
@@ -158,15 +160,15 @@ impl Keyring {
     ) -> Result<Arc<SessionKey>, CryptoError> {
         let region = state.region().ok_or(CryptoError::PeerFrame)?;
         let (source, destination) = (life_of_peer(peer), life_of_region(region));
-        let vouched = Fields::new(PLACE_LABEL)
+        let cache_fields = Fields::new(PLACE_LABEL)
             .incarnation(&source.incarnation)
             .incarnation(&destination.incarnation)
             .bytes(&peer.signing_public)
             .text(id.as_str())
             .bytes(frame);
-        let mut known_as = [0; 32];
-        known_as.copy_from_slice(digest(&SHA256, vouched.as_bytes()).as_ref());
-        if let Some(key) = self.session_keys.get(&known_as) {
+        let mut cache_key = [0; 32];
+        cache_key.copy_from_slice(digest(&SHA256, cache_fields.as_bytes()).as_ref());
+        if let Some(key) = self.session_keys.get(&cache_key) {
             return Ok(key);
         }
         let place = SessionKeyPlace {
@@ -177,10 +179,10 @@ impl Keyring {
         };
         let header = ShipmentHeader::parse(frame)?;
         let row = state.hpke_key(header.hpke_key_id).ok_or(CryptoError::PeerFrame)?;
-        let pair = self.open_hpke_key(region, row)?;
+        let pair = self.unwrap_hpke_key(region, row)?;
         let signed_by = RegionVerifyingKey::from_bytes(peer.signing_public);
         let key = Arc::new(SessionKey::open_from(frame, &place, &pair, &signed_by)?);
-        self.session_keys.insert(known_as, Arc::clone(&key));
+        self.session_keys.insert(cache_key, Arc::clone(&key));
         Ok(key)
     }
 }

@@ -12,7 +12,7 @@ fn root() -> RootKey {
     RootKey::generate(&mut UnwrapErr(SysRng))
 }
 
-fn founded(keyring: &Keyring) -> State {
+fn bootstrapped(keyring: &Keyring) -> State {
     let region = "us-east-1".parse().unwrap();
     let bootstrap = keyring.found_region("local", &region, NOW, 1).unwrap();
     let mut state = State::default();
@@ -41,10 +41,10 @@ fn same_root(root: &RootKey) -> RootKey {
 }
 
 #[test]
-fn every_node_with_the_regions_root_key_opens_what_one_of_them_made() {
+fn nodes_with_the_same_root_key_unwrap_the_region_keys() {
     let first = Keyring::new(root()).ok().unwrap();
     let second = Keyring::new(same_root(first.root())).ok().unwrap();
-    let state = founded(&first);
+    let state = bootstrapped(&first);
     let region = state.region().unwrap();
 
     assert!(second.prove(&state).is_ok());
@@ -61,28 +61,28 @@ fn every_node_with_the_regions_root_key_opens_what_one_of_them_made() {
 }
 
 #[test]
-fn another_root_key_opens_nothing_of_the_region() {
-    let state = founded(&Keyring::new(root()).ok().unwrap());
-    let stranger = Keyring::new(root()).ok().unwrap();
-    assert!(stranger.prove(&state).is_err());
-    assert!(stranger.hpke_key_pair(&state, 1).is_err());
-    assert!(stranger.signing_key(&state).is_err());
+fn wrong_root_key_cannot_unwrap_the_region_keys() {
+    let state = bootstrapped(&Keyring::new(root()).ok().unwrap());
+    let other = Keyring::new(root()).ok().unwrap();
+    assert!(other.prove(&state).is_err());
+    assert!(other.hpke_key_pair(&state, 1).is_err());
+    assert!(other.signing_key(&state).is_err());
 }
 
 #[test]
-fn before_bootstrap_there_is_no_material_and_the_refusal_says_what_to_do() {
+fn generating_material_before_bootstrap_fails_with_advice() {
     let keyring = Keyring::new(root()).ok().unwrap();
     let state = State::default();
-    let refusal = keyring
+    let error = keyring
         .make_material(&state, key(), KeySpec::SymmetricDefault, KeyOrigin::AwsKms)
         .unwrap_err();
-    assert!(matches!(&refusal, OperationError::Unavailable(text) if text.contains("bootstrap")));
+    assert!(matches!(&error, OperationError::Unavailable(text) if text.contains("bootstrap")));
 }
 
 #[test]
-fn the_hpke_key_of_a_new_region_and_its_successor_verify_under_its_identity() {
+fn first_and_renewed_hpke_keys_verify_under_region_identity() {
     let keyring = Keyring::new(root()).ok().unwrap();
-    let state = founded(&keyring);
+    let state = bootstrapped(&keyring);
     let region = state.region().unwrap();
     let identity = RegionIdentity {
         life: RegionLife {
@@ -120,10 +120,10 @@ fn epoch(counter: u64) -> Epoch {
 }
 
 #[test]
-fn every_node_opens_the_secret_of_an_access_key_in_its_own_row_only() {
+fn access_key_secret_unwraps_only_in_its_own_row() {
     let first = Keyring::new(root()).ok().unwrap();
     let second = Keyring::new(same_root(first.root())).ok().unwrap();
-    let state = founded(&first);
+    let state = bootstrapped(&first);
     let row = |id: u8, principal: &str, secret| AccessKey {
         id: AccessKeyId::from_random([id; 10]),
         principal: principal.parse().unwrap(),
@@ -136,7 +136,7 @@ fn every_node_opens_the_secret_of_an_access_key_in_its_own_row_only() {
     };
     let user = "arn:aws:iam::111122223333:user/app";
     let (account, id) = (key().account, AccessKeyId::from_random([1; 10]));
-    let (secret, wrapped) = first.make_access_key_secret(&state, account, id).ok().unwrap();
+    let (secret, wrapped) = first.create_access_key_secret(&state, account, id).ok().unwrap();
     let opened = second.open_access_key_secret(&state, &row(1, user, Some(wrapped.clone())));
     let opened = opened.ok().unwrap();
     assert!(opened.ct_eq(&secret) && opened.len() == 40);

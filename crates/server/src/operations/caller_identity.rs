@@ -31,8 +31,8 @@ impl Service {
         &self,
         call: &Call<GetCallerIdentity>,
     ) -> Result<CallerIdentity, OperationError> {
-        self.look(call, |asked| {
-            let allowed = asked.caller()?;
+        self.look(call, |authorizer| {
+            let allowed = authorizer.caller()?;
             let caller = &allowed.ruling().caller;
             let id = match caller {
                 Caller::AccessKey { id, .. } => {

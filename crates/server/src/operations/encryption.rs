@@ -1,5 +1,6 @@
 //! Encryption, and the data keys and random bytes that callers encrypt with.
 
+mod cipher;
 mod data_key;
 mod data_key_pair;
 mod decrypt;
@@ -10,4 +11,3 @@ mod generate_data_key_pair_without_plaintext;
 mod generate_data_key_without_plaintext;
 mod generate_random;
 mod re_encrypt;
-mod sealing;

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use tracing::Instrument;
 
 /// Carries out a call whose caller is known, and puts on record what became of it; of a change also that it is about to be made. A request that cannot be read is an
-/// answer, too. What `carry_out` is given knows nothing of the state, and learns of it only by asking for the caller's right
+/// answer, too. What `execute` is given knows nothing of the state, and learns of it only by asking for the caller's right
 /// ([`super::authorization::Asked`]).
 pub(crate) async fn answer<A, Q, R, F>(
     audit: &Audit,
     call: Result<Call<A>, OperationError>,
     request: Result<Q, OperationError>,
-    carry_out: impl FnOnce(Arc<Call<A>>, Q) -> F,
+    execute: impl FnOnce(Arc<Call<A>>, Q) -> F,
 ) -> Result<R, OperationError>
 where
     A: Copy + Into<Action>,
@@ -34,8 +34,8 @@ where
             let action: Action = call.action.into();
             let id = call.request_id.as_ref().map(RequestId::as_str);
             let span = tracing::debug_span!("call", operation = action.name(), request_id = id);
-            let carried_out = carry_out(Arc::clone(&call), request).instrument(span);
-            match tokio::time::timeout_at(call.deadline, carried_out).await {
+            let running = execute(Arc::clone(&call), request).instrument(span);
+            match tokio::time::timeout_at(call.deadline, running).await {
                 Ok(result) => result,
                 Err(_) => Err(OperationError::Timeout(
                     "the request did not complete before its deadline".into(),

@@ -58,7 +58,7 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
 
     /// The right to know who one is, which everybody has.
     pub fn caller(&self) -> Result<Authorized, OperationError> {
-        self.ask(Resource::Caller)
+        self.authorize(Resource::Caller)
     }
 
     /// The same call, with the tags that it would set.
@@ -98,12 +98,12 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
 
     /// The right to the operation in the caller's own account.
     pub fn account(&self) -> Result<Authorized, OperationError> {
-        self.ask(Resource::Account(self.call.account()))
+        self.authorize(Resource::Account(self.call.account()))
     }
 
     /// The right to run this region.
     pub fn region(&self) -> Result<Authorized, OperationError> {
-        self.ask(Resource::Region)
+        self.authorize(Resource::Region)
     }
 
     /// The right to something of IAM, there or not, by its ARN.
@@ -112,14 +112,14 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         account: AccountId,
         arn: impl FnOnce(&State) -> String,
     ) -> Result<Authorized, OperationError> {
-        self.ask(Resource::Iam(account, arn(self.state)))
+        self.authorize(Resource::Iam(account, arn(self.state)))
     }
 
     /// The right to assume a role, there or not: its own policy has to consent.
     pub fn role(&self, arn: &str) -> Result<Authorized, OperationError> {
         let account = arn.split(':').nth(4).and_then(|account| account.parse().ok());
         let account = account.unwrap_or(self.call.account());
-        self.ask(Resource::Role(account, arn.to_owned()))
+        self.authorize(Resource::Role(account, arn.to_owned()))
     }
 
     /// The right to read the policy of a key, for a call that tells what it comes to.
@@ -128,8 +128,8 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
             .state
             .resolve(self.call.account(), reference)
             .map(Resource::Key);
-        let asked_for = found.clone().unwrap_or_else(|_| self.absent(reference));
-        self.to(Operation::GetKeyPolicy).ask(asked_for)?;
+        let resource = found.clone().unwrap_or_else(|_| self.absent(reference));
+        self.to(Operation::GetKeyPolicy).authorize(resource)?;
         Ok(found?)
     }
 
@@ -144,14 +144,18 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         Resource::AbsentKey(KeyName { account, key_id })
     }
 
-    fn ask(&self, resource: Resource) -> Result<Authorized, OperationError> {
-        self.ask_about(resource, None)
+    fn authorize(&self, resource: Resource) -> Result<Authorized, OperationError> {
+        self.authorize_with_grant(resource, None)
     }
 
-    fn ask_about(&self, resource: Resource, grant: Option<&Grant>) -> Result<Authorized, OperationError> {
+    fn authorize_with_grant(
+        &self,
+        resource: Resource,
+        grant: Option<&Grant>,
+    ) -> Result<Authorized, OperationError> {
         let decided = kms_authz::authorize(self.state, self.request(resource, grant));
         self.call
-            .note(decided.as_ref().map_or_else(Denied::ruling, Authorized::ruling));
+            .record_ruling(decided.as_ref().map_or_else(Denied::ruling, Authorized::ruling));
         decided.map_err(|denied| KmsError::from(denied).into())
     }
 
@@ -170,7 +174,7 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
 
 impl<'a> Asked<'a> {
     /// The same call, with the encryption context that it gives for what is asked next.
-    pub fn with_context<'b>(&self, context: &'b EncryptionContext) -> Asked<'b>
+    pub fn with_encryption_context<'b>(&self, context: &'b EncryptionContext) -> Asked<'b>
     where
         'a: 'b,
     {
@@ -181,7 +185,7 @@ impl<'a> Asked<'a> {
     }
 
     /// Whether two references mean one key. What is not there is no other's key.
-    pub fn is_one_key(&self, one: &KeyReference, other: &KeyReference) -> bool {
+    pub fn is_same_key(&self, one: &KeyReference, other: &KeyReference) -> bool {
         let key = |reference| {
             self.state
                 .resolve(self.call.account(), reference)
@@ -219,18 +223,18 @@ impl<'a> Asked<'a> {
 
     /// Whether the caller could put another policy on a key that had this one.
     pub(super) fn could_put_policy(&self, on: &Resource, policy: &Document) -> bool {
-        let asked = self.to(Operation::PutKeyPolicy);
-        kms_authz::would_allow(self.state, &asked.request(on.clone(), None), policy)
+        let authorizer = self.to(Operation::PutKeyPolicy);
+        kms_authz::would_allow(self.state, &authorizer.request(on.clone(), None), policy)
     }
 
     /// The right to the operation on a key that is to be made.
     pub fn new_key(&self, name: KeyName) -> Result<Authorized, OperationError> {
-        self.ask(Resource::AbsentKey(name))
+        self.authorize(Resource::AbsentKey(name))
     }
 
     /// The right to the operation on an alias as such.
     pub fn alias(&self, alias: &AliasName) -> Result<Authorized, OperationError> {
-        self.ask(Resource::Alias(self.call.account(), alias.clone()))
+        self.authorize(Resource::Alias(self.call.account(), alias.clone()))
     }
 
     /// The right to the operation on the key that an alias names now, if there is one: moving a name takes it from that key.
@@ -245,7 +249,7 @@ impl<'a> Asked<'a> {
     /// a caller who may not know learns nothing of what exists.
     pub fn key(&self, member: &str, text: &str, forms: KeyForms) -> Result<AuthorizedKey, OperationError> {
         let reference =
-            key_reference(member, text, forms).map_err(|refusal| as_modelled(self.call.action, refusal))?;
+            key_reference(member, text, forms).map_err(|error| map_invalid_arn(self.call.action, error))?;
         self.reference(&reference)
     }
 
@@ -255,7 +259,7 @@ impl<'a> Asked<'a> {
             Ok(resolved) => self.resolved(resolved, None),
             Err(absent) => {
                 // Whoever may not use what is there is told the same when nothing is there.
-                self.ask(self.absent(reference))?;
+                self.authorize(self.absent(reference))?;
                 Err(absent.into())
             }
         }
@@ -265,11 +269,11 @@ impl<'a> Asked<'a> {
     pub fn key_for_grant(
         &self,
         (member, text): (&str, &str),
-        make: impl Fn(&State, KeyName) -> Result<Grant, OperationError>,
+        build_grant: impl Fn(&State, KeyName) -> Result<Grant, OperationError>,
     ) -> Result<AuthorizedKey, OperationError> {
         let reference = key_reference(member, text, KeyForms::IdOrArn)?;
         match self.state.resolve(self.call.account(), &reference) {
-            Ok(resolved) => match make(self.state, resolved.name()) {
+            Ok(resolved) => match build_grant(self.state, resolved.name()) {
                 Ok(grant) => self.resolved(resolved, Some(&grant)),
                 // Whoever has no right to make one hears nothing else.
                 Err(refused) => self.resolved(resolved, None).and(Err(refused)),
@@ -288,7 +292,7 @@ impl<'a> Asked<'a> {
         match (resolved, self.state.grant(&key, id)) {
             (Ok(resolved), Some(grant)) => self.resolved(resolved, Some(grant)),
             _ => {
-                self.ask(Resource::AbsentKey(key))?;
+                self.authorize(Resource::AbsentKey(key))?;
                 Err(KmsError::NotFound(format!("Grant ID {id} not found")).into())
             }
         }
@@ -296,7 +300,7 @@ impl<'a> Asked<'a> {
 
     fn resolved(&self, resolved: Resolved, grant: Option<&Grant>) -> Result<AuthorizedKey, OperationError> {
         Ok(AuthorizedKey {
-            allowed: self.ask_about(Resource::Key(resolved.clone()), grant)?,
+            allowed: self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?,
             operation: self.call.action,
             resolved,
         })
@@ -305,7 +309,7 @@ impl<'a> Asked<'a> {
 
 /// The service model lists InvalidArnException for most operations only; to the others an ARN that cannot be read names
 /// nothing.
-fn as_modelled(operation: Operation, refusal: OperationError) -> OperationError {
+fn map_invalid_arn(operation: Operation, error: OperationError) -> OperationError {
     let without_invalid_arn = matches!(
         operation,
         Operation::CreateAlias
@@ -325,7 +329,7 @@ fn as_modelled(operation: Operation, refusal: OperationError) -> OperationError 
             | Operation::Encapsulate
             | Operation::Decapsulate
     );
-    match refusal {
+    match error {
         OperationError::Kms(KmsError::InvalidArn(arn)) if without_invalid_arn => {
             KmsError::ArnNotFound(arn).into()
         }
@@ -398,12 +402,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_arn_that_cannot_be_read_is_refused_as_the_service_model_lists_it() {
+    fn malformed_arn_maps_to_the_exception_in_the_service_model() {
         let refused =
-            |operation| as_modelled(operation, KmsError::InvalidArn("arn:".into()).into()).exception();
+            |operation| map_invalid_arn(operation, KmsError::InvalidArn("arn:".into()).into()).exception();
         assert_eq!(refused(Operation::DescribeKey), "InvalidArnException");
         assert_eq!(refused(Operation::Encrypt), "NotFoundException");
         let other = OperationError::from(KmsError::InvalidKeyId("x".into()));
-        assert_eq!(as_modelled(Operation::Encrypt, other.clone()), other);
+        assert_eq!(map_invalid_arn(Operation::Encrypt, other.clone()), other);
     }
 }

@@ -31,11 +31,11 @@ impl MaterialCache {
         }
     }
 
-    /// The opened material of `row`; `open` runs at most once for callers who arrive together.
-    pub fn get_or_open(
+    /// The opened material of `row`; `unwrap` runs at most once for callers who arrive together.
+    pub fn get_or_unwrap(
         &self,
         row: &Material,
-        open: impl FnOnce() -> Result<KeyMaterial, OperationError>,
+        unwrap: impl FnOnce() -> Result<KeyMaterial, OperationError>,
     ) -> Result<Arc<KeyMaterial>, OperationError> {
         let name = (row.key, row.material_id, row.revision);
         if let Some(material) = self.entries.get(&name) {
@@ -44,7 +44,7 @@ impl MaterialCache {
         }
         self.misses.increment(1);
         self.entries
-            .try_get_with(name, || open().map(Arc::new))
+            .try_get_with(name, || unwrap().map(Arc::new))
             .map_err(|e: Arc<OperationError>| (*e).clone())
     }
 

@@ -140,12 +140,12 @@ impl<A: Copy + Into<Action>> Call<A> {
     }
 
     /// Begins to decide anew, on another state: what was decided before does not count.
-    pub(crate) fn decide_anew(&self) {
+    pub(crate) fn clear_rulings(&self) {
         self.decided().clear();
     }
 
     /// Remembers what was decided.
-    pub(crate) fn note(&self, ruling: &Arc<Ruling>) {
+    pub(crate) fn record_ruling(&self, ruling: &Arc<Ruling>) {
         self.decided().push(Arc::clone(ruling));
     }
 
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_id_is_1_to_128_visible_ascii_characters() {
+    fn request_id_is_1_to_128_visible_ascii_characters() {
         assert!(RequestId::from_caller("a").is_some());
         assert!(RequestId::from_caller(&"x".repeat(128)).is_some());
         assert!(RequestId::from_caller("").is_none());

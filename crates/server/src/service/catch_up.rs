@@ -17,8 +17,8 @@ impl Service {
         }
         // Without a quorum the wait has not begun, and the missing quorum is the cause to report.
         self.node.read(deadline).await?;
-        let patience = deadline.saturating_duration_since(Instant::now() + MARGIN);
-        timeout(patience, self.replication.caught_up()).await.map_err(|_| {
+        let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
+        timeout(max_wait, self.replication.caught_up()).await.map_err(|_| {
             let text = "this node has just started, and waits up to 5 s for changes from peer regions; try again";
             OperationError::Unavailable(text.to_owned())
         })

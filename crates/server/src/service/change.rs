@@ -57,7 +57,7 @@ impl Decided {
 
     /// It rests on the keys and aliases of another right, too: moving an alias needs the key from which it is taken. Absent keys are left out,
     /// since a replica that is to be made is asked for under the name that its primary has here.
-    fn rest_on(&mut self, other: &Guard) {
+    fn extend_guard(&mut self, other: &Guard) {
         for key in other.keys.iter().filter(|(_, revision)| revision.is_some()) {
             if !self.guard.keys.contains(key) {
                 self.guard.keys.push(*key);
@@ -165,7 +165,7 @@ pub(crate) struct Wanted<'a, A> {
 /// How one attempt ended.
 enum Attempt<T> {
     /// The request has been carried out or refused, now or when it came the first time.
-    Answered(Result<Reply, KmsError>, T, Answered),
+    Completed(Result<Reply, KmsError>, T, ResultLocation),
     /// The state changed between decision and effect; nothing was done.
     Stale,
     /// The proposal may still take effect.
@@ -173,7 +173,7 @@ enum Attempt<T> {
 }
 
 /// Where the answer is to be seen.
-enum Answered {
+enum ResultLocation {
     In(Arc<View>),
     At(u64),
 }
@@ -183,20 +183,20 @@ enum Answered {
 /// change.
 pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
     region: &impl Region,
-    wanted: &Wanted<'_, A>,
+    change: &Wanted<'_, A>,
     authorize: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
     decide: impl Fn(&T) -> Result<Decided, OperationError>,
 ) -> Result<Changed<T>, OperationError> {
-    let deadline = wanted.deadline;
+    let deadline = change.deadline;
     let mut unknown = None;
     for _ in 0..ATTEMPTS_MAX {
-        match attempt(region, wanted, &authorize, &decide).await {
-            Ok(Attempt::Answered(Err(refused), ..)) => return Err(refused.into()),
-            Ok(Attempt::Answered(Ok(reply), allowed, answered)) => {
-                let is_repeated = matches!(answered, Answered::In(_));
-                let view = match answered {
-                    Answered::In(view) => view,
-                    Answered::At(log_index) => view_at(region, log_index, deadline).await?,
+        match attempt(region, change, &authorize, &decide).await {
+            Ok(Attempt::Completed(Err(refused), ..)) => return Err(refused.into()),
+            Ok(Attempt::Completed(Ok(reply), allowed, location)) => {
+                let is_repeated = matches!(location, ResultLocation::In(_));
+                let view = match location {
+                    ResultLocation::In(view) => view,
+                    ResultLocation::At(log_index) => view_at(region, log_index, deadline).await?,
                 };
                 return Ok(Changed {
                     reply,
@@ -225,35 +225,35 @@ pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
 
 async fn attempt<A: Copy + Into<Action>, T>(
     region: &impl Region,
-    wanted: &Wanted<'_, A>,
+    change: &Wanted<'_, A>,
     authorize: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
     decide: impl Fn(&T) -> Result<Decided, OperationError>,
 ) -> Result<Attempt<T>, OperationError> {
-    let call = wanted.call;
-    let view = region.read(wanted.deadline).await?;
-    call.decide_anew();
+    let call = change.call;
+    let view = region.read(change.deadline).await?;
+    call.clear_rulings();
     let allowed = authorize(&Asked::new(call, &view.state))?;
-    if let Some(remembered) = view.state.remembered(call.principal(), &wanted.request) {
-        return Ok(Attempt::Answered(remembered, allowed, Answered::In(view)));
+    if let Some(remembered) = view.state.remembered(call.principal(), &change.request) {
+        return Ok(Attempt::Completed(remembered, allowed, ResultLocation::In(view)));
     }
     let mut decided = decide(&allowed)?;
     for ruling in call.decided().iter() {
-        decided.rest_on(&ruling.decision.depended_on);
+        decided.extend_guard(&ruling.decision.depended_on);
     }
     let proposal = Proposal {
-        time: (wanted.now)(),
+        time: (change.now)(),
         principal: Some(call.principal().clone()),
-        request: Some(wanted.request.clone()),
+        request: Some(change.request.clone()),
         guard: Guard {
-            decided_at: (wanted.now)(),
+            decided_at: (change.now)(),
             ..decided.guard
         },
         command: decided.command,
     };
-    match region.propose(&proposal, wanted.deadline).await {
+    match region.propose(&proposal, change.deadline).await {
         Ok(applied) => Ok(match applied.reply {
             Err(KmsError::StaleGuard) => Attempt::Stale,
-            reply => Attempt::Answered(reply, allowed, Answered::At(applied.log_index)),
+            reply => Attempt::Completed(reply, allowed, ResultLocation::At(applied.log_index)),
         }),
         Err(ProposeError::Unknown(reason)) => Ok(Attempt::Unknown(reason)),
         Err(failed) => Err(failed.into()),
@@ -279,6 +279,6 @@ async fn view_at(
 }
 
 #[cfg(test)]
-mod overtaken;
+mod race_tests;
 #[cfg(test)]
 mod tests;

@@ -40,7 +40,7 @@ impl Value for String {
     }
 }
 
-macro_rules! shown {
+macro_rules! impl_display_value {
     ($($type:ty),+) => {
         $(impl Value for $type {
             fn text(&self) -> Option<String> {
@@ -50,7 +50,7 @@ macro_rules! shown {
     };
 }
 
-shown!(bool, i32);
+impl_display_value!(bool, i32);
 
 impl Value for prost_types::Timestamp {
     fn text(&self) -> Option<String> {
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_out_has_its_default() {
+    fn omitted_parameter_gets_its_default() {
         let one = |text: &'static str| Parameter::One(text.into());
         let mut expected = Parameters::default();
         expected.add("kms:encryptionalgorithm", one("SYMMETRIC_DEFAULT"));
@@ -122,7 +122,7 @@ mod tests {
 
     /// A typing error in the table would leave a condition key absent for ever.
     #[test]
-    fn every_parameter_that_conditions_read_is_a_member_of_its_request() {
+    fn every_condition_parameter_is_a_request_member() {
         macro_rules! operations {
             ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
                 $(for (_, member, _) in read_of(Operation::$name) {

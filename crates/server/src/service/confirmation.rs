@@ -19,32 +19,32 @@ use tokio::time::Instant;
 use super::authorization::AuthorizedKey;
 
 /// Longest wait for other regions, and for how long one that was waited for in vain is not waited for again.
-const PATIENCE: Duration = Duration::from_secs(3);
+const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Regions that were waited for in vain, and since when.
 #[derive(Debug, Default)]
-pub(super) struct Silent(Mutex<BTreeMap<RegionName, Instant>>);
+pub(super) struct TimedOutRegions(Mutex<BTreeMap<RegionName, Instant>>);
 
 /// What a change was about, if it was one key.
-pub trait AboutKey {
+pub trait ChangeTarget {
     /// That key.
     fn changed_key(&self) -> Option<KeyName> {
         None
     }
 }
 
-impl AboutKey for AuthorizedKey {
+impl ChangeTarget for AuthorizedKey {
     fn changed_key(&self) -> Option<KeyName> {
         Some(self.name())
     }
 }
 
 /// A right in an account: to what is not there yet, or is no key.
-impl AboutKey for Authorized {}
+impl ChangeTarget for Authorized {}
 
 /// Whether an operation changes what the copies of a key have in common, and gives somebody something: taking a right away waits
 /// for nobody.
-const fn waits(operation: Operation) -> bool {
+const fn needs_confirmation(operation: Operation) -> bool {
     matches!(
         operation,
         Operation::ReplicateKey
@@ -57,7 +57,7 @@ const fn waits(operation: Operation) -> bool {
 }
 
 /// The same of a linked key. These may as well take a right away, so that they are made even if nobody can confirm them.
-const fn waits_if_linked(operation: Operation) -> bool {
+const fn needs_confirmation_if_linked(operation: Operation) -> bool {
     matches!(
         operation,
         Operation::PutKeyPolicy
@@ -69,30 +69,32 @@ const fn waits_if_linked(operation: Operation) -> bool {
     )
 }
 
-impl Silent {
-    fn is_silent(&self, region: &RegionName) -> bool {
-        let silent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        silent.get(region).is_some_and(|since| since.elapsed() < PATIENCE)
+impl TimedOutRegions {
+    fn contains(&self, region: &RegionName) -> bool {
+        let unresponsive = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        unresponsive
+            .get(region)
+            .is_some_and(|since| since.elapsed() < WAIT_MAX)
     }
 
-    fn note(&self, regions: Vec<RegionName>) {
-        let mut silent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        silent.retain(|_, since| since.elapsed() < PATIENCE);
-        silent.extend(regions.into_iter().map(|region| (region, Instant::now())));
+    fn record(&self, regions: Vec<RegionName>) {
+        let mut unresponsive = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        unresponsive.retain(|_, since| since.elapsed() < WAIT_MAX);
+        unresponsive.extend(regions.into_iter().map(|region| (region, Instant::now())));
     }
 }
 
 impl Service {
     /// Refuses a change that nobody could confirm now, before it is made.
-    pub(super) fn expect_confirmation(
+    pub(super) fn check_confirmable(
         &self,
         call: &Call,
         state: &State,
-        about: &impl AboutKey,
+        target: &impl ChangeTarget,
     ) -> Result<(), OperationError> {
         // Whether bytes are those that were imported before, and nobody else need know, is found out later.
-        let is_asked = waits(call.action) && call.action != Operation::ImportKeyMaterial;
-        let copy = about.changed_key().filter(|_| is_asked);
+        let needs_check = needs_confirmation(call.action) && call.action != Operation::ImportKeyMaterial;
+        let copy = target.changed_key().filter(|_| needs_check);
         let copy = copy.and_then(|key| Some((key, state.key(&key)?.multi_region.as_ref()?)));
         let Some((key, copy)) = copy else {
             return Ok(());
@@ -100,16 +102,16 @@ impl Service {
         let mut next = copy.stamp();
         next.shared_revision = next.shared_revision.saturating_add(1);
         match state.confirmation(&key, &next) {
-            Confirmation::Waits(missing, lack)
-                if lack
+            Confirmation::Waits(missing, awaited)
+                if awaited
                     .iter()
-                    .filter(|region| !self.silent.is_silent(region))
+                    .filter(|region| !self.unresponsive.contains(region))
                     .count()
                     < missing =>
             {
                 let text = format!(
                     "{} cannot be reached to confirm the change, so nothing was changed; try again later",
-                    names(&lack)
+                    names(&awaited)
                 );
                 Err(KmsError::DependencyTimeout(text).into())
             }
@@ -123,14 +125,14 @@ impl Service {
         &self,
         call: &Call,
         region: &RegionName,
-        has_answered: impl Fn(&State) -> bool,
+        has_responded: impl Fn(&State) -> bool,
     ) -> Arc<State> {
-        if !self.slow.is_silent(region) {
+        if !self.slow.contains(region) {
             let mut views = self.node.watch_views();
-            let answered = views.wait_for(|view| has_answered(&view.state));
-            let (patience, is_whole) = patience(call);
-            if tokio::time::timeout(patience, answered).await.is_err() && is_whole {
-                self.slow.note(vec![region.clone()]);
+            let answered = views.wait_for(|view| has_responded(&view.state));
+            let (max_wait, is_conclusive) = wait_limit(call);
+            if tokio::time::timeout(max_wait, answered).await.is_err() && is_conclusive {
+                self.slow.record(vec![region.clone()]);
             }
         }
         Arc::clone(&self.node.view().state)
@@ -138,7 +140,7 @@ impl Service {
 
     /// Waits until enough other regions have the change. A repeated request waits, too: it must not be told from memory that
     /// something is done which may still be undone.
-    pub(super) async fn confirm<T: AboutKey>(
+    pub(super) async fn confirm<T: ChangeTarget>(
         &self,
         call: &Call,
         changed: &Changed<T>,
@@ -147,7 +149,8 @@ impl Service {
         let key = changed.allowed.changed_key();
         let key = key.and_then(|key| changed.state().key(&key));
         let is_shared = |key: &&Arc<Key>| {
-            waits(call.action) || (waits_if_linked(call.action) && key.link_in_force().is_some())
+            needs_confirmation(call.action)
+                || (needs_confirmation_if_linked(call.action) && key.link_in_force().is_some())
         };
         let copy = key
             .filter(is_shared)
@@ -156,23 +159,23 @@ impl Service {
             return Ok(());
         };
         // Not all replies have a stamp, and by the time of a repetition the key may have been taken from this region, and even given back.
-        let was_taken = copy
+        let failed_over = copy
             .taken
             .iter()
             .any(|taken| taken.stamp.epoch.region == self.region);
         let state = changed.state();
-        let is_missing = || match (waits(call.action), copy.role) {
+        let is_missing = || match (needs_confirmation(call.action), copy.role) {
             (true, Role::Replica) if copy.lost_home.as_ref() == Some(&self.region) => true,
             (true, _) => state.change_aside(&key).is_some(),
             (false, _) => {
                 decide(&changed.allowed).is_ok_and(|again| state.would_change_linked(&key, again.command))
             }
         };
-        let is_undone = changed.is_repeated && was_taken && is_missing();
+        let is_rolled_back = changed.is_repeated && failed_over && is_missing();
         let confirmation = |state: &State| match &changed.reply {
             Reply::SharedChanged(stamp) => state.confirmation(&key, stamp),
-            _ if is_undone => Confirmation::Undone,
-            _ if copy.role == Role::Replica && !waits(call.action) => Confirmation::Safe,
+            _ if is_rolled_back => Confirmation::Undone,
+            _ if copy.role == Role::Replica && !needs_confirmation(call.action) => Confirmation::Safe,
             _ => state.confirmation(&key, &copy.stamp()),
         };
         self.await_confirmation(call, confirmation).await
@@ -186,8 +189,8 @@ impl Service {
     ) -> Result<(), OperationError> {
         let mut views = self.node.watch_views();
         let settled = views.wait_for(|view| !matches!(confirmation(&view.state), Confirmation::Waits(..)));
-        let (patience, is_whole) = patience(call);
-        drop(tokio::time::timeout(patience, settled).await);
+        let (max_wait, is_conclusive) = wait_limit(call);
+        drop(tokio::time::timeout(max_wait, settled).await);
         let region = &self.region;
         match confirmation(&self.node.view().state) {
             Confirmation::Safe => Ok(()),
@@ -198,10 +201,10 @@ impl Service {
                 );
                 Err(KmsError::DependencyTimeout(text).into())
             }
-            Confirmation::Waits(_, lack) => {
-                let text = unconfirmed_change(region.as_str(), &names(&lack));
-                if is_whole {
-                    self.silent.note(lack);
+            Confirmation::Waits(_, awaited) => {
+                let text = unconfirmed_change(region.as_str(), &names(&awaited));
+                if is_conclusive {
+                    self.unresponsive.record(awaited);
                 }
                 Err(OperationError::Unconfirmed(text))
             }
@@ -211,10 +214,10 @@ impl Service {
 
 /// How long a call waits for other regions: the caller is to hear of it in time. And whether that is long enough to say that they are
 /// silent.
-fn patience(call: &Call) -> (Duration, bool) {
+fn wait_limit(call: &Call) -> (Duration, bool) {
     let left = call.deadline.saturating_duration_since(Instant::now());
-    let patience = PATIENCE.min(left / 2);
-    (patience, patience * 2 >= PATIENCE)
+    let max_wait = WAIT_MAX.min(left / 2);
+    (max_wait, max_wait * 2 >= WAIT_MAX)
 }
 
 fn names(regions: &[RegionName]) -> String {

@@ -44,16 +44,16 @@ impl Markers {
         };
         let bytes = bytes.map_err(|_| KmsError::InvalidMarker)?;
         let (tag, position) = bytes.split_at_checked(TAG_BYTES).ok_or(KmsError::InvalidMarker)?;
-        aws_lc_rs::hmac::verify(&self.key, &Self::bound(listing, account, position), tag)
+        aws_lc_rs::hmac::verify(&self.key, &Self::mac_input(listing, account, position), tag)
             .map_err(|_| KmsError::InvalidMarker)?;
         String::from_utf8(position.to_vec()).map_err(|_| KmsError::InvalidMarker)
     }
 
     fn tag(&self, listing: &str, account: AccountId, position: &[u8]) -> aws_lc_rs::hmac::Tag {
-        aws_lc_rs::hmac::sign(&self.key, &Self::bound(listing, account, position))
+        aws_lc_rs::hmac::sign(&self.key, &Self::mac_input(listing, account, position))
     }
 
-    fn bound(listing: &str, account: AccountId, position: &[u8]) -> Vec<u8> {
+    fn mac_input(listing: &str, account: AccountId, position: &[u8]) -> Vec<u8> {
         let label = "concord.kms/v1/marker";
         let mut bytes = kms_crypto::Fields::new(label)
             .text(listing)
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn no_marker_looks_like_an_option_of_a_command_line() {
+    fn marker_never_starts_with_a_dash() {
         let markers = Markers::new(&[7; 32]);
         for position in (0..1_000).map(|n: u32| n.to_string()) {
             let marker = markers.seal("ListKeys", account('1'), &position);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_opens_only_unaltered_and_only_in_its_own_listing() {
+    fn marker_is_rejected_if_altered_or_used_in_another_listing() {
         let markers = Markers::new(&[7; 32]);
         let marker = markers.seal("ListKeys", account('1'), "position");
         assert_eq!(

@@ -19,7 +19,7 @@ pub fn timestamp(at: Timestamp) -> prost_types::Timestamp {
 pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
     let key_state = key.state();
     let deletion = key.deletion.as_ref();
-    let imported = imported_until(state, key);
+    let imported = earliest_import_expiry(state, key);
     let awaits_replicas = deletion.is_some_and(|d| d.deadline == DeletionDeadline::AwaitingReplicas);
     v1::KeyMetadata {
         aws_account_id: arn.account.to_string(),
@@ -41,7 +41,7 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
             "CUSTOMER"
         }
         .to_owned(),
-        customer_master_key_spec: older_spec_name(key.spec),
+        customer_master_key_spec: legacy_spec_name(key.spec),
         key_spec: key.spec.to_string(),
         encryption_algorithms: names(key.spec.encryption_algorithms(key.usage)),
         signing_algorithms: names(key.spec.signing_algorithms(key.usage)),
@@ -93,7 +93,7 @@ pub fn replica_metadata(
         key_state: KeyState::Creating.as_str().to_owned(),
         origin: primary.origin.to_string(),
         key_manager: "CUSTOMER".to_owned(),
-        customer_master_key_spec: older_spec_name(primary.spec),
+        customer_master_key_spec: legacy_spec_name(primary.spec),
         key_spec: primary.spec.to_string(),
         encryption_algorithms: names(primary.spec.encryption_algorithms(primary.usage)),
         signing_algorithms: names(primary.spec.signing_algorithms(primary.usage)),
@@ -132,7 +132,7 @@ fn multi_region_key(region: &RegionName, account: AccountId, key_id: KeyId) -> v
 }
 
 /// The earliest end of any material that is imported into the key for good; `None` while there is none.
-fn imported_until(state: &State, key: &Key) -> Option<Option<Timestamp>> {
+fn earliest_import_expiry(state: &State, key: &Key) -> Option<Option<Timestamp>> {
     let here = state.materials_of(key.name, 0).filter(|material| {
         material.wrapped.is_some() && Some(material.material_id) != key.imported_pending()
     });
@@ -157,7 +157,7 @@ pub fn names<T: ToString>(values: &[T]) -> Vec<String> {
 }
 
 /// `CustomerMasterKeySpec`, the older name of `KeySpec`: it ends before Edwards25519 and the post-quantum specs.
-pub fn older_spec_name(spec: KeySpec) -> Option<String> {
+pub fn legacy_spec_name(spec: KeySpec) -> Option<String> {
     let newer = matches!(
         spec,
         KeySpec::EccNistEdwards25519

@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 /// Its id and secret are the same for every proposal of the call, so that whichever of them took effect is the one that is shown.
 pub(crate) struct NewAccessKey {
     pub(crate) id: AccessKeyId,
-    made: Mutex<Option<(SecretBytes, WrappedMaterial)>>,
+    secret_pair: Mutex<Option<(SecretBytes, WrappedMaterial)>>,
 }
 
 impl NewAccessKey {
@@ -20,7 +20,7 @@ impl NewAccessKey {
     pub(crate) fn new(keyring: &Keyring) -> Self {
         Self {
             id: AccessKeyId::from_random(keyring.random_bytes()),
-            made: Mutex::default(),
+            secret_pair: Mutex::default(),
         }
     }
 
@@ -32,14 +32,14 @@ impl NewAccessKey {
         state: &State,
         account: AccountId,
     ) -> Result<WrappedMaterial, OperationError> {
-        let present = state.region().map(|region| region.wrapping_key);
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        match &*made {
-            Some((_, wrapped)) if Some(wrapped.wrapping_key) == present => Ok(wrapped.clone()),
+        let current = state.region().map(|region| region.wrapping_key);
+        let mut secret_pair = self.secret_pair.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*secret_pair {
+            Some((_, wrapped)) if Some(wrapped.wrapping_key) == current => Ok(wrapped.clone()),
             _ => {
-                let new = keyring.make_access_key_secret(state, account, self.id)?;
+                let new = keyring.create_access_key_secret(state, account, self.id)?;
                 let wrapped = new.1.clone();
-                *made = Some(new);
+                *secret_pair = Some(new);
                 Ok(wrapped)
             }
         }
@@ -50,8 +50,11 @@ impl NewAccessKey {
         let Reply::AccessKeyCreated { id } = reply else {
             return Err(KmsError::Internal("unexpected reply to CreateAccessKey".to_owned()).into());
         };
-        let made = self.made.into_inner().unwrap_or_else(PoisonError::into_inner);
-        let secret = made.filter(|_| *id == self.id).map(|(secret, _)| secret);
+        let secret_pair = self
+            .secret_pair
+            .into_inner()
+            .unwrap_or_else(PoisonError::into_inner);
+        let secret = secret_pair.filter(|_| *id == self.id).map(|(secret, _)| secret);
         let Some(secret) = secret else {
             return Err(KmsError::AlreadyExists(format!(
                 "access key {id} was created by an earlier attempt of this request, and its secret is shown \
@@ -68,28 +71,28 @@ impl NewAccessKey {
 mod tests {
     use super::*;
 
-    fn making(number: u8) -> NewAccessKey {
+    fn new_key(number: u8) -> NewAccessKey {
         let wrapped = WrappedMaterial {
             wrapping_key: 1,
             bytes: [0; 40].into(),
         };
         NewAccessKey {
             id: AccessKeyId::from_random([number; 10]),
-            made: Mutex::new(Some((SecretBytes::copy_of(&[b'A'; 40]), wrapped))),
+            secret_pair: Mutex::new(Some((SecretBytes::copy_of(&[b'A'; 40]), wrapped))),
         }
     }
 
     #[test]
-    fn the_call_that_made_an_access_key_shows_its_secret() {
-        let making = making(1);
-        let reply = Reply::AccessKeyCreated { id: making.id };
-        assert_eq!(making.shown_once(&reply), Ok("A".repeat(40)));
+    fn creating_request_receives_the_secret() {
+        let key = new_key(1);
+        let reply = Reply::AccessKeyCreated { id: key.id };
+        assert_eq!(key.shown_once(&reply), Ok("A".repeat(40)));
     }
 
     #[test]
-    fn a_repeated_request_is_told_which_access_key_there_is_and_no_secret() {
+    fn repeated_request_receives_access_key_id_but_no_secret() {
         let earlier = AccessKeyId::from_random([9; 10]);
-        let refused = making(1).shown_once(&Reply::AccessKeyCreated { id: earlier });
+        let refused = new_key(1).shown_once(&Reply::AccessKeyCreated { id: earlier });
         let Err(OperationError::Kms(KmsError::AlreadyExists(text))) = refused else {
             panic!("{refused:?}");
         };

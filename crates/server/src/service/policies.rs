@@ -15,7 +15,7 @@ use serde_json::Value;
 
 /// A key policy that a request gives, well-formed.
 #[derive(Debug)]
-pub(crate) struct GivenPolicy {
+pub(crate) struct SubmittedPolicy {
     text: String,
     document: Document,
     sessions_by_id: bool,
@@ -33,7 +33,7 @@ impl Service {
     }
 }
 
-impl GivenPolicy {
+impl SubmittedPolicy {
     /// Reads a key policy; `None` where none is given.
     pub(crate) fn read(text: Option<&str>, sessions_by_id: bool) -> Result<Option<Self>, KmsError> {
         let Some(text) = text else {
@@ -61,7 +61,7 @@ impl GivenPolicy {
     }
 
     /// The text that is kept with a key of `account`.
-    pub(crate) fn kept(&self, state: &State, account: AccountId) -> Result<String, KmsError> {
+    pub(crate) fn stored_text(&self, state: &State, account: AccountId) -> Result<String, KmsError> {
         if !state.has_level(IAM_LEVEL) && !is_default(&self.text, account) {
             return Err(KmsError::UnsupportedOperation(format!(
                 "Key policies other than the default policy need feature level {IAM_LEVEL}, because older nodes \
@@ -79,12 +79,12 @@ impl GivenPolicy {
 }
 
 /// The policy that is kept where one may be given.
-pub(crate) fn kept_or_default(
-    given: Option<&GivenPolicy>,
+pub(crate) fn stored_or_default(
+    given: Option<&SubmittedPolicy>,
     state: &State,
     account: AccountId,
 ) -> Result<String, KmsError> {
-    given.map_or_else(|| Ok(String::new()), |given| given.kept(state, account))
+    given.map_or_else(|| Ok(String::new()), |given| given.stored_text(state, account))
 }
 
 impl Asked<'_> {
@@ -92,12 +92,12 @@ impl Asked<'_> {
     pub(crate) fn check_lockout(
         &self,
         on: &Resource,
-        kept: &str,
+        stored_text: &str,
         bypass: Option<bool>,
     ) -> Result<(), OperationError> {
-        if kept.is_empty()
+        if stored_text.is_empty()
             || bypass == Some(true)
-            || self.could_put_policy(on, &read_policy(kept, Kind::Key)?)
+            || self.could_put_policy(on, &read_policy(stored_text, Kind::Key)?)
         {
             return Ok(());
         }
@@ -146,7 +146,7 @@ fn is_default(text: &str, account: AccountId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{GivenPolicy, is_default};
+    use super::{SubmittedPolicy, is_default};
     use kms_authz::key_policy::default_policy;
     use kms_domain::KmsError;
     use kms_domain::vocabulary::AccountId;
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_policy_is_known_however_it_is_spelled() {
+    fn default_policy_is_recognized_in_any_spelling() {
         let policy = default_policy(account());
         let root = r#""arn:aws:iam::111122223333:root""#;
         for same in [
@@ -183,8 +183,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_policy_is_refused_with_its_place() {
-        let refused = |text: &str| GivenPolicy::read(Some(text), true).err();
+    fn malformed_policy_is_rejected_with_its_location() {
+        let refused = |text: &str| SubmittedPolicy::read(Some(text), true).err();
         assert!(matches!(refused(""), Some(KmsError::Validation(_))));
         assert!(matches!(refused("{\u{100}}"), Some(KmsError::Validation(_))));
         let Some(KmsError::MalformedPolicyDocument(text)) = refused(r#"{"Statement":[{"Effect":"Permit"}]}"#)
@@ -192,6 +192,6 @@ mod tests {
             panic!("expected MalformedPolicyDocument");
         };
         assert!(text.contains("Statement[0].Effect"), "{text}");
-        assert!(GivenPolicy::read(None, true).unwrap().is_none());
+        assert!(SubmittedPolicy::read(None, true).unwrap().is_none());
     }
 }

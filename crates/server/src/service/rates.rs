@@ -17,23 +17,23 @@ const EXCEEDED: &str =
     "You have exceeded the rate at which you may call KMS. Reduce the frequency of your calls.";
 
 /// Accounts and callers that are remembered, and for how long after their last call: whoever has rested has all calls back.
-const REMEMBERED_MAX: u64 = 100_000;
-const REMEMBERED: Duration = Duration::from_secs(10);
+const BUCKETS_MAX: u64 = 100_000;
+const BUCKET_IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// What is left to accounts and callers.
 pub(crate) struct Rates {
     limits: Configured,
     /// By name, and whether keys are used.
-    left: Cache<(String, bool), Arc<Mutex<Bucket>>>,
+    buckets: Cache<(String, bool), Arc<Mutex<Bucket>>>,
 }
 
 impl Rates {
     pub(crate) fn new(limits: Configured) -> Self {
-        let left = Cache::builder()
-            .max_capacity(REMEMBERED_MAX)
-            .time_to_idle(REMEMBERED)
+        let buckets = Cache::builder()
+            .max_capacity(BUCKETS_MAX)
+            .time_to_idle(BUCKET_IDLE_MAX)
             .build();
-        Self { limits, left }
+        Self { limits, buckets }
     }
 
     /// Counts a call, once.
@@ -73,8 +73,9 @@ impl Rates {
         };
         let now = Instant::now();
         let full = || Arc::new(Mutex::new(Bucket::full(rate, now)));
-        let left = self.left.get_with((who(), uses_keys), full);
-        left.lock()
+        let buckets = self.buckets.get_with((who(), uses_keys), full);
+        buckets
+            .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take(rate, now)
     }
@@ -92,24 +93,24 @@ mod tests {
     }
 
     #[test]
-    fn one_runaway_caller_leaves_the_others_their_calls() {
+    fn throttled_caller_does_not_exhaust_the_account_limit() {
         let rates = Rates::new(Configured {
             uses_per_account: Some(30),
             uses_per_caller: Some(20),
             others_per_account: Some(7),
             others_per_caller: Some(5),
         });
-        let answered = |name: &str, operation| {
+        let admitted = |name: &str, operation| {
             let arn = format!("arn:aws:iam::111122223333:user/{name}");
             (0..100)
                 .filter(|_| rates.count(&call_as(&arn, operation)).is_ok())
                 .count()
         };
         // A few come back while the others are counted.
-        assert!((20..25).contains(&answered("runaway", Operation::Encrypt)));
-        assert!((10..15).contains(&answered("orders", Operation::Decrypt)));
-        assert!((5..8).contains(&answered("runaway", Operation::ListKeys)));
-        assert!((2..5).contains(&answered("orders", Operation::ListKeys)));
+        assert!((20..25).contains(&admitted("runaway", Operation::Encrypt)));
+        assert!((10..15).contains(&admitted("orders", Operation::Decrypt)));
+        assert!((5..8).contains(&admitted("runaway", Operation::ListKeys)));
+        assert!((2..5).contains(&admitted("orders", Operation::ListKeys)));
         let once = call_as("arn:aws:iam::444455556666:user/a", Operation::Encrypt);
         assert!((0..100).all(|_| rates.count(&once).is_ok()), "a call counts once");
     }

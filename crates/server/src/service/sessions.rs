@@ -21,16 +21,16 @@ const TOKEN_BYTES_MAX: usize = 7_500;
 pub(crate) const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
 
 /// Bytes of managed policies that a token carries for programs that do not know their ids. More would take the room of other regions: such
-/// programs are given [`NOTHING`] then.
+/// programs are given [`DENY_ALL`] then.
 const MANAGED_BYTES_MAX: usize = 1_024;
-const NOTHING: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
+const DENY_ALL: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
 
 /// The longest session: a user's.
 pub(crate) const SESSION_SECONDS_MAX: u32 = 129_600;
 
 /// A session as its token holds it.
 #[derive(Serialize, Deserialize)]
-struct Sealed {
+struct TokenPayload {
     principal: String,
     of: String,
     name: String,
@@ -55,13 +55,15 @@ struct Sealed {
     /// The ids in [`Lasting::origins`]. Tokens from earlier versions have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     origins: Vec<String>,
-    begun: u64,
-    ends: u64,
+    #[serde(rename = "begun")]
+    issued_ms: u64,
+    #[serde(rename = "ends")]
+    expires_ms: u64,
     /// The digest of the rest of its token; earlier programs have given none.
     rest: Option<String>,
 }
 
-impl Drop for Sealed {
+impl Drop for TokenPayload {
     fn drop(&mut self) {
         self.secret.zeroize();
     }
@@ -96,9 +98,9 @@ pub(crate) fn credentials(
             .unwrap_or_default()
     });
     let fit = managed.clone().map(str::len).sum::<usize>() <= MANAGED_BYTES_MAX;
-    let managed = managed.map(|text| if fit { text } else { NOTHING });
+    let managed = managed.map(|text| if fit { text } else { DENY_ALL });
     let policies = session.policies.iter().map(|text| &**text).chain(managed);
-    let mut sealed = Sealed {
+    let mut payload = TokenPayload {
         principal: session.principal.to_string(),
         of: session.of.to_string(),
         name: session.name.clone(),
@@ -118,31 +120,31 @@ pub(crate) fn credentials(
             .clone()
             .map(|known| (known.provider, known.subject, known.audience, known.methods)),
         origins: session.lasting.origins.iter().map(IdentityId::bare_id).collect(),
-        begun: session.begun.0,
-        ends: session.ends.0,
+        issued_ms: session.begun.0,
+        expires_ms: session.ends.0,
         rest: None,
     };
     // A region vouches elsewhere only for those whose home it is.
     let home = state.iam_resource(&session.of).map(|row| &row.home);
-    let is_of_service = session.via.is_some();
-    let everywhere =
-        !is_of_service && home.is_some_and(|home| state.region().is_some_and(|region| region.name == *home));
-    let mut seal = |padding: usize| -> Result<String, OperationError> {
+    let is_service_session = session.via.is_some();
+    let everywhere = !is_service_session
+        && home.is_some_and(|home| state.region().is_some_and(|region| region.name == *home));
+    let mut encode = |padding: usize| -> Result<String, OperationError> {
         let json = |rest: &[u8]| {
-            sealed.rest = Some(STANDARD.encode(rest));
+            payload.rest = Some(STANDARD.encode(rest));
             // JSON may start with white space.
             let mut json = Zeroizing::new(vec![b' '; padding]);
-            serde_json::to_writer(&mut *json, &sealed)
+            serde_json::to_writer(&mut *json, &payload)
                 .map_err(|_| KmsError::Internal("cannot serialize the session".into()))?;
             Ok(json)
         };
-        let scope = (everywhere, is_of_service, TOKEN_BYTES_MAX);
-        Ok(STANDARD.encode(keyring.seal_session(state, session.id, json, scope)?))
+        let scope = (everywhere, is_service_session, TOKEN_BYTES_MAX);
+        Ok(STANDARD.encode(keyring.encrypt_session(state, session.id, json, scope)?))
     };
-    let mut token = seal(0)?;
+    let mut token = encode(0)?;
     if token.len() < token_chars_min {
         // Base64 turns 3 bytes into 4 characters.
-        token = seal((token_chars_min - token.len()).div_ceil(4) * 3)?;
+        token = encode((token_chars_min - token.len()).div_ceil(4) * 3)?;
     }
     match token.len() > TOKEN_CHARS_MAX {
         true => Err(OperationError::SessionTooLarge),
@@ -161,39 +163,39 @@ pub(crate) fn open(
     (id, token): (AccessKeyId, &str),
     now: Timestamp,
 ) -> Result<(Session, SecretBytes), OperationError> {
-    let ended = || OperationError::from(KmsError::AccessKeyEnded);
+    let invalid = || OperationError::from(KmsError::AccessKeyEnded);
     let token = Some(token)
         .filter(|token| token.len() <= TOKEN_CHARS_MAX)
-        .ok_or_else(ended)?;
-    let token = STANDARD.decode(token).map_err(|_| ended())?;
-    let opened = keyring.open_session(state, id, &token)?;
-    let mut sealed: Sealed = serde_json::from_slice(opened.session.expose()).map_err(|_| ended())?;
-    let own = sealed.policies.len().saturating_sub(sealed.managed.len());
-    let managed: Result<_, _> = sealed.managed.iter().map(|id| id.parse()).collect();
-    let origins: Option<_> = sealed
+        .ok_or_else(invalid)?;
+    let token = STANDARD.decode(token).map_err(|_| invalid())?;
+    let opened = keyring.decrypt_session(state, id, &token)?;
+    let mut payload: TokenPayload = serde_json::from_slice(opened.session.expose()).map_err(|_| invalid())?;
+    let own = payload.policies.len().saturating_sub(payload.managed.len());
+    let managed: Result<_, _> = payload.managed.iter().map(|id| id.parse()).collect();
+    let origins: Option<_> = payload
         .origins
         .iter()
         .map(|id| IdentityId::from_bare_id(id))
         .collect();
     let session = Session {
         id,
-        principal: sealed.principal.parse().map_err(|_| ended())?,
-        of: sealed.of.parse().map_err(|_| ended())?,
-        name: std::mem::take(&mut sealed.name),
-        policies: sealed.policies.drain(..own).map(Into::into).collect(),
-        managed_policies: managed.map_err(|_| ended())?,
-        tags: std::mem::take(&mut sealed.tags),
-        via: sealed.via.take().map(|(service, source_arn)| Via {
+        principal: payload.principal.parse().map_err(|_| invalid())?,
+        of: payload.of.parse().map_err(|_| invalid())?,
+        name: std::mem::take(&mut payload.name),
+        policies: payload.policies.drain(..own).map(Into::into).collect(),
+        managed_policies: managed.map_err(|_| invalid())?,
+        tags: std::mem::take(&mut payload.tags),
+        via: payload.via.take().map(|(service, source_arn)| Via {
             service,
             source_arn,
-            source_account: sealed.source_account.take(),
+            source_account: payload.source_account.take(),
         }),
         lasting: Lasting {
-            tag_keys: std::mem::take(&mut sealed.transitive),
-            source_identity: sealed.source_identity.take(),
-            origins: origins.ok_or_else(ended)?,
+            tag_keys: std::mem::take(&mut payload.transitive),
+            source_identity: payload.source_identity.take(),
+            origins: origins.ok_or_else(invalid)?,
         },
-        federated: sealed
+        federated: payload
             .federated
             .take()
             .map(|(provider, subject, audience, methods)| Federated {
@@ -202,27 +204,27 @@ pub(crate) fn open(
                 audience,
                 methods,
             }),
-        begun: Timestamp(sealed.begun),
-        ends: Timestamp(sealed.ends),
+        begun: Timestamp(payload.issued_ms),
+        ends: Timestamp(payload.expires_ms),
     };
-    let is_altered = sealed
+    let is_altered = payload
         .rest
         .as_ref()
         .is_some_and(|rest| *rest != STANDARD.encode(opened.rest));
-    if is_altered || session.via.is_some() != opened.is_of_service {
-        return Err(ended());
+    if is_altered || session.via.is_some() != opened.is_service_session {
+        return Err(invalid());
     }
     let is_own = state.region().is_some_and(|region| region.name == opened.source);
-    match is_own || vouches_for(state, &opened.source, &session) {
+    match is_own || may_issue_session(state, &opened.source, &session) {
         true if session.ends <= now => Err(OperationError::SessionExpired),
-        true => Ok((session, SecretBytes::copy_of(sealed.secret.as_bytes()))),
-        false => Err(ended()),
+        true => Ok((session, SecretBytes::copy_of(payload.secret.as_bytes()))),
+        false => Err(invalid()),
     }
 }
 
 /// Whether another region is the home of a session's role or user, or was when the session began and has been named lost since. Whatever it
 /// says of times, its word ends with the longest session that could begin before that.
-fn vouches_for(state: &State, region: &RegionName, session: &Session) -> bool {
+fn may_issue_session(state: &State, region: &RegionName, session: &Session) -> bool {
     let Some(row) = state.iam_resource(&session.of) else {
         return false;
     };
@@ -238,11 +240,11 @@ fn vouches_for(state: &State, region: &RegionName, session: &Session) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::founded_state_with_keyring;
+    use crate::testing::bootstrapped_state_with_keyring;
 
     #[test]
-    fn a_token_opens_unaltered_for_its_own_access_key_until_it_ends() {
-        let (state, keyring) = founded_state_with_keyring();
+    fn token_is_rejected_if_altered_expired_or_for_another_key() {
+        let (state, keyring) = bootstrapped_state_with_keyring();
         let session = Session {
             id: AccessKeyId::temporary([1; 10]),
             principal: "arn:aws:sts::111122223333:assumed-role/job/one".parse().unwrap(),
@@ -274,35 +276,35 @@ mod tests {
             .err()
             .unwrap();
         assert!(refused.to_string().contains("is fenced"), "{refused}");
-        let made = credentials(&keyring, &state, &session, 0).ok().unwrap();
+        let issued = credentials(&keyring, &state, &session, 0).ok().unwrap();
         let opens = |id, token: &str, now| open(&keyring, &state, (id, token), Timestamp(now)).ok();
-        let (opened, secret) = opens(session.id, &made.token, 9).unwrap();
+        let (opened, secret) = opens(session.id, &issued.token, 9).unwrap();
         assert_eq!(
             (opened, secret.expose()),
-            (session.clone(), made.secret.as_bytes())
+            (session.clone(), issued.secret.as_bytes())
         );
-        let late = open(&keyring, &state, (session.id, &made.token), Timestamp(10));
+        let late = open(&keyring, &state, (session.id, &issued.token), Timestamp(10));
         assert_eq!(late.err(), Some(OperationError::SessionExpired));
-        assert!(opens(AccessKeyId::temporary([2; 10]), &made.token, 9).is_none());
-        let longer = [STANDARD.decode(&made.token).unwrap(), vec![0, 1, 7]].concat();
+        assert!(opens(AccessKeyId::temporary([2; 10]), &issued.token, 9).is_none());
+        let longer = [STANDARD.decode(&issued.token).unwrap(), vec![0, 1, 7]].concat();
         assert!(opens(session.id, &STANDARD.encode(longer), 9).is_none());
-        for place in 0..made.token.len() {
-            let mut altered = made.token.clone().into_bytes();
-            altered[place] = if altered[place] == b'A' { b'B' } else { b'A' };
+        for index in 0..issued.token.len() {
+            let mut altered = issued.token.clone().into_bytes();
+            altered[index] = if altered[index] == b'A' { b'B' } else { b'A' };
             let altered = String::from_utf8(altered).unwrap();
-            assert!(opens(session.id, &altered, 9).is_none(), "{place}");
+            assert!(opens(session.id, &altered, 9).is_none(), "{index}");
         }
     }
 
     #[test]
-    fn a_token_as_the_first_programs_made_it_opens() {
-        let (state, keyring) = founded_state_with_keyring();
+    fn token_in_the_oldest_format_is_accepted() {
+        let (state, keyring) = bootstrapped_state_with_keyring();
         let id = AccessKeyId::temporary([1; 10]);
         let json =
             br#"{"principal":"arn:aws:sts::111122223333:assumed-role/job/one","of":"AROAAAAAAAAAAAAAAAAAA",
             "name":"one","secret":"s","policies":["{}"],"tags":{},"begun":1,"ends":10}"#;
-        let sealed = |_: &[u8]| Ok(Zeroizing::new(json.to_vec()));
-        let token = keyring.seal_session(&state, id, sealed, (true, false, TOKEN_BYTES_MAX));
+        let payload = |_: &[u8]| Ok(Zeroizing::new(json.to_vec()));
+        let token = keyring.encrypt_session(&state, id, payload, (true, false, TOKEN_BYTES_MAX));
         let opened = open(
             &keyring,
             &state,

@@ -31,9 +31,9 @@ pub struct KeyUsages {
 
 impl KeyUsages {
     /// Remembers a use.
-    pub fn note(&self, key: KeyName, operation: Operation, at: Timestamp, request_id: Option<&str>) {
+    pub fn record(&self, key: KeyName, operation: Operation, at: Timestamp, request_id: Option<&str>) {
         let mut newest = self.newest();
-        let room = newest.len() < KEYS_MAX;
+        let has_capacity = newest.len() < KEYS_MAX;
         match newest.entry(key) {
             Entry::Occupied(mut known) => {
                 let known = known.get_mut();
@@ -41,8 +41,8 @@ impl KeyUsages {
                 known.at = at;
                 known.request_id = request_id.map(str::to_owned);
             }
-            Entry::Vacant(place) if room => {
-                place.insert(KeyUsageRow {
+            Entry::Vacant(entry) if has_capacity => {
+                entry.insert(KeyUsageRow {
                     key,
                     operation,
                     at,
@@ -97,12 +97,12 @@ mod tests {
     }
 
     #[test]
-    fn a_use_is_remembered_until_it_is_told_and_a_newer_one_longer() {
+    fn flush_removes_a_use_but_keeps_a_newer_one() {
         let usages = KeyUsages::default();
-        usages.note(key(1), Operation::Encrypt, Timestamp(5), Some("first"));
+        usages.record(key(1), Operation::Encrypt, Timestamp(5), Some("first"));
         let batch = usages.batch(None);
         assert_eq!(usages.newest_of(&key(1)).as_ref(), batch.first());
-        usages.note(key(1), Operation::Decrypt, Timestamp(6), None);
+        usages.record(key(1), Operation::Decrypt, Timestamp(6), None);
         usages.told(&batch);
         let newest = usages.newest_of(&key(1)).unwrap();
         assert_eq!((newest.operation, newest.at), (Operation::Decrypt, Timestamp(6)));
@@ -113,21 +113,21 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_batches_are_too() {
+    fn pending_uses_and_batch_size_are_bounded() {
         let usages = KeyUsages::default();
         for n in 0..=u32::try_from(KEYS_MAX).unwrap() {
-            usages.note(key(n), Operation::Sign, Timestamp(1), None);
+            usages.record(key(n), Operation::Sign, Timestamp(1), None);
         }
-        let (mut told, mut after) = (0, None);
+        let (mut total, mut after) = (0, None);
         loop {
             let batch = usages.batch(after.as_ref());
             let Some(last) = batch.last() else {
                 break;
             };
             assert!(batch.len() <= KEY_USAGES_PER_COMMAND_MAX);
-            told += batch.len();
+            total += batch.len();
             after = Some(last.key);
         }
-        assert_eq!(told, KEYS_MAX);
+        assert_eq!(total, KEYS_MAX);
     }
 }

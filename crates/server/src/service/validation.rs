@@ -186,7 +186,7 @@ pub fn grant_tokens(tokens: &[String]) -> Result<(), KmsError> {
 }
 
 /// A recipient enclave is refused until attestation is supported.
-pub fn no_recipient(recipient: Option<&v1::RecipientInfo>) -> Result<(), KmsError> {
+pub fn reject_recipient(recipient: Option<&v1::RecipientInfo>) -> Result<(), KmsError> {
     match recipient {
         None => Ok(()),
         Some(_) => Err(KmsError::UnsupportedOperation(
@@ -196,7 +196,7 @@ pub fn no_recipient(recipient: Option<&v1::RecipientInfo>) -> Result<(), KmsErro
 }
 
 /// There are no grants for services. Without such a member a grant, or a list of them, would be wider than its caller wants.
-pub fn not_for_services(member: &str, given: Option<&String>) -> Result<(), KmsError> {
+pub fn reject_service_member(member: &str, given: Option<&String>) -> Result<(), KmsError> {
     match given {
         None => Ok(()),
         Some(_) => Err(KmsError::UnsupportedOperation(format!(
@@ -242,7 +242,7 @@ pub fn policy_name(name: Option<&str>) -> Result<(), OperationError> {
 }
 
 /// The end of a dry run that found nothing wrong.
-pub fn unless_dry_run(dry_run: Option<bool>) -> Result<(), KmsError> {
+pub fn stop_if_dry_run(dry_run: Option<bool>) -> Result<(), KmsError> {
     match dry_run {
         Some(true) => Err(KmsError::DryRun),
         _ => Ok(()),
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn key_identifiers_are_refused_as_aws_refuses_them() {
+    fn invalid_key_identifiers_get_aws_error_messages() {
         let arn = "arn:aws:kms:us-east-1:000000000001:key/not-a-key";
         assert_eq!(
             message(key_reference("keyId", arn, KeyForms::Any)),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn an_over_long_value_is_cut_in_its_message() {
+    fn long_value_is_truncated_in_the_error_message() {
         let text = message(key_reference("keyId", &"k".repeat(1_000_000), KeyForms::Any));
         assert!(
             text.starts_with("ValidationException") && text.len() < 500,
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_name_the_bound_they_break() {
+    fn out_of_range_error_names_the_violated_bound() {
         assert_eq!(number_within("limit", 7, 1, 10), Ok(7));
         assert!(message(number_within("limit", 0, 1, 10)).contains("greater than or equal to 1"));
         assert!(message(number_within("limit", -1, 1, 10)).contains("greater than or equal to 1"));
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn over_long_tags_are_named_by_their_place() {
+    fn tag_length_error_names_the_tag_position() {
         let tag = |key: &str, value: &str| v1::Tag {
             tag_key: key.into(),
             tag_value: value.into(),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alias_without_its_prefix_is_a_validation_and_a_reserved_one_is_for_the_state_machine() {
+    fn alias_name_requires_prefix_but_accepts_reserved_names() {
         assert!(
             message(alias_name("no-prefix"))
                 .starts_with("ValidationException: Alias must start with the prefix")

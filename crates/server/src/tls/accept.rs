@@ -1,10 +1,10 @@
 //! Accepting connections: bounded in number and in time, admitted by certificate, and handed to tonic with the
 //! peer's identity in every request's extensions.
 
-use super::gather::Gathering;
-use super::refuse::{TOLD_AT_ONCE_MAX, tell};
+use super::coalesce::CoalescingStream;
+use super::lifetime::CertificateBoundStream;
+use super::reject::{CONCURRENT_REJECTIONS_MAX, serve_rejection};
 use super::reload::ReloadingTls;
-use super::term::Limited;
 use crate::config::Limits;
 use crate::identity::IdentityError;
 use rustls_pki_types::CertificateDer;
@@ -27,7 +27,7 @@ use tonic::transport::server::Connected;
 const ADMITTED_QUEUE_MAX: usize = 64;
 
 /// How long accepting rests when the operating system has no socket to give.
-const ACCEPT_REST: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Decides from a verified chain, shown from this address, who the peer is, or why it is not admitted.
 pub type Identify<I> =
@@ -35,9 +35,9 @@ pub type Identify<I> =
 
 /// An admitted connection. Its permit is the peer's place among the listener's connections.
 pub struct Connection<I> {
-    stream: Gathering<Limited<TlsStream<TcpStream>>>,
+    stream: CoalescingStream<CertificateBoundStream<TlsStream<TcpStream>>>,
     identity: I,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl<I: Clone + Send + Sync + 'static> Connected for Connection<I> {
@@ -85,13 +85,13 @@ impl<I: Unpin> AsyncWrite for Connection<I> {
 }
 
 /// One listener's way of admitting connections.
-struct Door<I> {
+struct Acceptor<I> {
     name: &'static str,
     tls: Arc<ReloadingTls>,
     identify: Identify<I>,
-    places: Arc<Semaphore>,
+    connections: Arc<Semaphore>,
     handshakes: Arc<Semaphore>,
-    refusals: Arc<Semaphore>,
+    rejections: Arc<Semaphore>,
     handshake_time: Duration,
     admitted: mpsc::Sender<io::Result<Connection<I>>>,
 }
@@ -108,21 +108,21 @@ where
     I: Clone + Send + Sync + 'static,
 {
     let (admitted, stream) = mpsc::channel(ADMITTED_QUEUE_MAX);
-    let door = Arc::new(Door {
+    let acceptor = Arc::new(Acceptor {
         name,
         tls,
         identify,
-        places: Arc::new(Semaphore::new(limits.connections_max)),
+        connections: Arc::new(Semaphore::new(limits.connections_max)),
         handshakes: Arc::new(Semaphore::new(limits.handshakes_max)),
-        refusals: Arc::new(Semaphore::new(TOLD_AT_ONCE_MAX)),
+        rejections: Arc::new(Semaphore::new(CONCURRENT_REJECTIONS_MAX)),
         handshake_time: limits.handshake(),
         admitted,
     });
-    tokio::spawn(door.accept_all(listener));
+    tokio::spawn(acceptor.accept_all(listener));
     ReceiverStream::new(stream)
 }
 
-impl<I: Clone + Send + Sync + 'static> Door<I> {
+impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
     async fn accept_all(self: Arc<Self>, listener: TcpListener) {
         loop {
             let accepted = tokio::select! {
@@ -130,36 +130,36 @@ impl<I: Clone + Send + Sync + 'static> Door<I> {
                 () = self.admitted.closed() => return,
             };
             match accepted {
-                Ok((socket, address)) => self.begin(socket, address),
+                Ok((socket, address)) => self.start_handshake(socket, address),
                 Err(error) => {
                     tracing::warn!(listener = self.name, %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_REST).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
     }
 
     /// Starts a handshake if there is a place for it; otherwise the socket closes at once.
-    fn begin(self: &Arc<Self>, socket: TcpStream, address: SocketAddr) {
-        let place = Arc::clone(&self.places).try_acquire_owned();
+    fn start_handshake(self: &Arc<Self>, socket: TcpStream, address: SocketAddr) {
+        let permit = Arc::clone(&self.connections).try_acquire_owned();
         let handshake = Arc::clone(&self.handshakes).try_acquire_owned();
-        let (Ok(place), Ok(handshake)) = (place, handshake) else {
+        let (Ok(permit), Ok(handshake)) = (permit, handshake) else {
             metrics::counter!("kms_connections_refused_total", "listener" => self.name, "reason" => "limit")
                 .increment(1);
             return;
         };
-        let door = Arc::clone(self);
+        let acceptor = Arc::clone(self);
         tokio::spawn(async move {
-            match door.admit(socket, address, place).await {
+            match acceptor.admit(socket, address, permit).await {
                 Ok(connection) => {
                     drop(handshake);
                     // The receiver is gone at shutdown only; the connection then closes.
-                    let _ = door.admitted.send(Ok(connection)).await;
+                    let _ = acceptor.admitted.send(Ok(connection)).await;
                 }
                 Err(reason) => {
-                    metrics::counter!("kms_connections_refused_total", "listener" => door.name, "reason" => "identity")
+                    metrics::counter!("kms_connections_refused_total", "listener" => acceptor.name, "reason" => "identity")
                         .increment(1);
-                    tracing::info!(listener = door.name, peer = %address, %reason, "connection rejected");
+                    tracing::info!(listener = acceptor.name, peer = %address, %reason, "connection rejected");
                 }
             }
         });
@@ -169,7 +169,7 @@ impl<I: Clone + Send + Sync + 'static> Door<I> {
         &self,
         socket: TcpStream,
         address: SocketAddr,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Result<Connection<I>, String> {
         socket.set_nodelay(true).map_err(|e| e.to_string())?;
         let acceptor = TlsAcceptor::from(self.tls.server_config());
@@ -191,17 +191,17 @@ impl<I: Clone + Send + Sync + 'static> Door<I> {
             Ok(identity) => identity,
             Err(reason) => {
                 let reason = reason.to_string();
-                if let Ok(place) = Arc::clone(&self.refusals).try_acquire_owned() {
-                    tokio::spawn(tell(stream, reason.clone(), place));
+                if let Ok(permit) = Arc::clone(&self.rejections).try_acquire_owned() {
+                    tokio::spawn(serve_rejection(stream, reason.clone(), permit));
                 }
                 return Err(reason);
             }
         };
-        let stream = Limited::new(stream, Arc::clone(&self.tls), chain);
+        let stream = CertificateBoundStream::new(stream, Arc::clone(&self.tls), chain);
         Ok(Connection {
-            stream: Gathering::new(stream),
+            stream: CoalescingStream::new(stream),
             identity,
-            _place: place,
+            _permit: permit,
         })
     }
 }

@@ -32,7 +32,7 @@ pub enum TlsError {
     },
     /// The files do not fit together.
     #[error("{path}: {source}")]
-    Unfit {
+    Mismatch {
         /// The certificate file.
         path: PathBuf,
         /// What rustls said.
@@ -106,8 +106,8 @@ impl Credentials {
     pub fn load(files: &TlsFiles) -> Result<Self, TlsError> {
         let chain = certificates(&files.certificate)?;
         let validity = parsed(&files.certificate, &chain[0])?.validity().clone();
-        refuse_foreign(files, &chain)?;
-        refuse_open_mode(&files.key)?;
+        check_own_uri(files, &chain)?;
+        check_key_permissions(&files.key)?;
         let key = read_pem(&files.key, "private key")?.swap_remove(0);
         Ok(Self {
             chain,
@@ -122,7 +122,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`TlsError::DevelopmentCa`].
-    pub fn refuse_development_ca(&self) -> Result<(), TlsError> {
+    pub fn reject_development_ca(&self) -> Result<(), TlsError> {
         match self.issuers.iter().any(|i| is_development_ca(&i.certificate)) {
             true => Err(TlsError::DevelopmentCa(self.ca_file().to_owned())),
             false => Ok(()),
@@ -133,7 +133,7 @@ impl Credentials {
     ///
     /// # Errors
     /// Says when it is valid.
-    pub fn refuse_expired(&self) -> Result<(), TlsError> {
+    pub fn check_validity_period(&self) -> Result<(), TlsError> {
         let Validity {
             not_before,
             not_after,
@@ -162,18 +162,19 @@ impl Credentials {
     pub fn server_config(&self) -> Result<ServerConfig, TlsError> {
         let builder = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
-            .map_err(|e| self.unfit(e))?;
+            .map_err(|e| self.mismatch(e))?;
         let builder = match &self.files.ca {
             None => builder.with_no_client_auth(),
             Some(ca) => {
-                let roots = roots(self.issuers.iter().map(|i| &i.certificate)).map_err(|e| self.unfit(e))?;
+                let roots =
+                    roots(self.issuers.iter().map(|i| &i.certificate)).map_err(|e| self.mismatch(e))?;
                 builder
                     .with_client_cert_verifier(client_verifier(roots, Vec::new()).map_err(|e| file(ca, e))?)
             }
         };
         let mut config = builder
             .with_single_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(|e| self.unfit(e))?;
+            .map_err(|e| self.mismatch(e))?;
         config.alpn_protocols = match self.files.ca {
             None => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
             Some(_) => vec![b"h2".to_vec()],
@@ -197,13 +198,13 @@ impl Credentials {
                 "contains no CA that is trusted for this peer",
             ));
         }
-        let roots = roots(trusted.iter().map(|i| &i.certificate)).map_err(|e| self.unfit(e))?;
+        let roots = roots(trusted.iter().map(|i| &i.certificate)).map_err(|e| self.mismatch(e))?;
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
-            .map_err(|e| self.unfit(e))?
+            .map_err(|e| self.mismatch(e))?
             .with_root_certificates(roots)
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(|e| self.unfit(e))?;
+            .map_err(|e| self.mismatch(e))?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         config.resumption = rustls::client::Resumption::disabled();
         Ok(config)
@@ -231,8 +232,8 @@ impl Credentials {
         self.files.ca.as_deref().unwrap_or(&self.files.certificate)
     }
 
-    fn unfit(&self, source: rustls::Error) -> TlsError {
-        TlsError::Unfit {
+    fn mismatch(&self, source: rustls::Error) -> TlsError {
+        TlsError::Mismatch {
             path: self.files.certificate.clone(),
             source,
         }
@@ -299,7 +300,7 @@ fn issuer(
 ) -> Result<Issuer, TlsError> {
     let (spki_sha256, lists) = {
         let authority = parsed(path, &certificate)?;
-        let lists = lists.iter().filter(|list| list.counts_under(&authority));
+        let lists = lists.iter().filter(|list| list.applies_to(&authority));
         let lists: Vec<_> = lists.map(|list| list.der.clone()).collect();
         (Sha256::digest(authority.public_key().raw).into(), lists)
     };
@@ -321,7 +322,7 @@ pub(super) fn parsed<'a>(
 }
 
 /// Other nodes refuse a certificate that names somebody else, and nobody would know why.
-fn refuse_foreign(files: &TlsFiles, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
+fn check_own_uri(files: &TlsFiles, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
     let Some(expected) = &files.uri else {
         return Ok(());
     };
@@ -349,7 +350,7 @@ pub(super) fn read_pem<T: PemObject>(path: &Path, kind: &str) -> Result<Vec<T>, 
 }
 
 /// A private key that others can read is not private any more.
-fn refuse_open_mode(path: &Path) -> Result<(), TlsError> {
+fn check_key_permissions(path: &Path) -> Result<(), TlsError> {
     let metadata = std::fs::metadata(path).map_err(|e| file(path, e.to_string()))?;
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {

@@ -1,8 +1,8 @@
 //! Dialling nodes of this region and of others: mutual TLS, with the peer's name checked by the standard verifier
 //! and its URI after it. Channels connect when first used, reconnect by themselves, and take new certificates then.
 
+use super::lifetime::CertificateBoundStream;
 use super::reload::ReloadingTls;
-use super::term::Limited;
 use crate::identity::{self, IdentityError};
 use hyper_util::rt::TokioIo;
 use kms_domain::vocabulary::{NodeId, RegionName};
@@ -19,7 +19,7 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
 /// Time for finding a peer's addresses, and for TCP and TLS together with each of them.
-const CONNECT_TIME: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A peer in this region that is silent for this long is asked for a sign of life.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long that sign may take before the connection is given up.
@@ -128,25 +128,25 @@ impl Target {
         )
     }
 
-    async fn connect(&self, uri: Uri) -> io::Result<Limited<TlsStream<TcpStream>>> {
+    async fn connect(&self, uri: Uri) -> io::Result<CertificateBoundStream<TlsStream<TcpStream>>> {
         let host = uri.host().unwrap_or_default();
         // An IPv6 address is in brackets in a URI and without them in a socket address.
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let addresses = tokio::net::lookup_host((host, uri.port_u16().unwrap_or(443)));
-        self.connect_to_any(in_time(addresses).await?).await
+        self.connect_to_any(with_connect_timeout(addresses).await?).await
     }
 
     /// Tries one address after the other, each with a time of its own, so that a dead one hides no living one.
     pub(super) async fn connect_to_any(
         &self,
         addresses: impl Iterator<Item = SocketAddr>,
-    ) -> io::Result<Limited<TlsStream<TcpStream>>> {
+    ) -> io::Result<CertificateBoundStream<TlsStream<TcpStream>>> {
         let mut outcome = Err(io::Error::new(
             io::ErrorKind::NotFound,
             "the host name resolves to no address",
         ));
         for address in addresses {
-            outcome = in_time(self.connect_to(address)).await;
+            outcome = with_connect_timeout(self.connect_to(address)).await;
             if outcome.is_ok() {
                 break;
             }
@@ -154,7 +154,10 @@ impl Target {
         outcome
     }
 
-    async fn connect_to(&self, address: SocketAddr) -> io::Result<Limited<TlsStream<TcpStream>>> {
+    async fn connect_to(
+        &self,
+        address: SocketAddr,
+    ) -> io::Result<CertificateBoundStream<TlsStream<TcpStream>>> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         let name = ServerName::try_from(self.dns_name.clone()).map_err(io::Error::other)?;
@@ -170,7 +173,7 @@ impl Target {
             .unwrap_or_default()
             .to_vec();
         self.check(&chain)?;
-        Ok(Limited::new(stream, Arc::clone(&self.tls), chain))
+        Ok(CertificateBoundStream::new(stream, Arc::clone(&self.tls), chain))
     }
 
     fn client_config(&self) -> io::Result<ClientConfig> {
@@ -198,8 +201,8 @@ impl Target {
     }
 }
 
-async fn in_time<T>(doing: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(CONNECT_TIME, doing)
+async fn with_connect_timeout<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::time::timeout(CONNECT_TIMEOUT, future)
         .await
         .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the connection attempt timed out"))?
 }

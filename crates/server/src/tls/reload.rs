@@ -1,5 +1,5 @@
 //! Taking over changed certificate files without a restart. Files that could not be used, or not any more, leave the old
-//! ones in their place. Open connections keep what they were opened with, for as long as it is accepted ([`super::term`]).
+//! ones in their place. Open connections keep what they were opened with, for as long as it is accepted ([`super::lifetime`]).
 
 use super::credentials::{Credentials, TlsError, TlsFiles};
 use crate::config::Mode;
@@ -25,7 +25,7 @@ pub struct ReloadingTls {
     mode: Mode,
     loaded: watch::Sender<(Stamp, Arc<Loaded>)>,
     /// Why the files could not be used at the last look, so that it is said once.
-    complaint: Mutex<String>,
+    last_error: Mutex<String>,
 }
 
 impl ReloadingTls {
@@ -38,7 +38,7 @@ impl ReloadingTls {
         let stamp = stamp(&files);
         let loaded = load(&files, mode)?;
         // There are no others to keep, and the clock may be what is wrong.
-        if let Err(error) = loaded.credentials.refuse_expired() {
+        if let Err(error) = loaded.credentials.check_validity_period() {
             tracing::error!(listener = name, %error, "peers will reject this listener's certificate");
         }
         Ok(Self {
@@ -46,7 +46,7 @@ impl ReloadingTls {
             files,
             mode,
             loaded: watch::Sender::new((stamp, Arc::new(loaded))),
-            complaint: Mutex::default(),
+            last_error: Mutex::default(),
         })
     }
 
@@ -90,17 +90,17 @@ impl ReloadingTls {
         if self.loaded.borrow().0 == stamp {
             return;
         }
-        let mut complaint = self.complaint.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
         match load_valid(&self.files, self.mode) {
             Ok(loaded) => {
                 self.loaded.send_replace((stamp, Arc::new(loaded)));
-                complaint.clear();
+                last_error.clear();
                 tracing::info!(listener = self.name, "certificates reloaded");
             }
             // The stamp stays old: files that are being replaced one by one are read again at the next look.
-            Err(error) if error.to_string() != *complaint => {
+            Err(error) if error.to_string() != *last_error => {
                 tracing::warn!(listener = self.name, %error, "cannot use the changed certificate files; keeping the previous ones");
-                *complaint = error.to_string();
+                *last_error = error.to_string();
             }
             Err(_) => {}
         }
@@ -123,7 +123,7 @@ impl ReloadingTls {
 fn load(files: &TlsFiles, mode: Mode) -> Result<Loaded, TlsError> {
     let credentials = Credentials::load(files)?;
     if mode == Mode::Production {
-        credentials.refuse_development_ca()?;
+        credentials.reject_development_ca()?;
     }
     let server = Arc::new(credentials.server_config()?);
     Ok(Loaded { credentials, server })
@@ -139,7 +139,7 @@ pub fn check(files: &TlsFiles, mode: Mode) -> Result<(), TlsError> {
 
 fn load_valid(files: &TlsFiles, mode: Mode) -> Result<Loaded, TlsError> {
     let loaded = load(files, mode)?;
-    loaded.credentials.refuse_expired()?;
+    loaded.credentials.check_validity_period()?;
     Ok(loaded)
 }
 

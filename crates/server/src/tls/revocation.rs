@@ -58,7 +58,7 @@ fn read(path: &Path, der: CertificateRevocationListDer<'static>) -> Result<Revoc
 impl RevocationList {
     /// Whether the list has a say where this CA alone is trusted. That of another CA with the same name, as a renewed one
     /// often has it, would keep everybody out.
-    pub(super) fn counts_under(&self, authority: &X509Certificate<'_>) -> bool {
+    pub(super) fn applies_to(&self, authority: &X509Certificate<'_>) -> bool {
         self.issuer != authority.subject().as_raw() || self.is_signed_by(authority)
     }
 

@@ -9,7 +9,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// How long that sign may take.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client is asked to connect anew after this long, so that it shows its new certificate before the old one expires. If it
-/// does not, its connection ends with the certificate ([`super::term`]).
+/// does not, its connection ends with the certificate ([`super::lifetime`]).
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(3_600);
 
 /// A tonic server with the limits of every listener.

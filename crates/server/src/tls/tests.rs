@@ -1,6 +1,6 @@
 //! Who is let in, who is refused, and whom a node dares to dial.
 
-mod refusals;
+mod failures;
 mod revocation;
 
 use super::*;
@@ -74,7 +74,7 @@ async fn reaches(dialler: &Arc<ReloadingTls>, address: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_of_the_region_is_admitted_and_others_are_refused() {
+async fn listener_accepts_region_node_and_rejects_other_identities() {
     let folder = tempfile::tempdir().unwrap();
     let (authority, stranger) = (Authority::new("test"), Authority::new("stranger"));
     let pem = authority.pem();
@@ -104,7 +104,7 @@ async fn a_node_of_the_region_is_admitted_and_others_are_refused() {
 }
 
 #[tokio::test]
-async fn a_peer_without_a_certificate_is_refused() {
+async fn peer_without_a_certificate_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let server = loaded(
@@ -138,7 +138,7 @@ async fn a_peer_without_a_certificate_is_refused() {
 }
 
 #[tokio::test]
-async fn a_silent_connection_is_closed_when_the_handshake_takes_too_long() {
+async fn idle_connection_is_closed_at_handshake_timeout() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let issued = node_certificate(&authority, 1);
@@ -151,7 +151,7 @@ async fn a_silent_connection_is_closed_when_the_handshake_takes_too_long() {
 }
 
 #[tokio::test]
-async fn a_node_does_not_talk_to_another_node_in_the_right_ones_place() {
+async fn dialler_rejects_the_wrong_node_at_an_address() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let pem = authority.pem();
@@ -177,7 +177,7 @@ async fn a_node_does_not_talk_to_another_node_in_the_right_ones_place() {
 }
 
 #[tokio::test]
-async fn changed_certificates_are_taken_over_and_unusable_ones_are_not() {
+async fn reload_applies_valid_certificates_and_ignores_invalid_ones() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let both = format!("{}{}", old.pem(), new.pem());
@@ -202,7 +202,7 @@ async fn changed_certificates_are_taken_over_and_unusable_ones_are_not() {
 }
 
 #[tokio::test]
-async fn a_regions_certificate_counts_only_from_the_pinned_ca() {
+async fn region_certificate_must_come_from_the_pinned_ca() {
     let folder = tempfile::tempdir().unwrap();
     let (pinned, other) = (Authority::new("eu-west-1"), Authority::new("ap-southeast-1"));
     let bundle = format!("{}{}", pinned.pem(), other.pem());
@@ -228,7 +228,7 @@ async fn a_regions_certificate_counts_only_from_the_pinned_ca() {
 }
 
 #[test]
-fn what_a_peer_sends_beside_its_certificate_proves_no_issuer() {
+fn extra_chain_certificates_do_not_determine_the_issuer() {
     let folder = tempfile::tempdir().unwrap();
     let (mine, other) = (Authority::new("a"), Authority::new("b"));
     let bundle = format!("{}{}", mine.pem(), other.pem());
@@ -239,32 +239,32 @@ fn what_a_peer_sends_beside_its_certificate_proves_no_issuer() {
 }
 
 #[test]
-fn a_private_key_that_others_can_read_is_refused() {
+fn group_readable_private_key_is_rejected() {
     use std::os::unix::fs::PermissionsExt;
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let issued = node_certificate(&authority, 1);
     let listener = listener_files(folder.path(), "server", &issued, &authority.pem());
     std::fs::set_permissions(&listener.key, std::fs::Permissions::from_mode(0o640)).unwrap();
-    let refusal = ReloadingTls::load("test", &listener, Mode::Development)
+    let error = ReloadingTls::load("test", &listener, Mode::Development)
         .err()
         .unwrap();
-    assert!(refusal.to_string().contains("0640"), "{refusal}");
+    assert!(error.to_string().contains("0640"), "{error}");
 }
 
 #[test]
-fn production_refuses_a_ca_made_for_development() {
+fn production_mode_rejects_a_development_ca() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new(DEVELOPMENT_CA_ORGANIZATION);
     let issued = node_certificate(&authority, 1);
     let listener = listener_files(folder.path(), "server", &issued, &authority.pem());
     assert!(ReloadingTls::load("test", &listener, Mode::Development).is_ok());
-    let refusal = ReloadingTls::load("test", &listener, Mode::Production).err();
-    assert!(matches!(refusal, Some(TlsError::DevelopmentCa(_))));
+    let error = ReloadingTls::load("test", &listener, Mode::Production).err();
+    assert!(matches!(error, Some(TlsError::DevelopmentCa(_))));
 }
 
 #[test]
-fn a_certificates_uri_names_a_node_a_user_or_an_operator() {
+fn certificate_uri_parses_as_node_user_or_operator() {
     let node: Identity = NODE_2.parse().unwrap();
     assert_eq!(node.cluster, "local");
     assert_eq!(
@@ -287,7 +287,7 @@ fn a_certificates_uri_names_a_node_a_user_or_an_operator() {
 }
 
 #[test]
-fn any_other_uri_names_nobody() {
+fn malformed_certificate_uri_is_rejected() {
     for uri in [
         "",
         "spiffe://",

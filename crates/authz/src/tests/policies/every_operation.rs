@@ -135,8 +135,8 @@ impl Account {
             operation => Action::Kms(operation),
         };
         let context = super::super::context(caller);
-        let asked = super::request(&context, action, vec![resource]);
-        evaluate(self.state(), &asked).verdict == Verdict::Allow
+        let authz_request = super::request(&context, action, vec![resource]);
+        evaluate(self.state(), &authz_request).verdict == Verdict::Allow
     }
 
     /// Whatever the caller may do is what `expected` says of each operation.
@@ -175,7 +175,7 @@ impl Account {
 }
 
 #[test]
-fn the_table_has_every_operation_once() {
+fn table_lists_every_operation_once() {
     let all = TABLE.iter().flat_map(|(_, operations)| *operations).copied();
     let listed: Vec<Operation> = all.collect();
     assert_eq!(listed.len(), Operation::ALL.len());
@@ -184,7 +184,7 @@ fn the_table_has_every_operation_once() {
 }
 
 #[test]
-fn users_do_what_their_policies_and_the_keys_say() {
+fn identity_and_key_policies_decide_user_requests() {
     let mut account = Account::new();
     let user = "arn:aws:iam::111122223333:user/app";
     account.restrict(NOTHING_OF_KMS);
@@ -203,7 +203,7 @@ fn users_do_what_their_policies_and_the_keys_say() {
 }
 
 #[test]
-fn grants_let_their_grantees_do_what_grants_can_say() {
+fn grant_allows_only_grantable_operations() {
     let mut account = Account::new();
     account.restrict(NOTHING_OF_KMS);
     account.grant_everything();
@@ -213,7 +213,7 @@ fn grants_let_their_grantees_do_what_grants_can_say() {
 }
 
 #[test]
-fn groups_give_and_boundaries_bound() {
+fn group_policy_allows_and_boundary_restricts() {
     let mut account = Account::new();
     let group = IamResource {
         inline_policies: BTreeMap::from([("all".to_owned(), document(ALL_OF_KMS).as_str().into())]),
@@ -246,7 +246,7 @@ fn groups_give_and_boundaries_bound() {
 }
 
 #[test]
-fn sessions_do_what_their_role_may_within_their_own_policy() {
+fn session_is_limited_by_role_and_session_policy() {
     let mut account = Account::new();
     let role = IamResource {
         attached_policies: ADMINISTRATOR_ACCESS.id().into_iter().collect(),
@@ -289,11 +289,11 @@ fn sessions_do_what_their_role_may_within_their_own_policy() {
 }
 
 #[test]
-fn other_accounts_need_the_keys_consent_and_their_own() {
+fn cross_account_access_requires_the_key_policy() {
     let mut account = Account::new();
-    let stranger = Caller::Administrator("arn:aws:iam::444455556666:user/bob".parse().expect("principal"));
-    account.expect("a key of another account", &stranger, |_| false);
+    let outsider = Caller::Administrator("arn:aws:iam::444455556666:user/bob".parse().expect("principal"));
+    account.expect("a key of another account", &outsider, |_| false);
     account.put_key_policy(&key_policy("444455556666"));
     let across = |on| matches!(on, On::KeyAcross | On::KeyByGrant);
-    account.expect("the consent of another account's key", &stranger, across);
+    account.expect("the consent of another account's key", &outsider, across);
 }

@@ -22,9 +22,9 @@ impl Service {
         self.change(
             call,
             &request,
-            |asked| {
-                asked.alias(&alias)?;
-                asked.key(member, target, KeyForms::IdOrArn)
+            |authorizer| {
+                authorizer.alias(&alias)?;
+                authorizer.key(member, target, KeyForms::IdOrArn)
             },
             |key| {
                 Ok(key.decided(Command::CreateAlias(SetAlias {

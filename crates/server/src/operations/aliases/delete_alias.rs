@@ -22,9 +22,9 @@ impl Service {
         self.change(
             call,
             &request,
-            |asked| {
-                asked.key_of_alias(&alias)?;
-                asked.alias(&alias)
+            |authorizer| {
+                authorizer.key_of_alias(&alias)?;
+                authorizer.alias(&alias)
             },
             |allowed| {
                 let state = allowed.state();

@@ -20,8 +20,8 @@ impl Service {
         let account = call.account();
         let listing = Listing::new("ListAliases", account, request.limit, 50, 1_000)?;
         let after: Option<AliasName> = self.position(&listing, request.marker.as_deref())?;
-        self.look(call, |asked| {
-            let allowed = asked.account()?;
+        self.look(call, |authorizer| {
+            let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
             let position_of = |alias: &&std::sync::Arc<Alias>| alias.alias.to_string();
@@ -34,7 +34,7 @@ impl Service {
                     entry,
                 ),
                 Some(key_id) => {
-                    let key = asked.key("keyId", key_id, KeyForms::IdOrArn)?;
+                    let key = authorizer.key("keyId", key_id, KeyForms::IdOrArn)?;
                     let name = key.name();
                     let rows = state
                         .aliases_of_key(&name)

@@ -19,10 +19,10 @@ impl Service {
         self.change(
             call,
             &request,
-            |asked| {
-                asked.alias(&alias)?;
-                asked.key_of_alias(&alias)?;
-                asked.key(member, target, KeyForms::IdOrArn)
+            |authorizer| {
+                authorizer.alias(&alias)?;
+                authorizer.key_of_alias(&alias)?;
+                authorizer.key(member, target, KeyForms::IdOrArn)
             },
             |key| {
                 Ok(key.decided(Command::UpdateAlias(SetAlias {

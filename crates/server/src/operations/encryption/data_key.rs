@@ -1,11 +1,11 @@
 //! Data keys: made for a caller, sealed under a KMS key, never stored. Shared by the GenerateDataKey operations, pairs included.
 
-use super::sealing::{EncryptionKey, Sealed};
+use super::cipher::{Encrypted, EncryptionKey};
 use crate::errors::OperationError;
 use crate::service::Service;
 use crate::service::authorization::Asked;
 use crate::service::call::Call;
-use crate::service::validation::{constraint, number_within, unless_dry_run};
+use crate::service::validation::{constraint, number_within, stop_if_dry_run};
 use kms_crypto::SecretBytes;
 use kms_crypto::data_key::{NumberOfBytes, generate_data_key};
 use kms_domain::KmsError;
@@ -52,29 +52,29 @@ impl Service {
         call: &Call,
         target: &DataKeyTarget<'_>,
         length: NumberOfBytes,
-    ) -> Result<(SecretBytes, Sealed), OperationError> {
-        self.use_key(call, |asked| {
-            let key = self.data_key_sealing_key(asked, target)?;
+    ) -> Result<(SecretBytes, Encrypted), OperationError> {
+        self.use_key(call, |authorizer| {
+            let key = self.data_key_encryption_key(authorizer, target)?;
             let data_key = self.keyring.with_rng(|rng| generate_data_key(length, rng));
-            let sealed = self.seal(&key, target.context, data_key.expose())?;
-            let key = sealed.key;
-            Ok(((data_key, sealed), key))
+            let encrypted = self.encrypt_bytes(&key, target.context, data_key.expose())?;
+            let key = encrypted.key;
+            Ok(((data_key, encrypted), key))
         })
         .await
     }
 
     /// The key that seals what is made for the caller, if they may use it so. A dry run ends here.
-    pub(super) fn data_key_sealing_key(
+    pub(super) fn data_key_encryption_key(
         &self,
-        asked: &Asked<'_>,
+        authorizer: &Asked<'_>,
         target: &DataKeyTarget<'_>,
     ) -> Result<EncryptionKey, OperationError> {
         let algorithm = EncryptionAlgorithm::SymmetricDefault;
-        let key = asked
-            .with_context(target.context)
-            .key_to_use(target.key_id, algorithm)?;
-        let key = self.sealing_key(&key, algorithm)?;
-        unless_dry_run(target.dry_run)?;
+        let key = authorizer
+            .with_encryption_context(target.context)
+            .usable_key(target.key_id, algorithm)?;
+        let key = self.encryption_key(&key, algorithm)?;
+        stop_if_dry_run(target.dry_run)?;
         Ok(key)
     }
 }

@@ -1,8 +1,8 @@
 //! Data key pairs: made for a caller, the private key sealed under a KMS key, never stored. Shared by both
 //! GenerateDataKeyPair operations.
 
+use super::cipher::Encrypted;
 use super::data_key::DataKeyTarget;
-use super::sealing::Sealed;
 use crate::errors::OperationError;
 use crate::service::Service;
 use crate::service::call::Call;
@@ -30,22 +30,24 @@ impl Service {
         call: &Call,
         target: &DataKeyTarget<'_>,
         spec: DataKeyPairSpec,
-    ) -> Result<(DataKeyPair, Sealed), OperationError> {
-        self.look(call, |asked| self.data_key_sealing_key(asked, target))
-            .await?;
-        let pair = self.make_pair(call, spec).await?;
-        let sealed = self
-            .use_key(call, |asked| {
-                let key = self.data_key_sealing_key(asked, target)?;
-                let sealed = self.seal(&key, target.context, pair.private_key_der.expose())?;
-                let key = sealed.key;
-                Ok((sealed, key))
+    ) -> Result<(DataKeyPair, Encrypted), OperationError> {
+        self.look(call, |authorizer| {
+            self.data_key_encryption_key(authorizer, target)
+        })
+        .await?;
+        let pair = self.generate_pair(call, spec).await?;
+        let encrypted = self
+            .use_key(call, |authorizer| {
+                let key = self.data_key_encryption_key(authorizer, target)?;
+                let encrypted = self.encrypt_bytes(&key, target.context, pair.private_key_der.expose())?;
+                let key = encrypted.key;
+                Ok((encrypted, key))
             })
             .await?;
-        Ok((pair, sealed))
+        Ok((pair, encrypted))
     }
 
-    async fn make_pair(&self, call: &Call, spec: DataKeyPairSpec) -> Result<DataKeyPair, OperationError> {
+    async fn generate_pair(&self, call: &Call, spec: DataKeyPairSpec) -> Result<DataKeyPair, OperationError> {
         let keyring = Arc::clone(&self.keyring);
         let generate = move || keyring.with_rng(|rng| data_key_pair::generate(spec, rng));
         match spec.is_rsa() {

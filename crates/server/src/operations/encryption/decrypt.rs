@@ -1,9 +1,9 @@
 //! Decrypt: opens what Encrypt, GenerateDataKey or ReEncrypt made.
 
-use super::sealing::{OpenRequest, algorithm, ciphertext_parameter, ignores_ciphertext, named_key};
+use super::cipher::{DecryptionInput, algorithm, ciphertext_parameter, ignores_ciphertext, named_key};
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use crate::service::validation::{encryption_context, grant_tokens, no_recipient, unless_dry_run};
+use crate::service::validation::{encryption_context, grant_tokens, reject_recipient, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_domain::KmsError;
 use kms_proto::kms::v1;
@@ -15,7 +15,7 @@ impl Service {
         call: &Call,
         request: v1::DecryptRequest,
     ) -> Result<v1::DecryptResponse, OperationError> {
-        no_recipient(request.recipient.as_ref())?;
+        reject_recipient(request.recipient.as_ref())?;
         grant_tokens(&request.grant_tokens)?;
         let context = encryption_context(request.encryption_context)?;
         let algorithm = algorithm(
@@ -25,32 +25,37 @@ impl Service {
         )?;
         if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
             let key_id = named_key("KeyId", request.key_id.as_deref())?;
-            let may = |asked: &Asked<'_>| asked.with_context(&context).key_to_use(key_id, algorithm);
-            self.look(call, |asked| may(asked).map(drop)).await?;
+            let authorize = |authorizer: &Asked<'_>| {
+                authorizer
+                    .with_encryption_context(&context)
+                    .usable_key(key_id, algorithm)
+            };
+            self.look(call, |authorizer| authorize(authorizer).map(drop))
+                .await?;
             return Err(KmsError::DryRun.into());
         }
-        let open = OpenRequest {
+        let input = DecryptionInput {
             ciphertext: ciphertext_parameter(request.ciphertext_blob.as_deref())?,
             algorithm,
             context: &context,
             key_member: "keyId",
             key_id: request.key_id.as_deref(),
         };
-        let opened = self.look_and_work(
+        let decrypted = self.read_then_run(
             call,
-            |asked| self.opening_key(asked, &open),
-            |opening| {
-                let open = &open;
+            |authorizer| self.decryption_key(authorizer, &input),
+            |lookup| {
+                let input = &input;
                 async move {
-                    let key = self.found(call, opening).await?;
-                    let plaintext = self.open(call, &key, open).await?;
-                    unless_dry_run(request.dry_run)?;
+                    let key = self.require_material(call, lookup).await?;
+                    let plaintext = self.decrypt_bytes(call, &key, input).await?;
+                    stop_if_dry_run(request.dry_run)?;
                     Ok((key, plaintext))
                 }
             },
         );
-        let (key, plaintext) = opened.await?;
-        self.note_use(call, key.key);
+        let (key, plaintext) = decrypted.await?;
+        self.record_key_use(call, key.key);
         Ok(v1::DecryptResponse {
             key_material_id: key.material_id().map(|id| id.to_string()),
             key_id: key.key_arn,

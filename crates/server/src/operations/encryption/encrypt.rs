@@ -1,8 +1,8 @@
 //! Encrypt: 1 to 4,096 bytes under a key.
 
-use super::sealing::algorithm;
+use super::cipher::algorithm;
 use crate::errors::OperationError;
-use crate::service::validation::{blob_within, grant_tokens, new_encryption_context, unless_dry_run};
+use crate::service::validation::{blob_within, grant_tokens, new_encryption_context, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_domain::limits::PLAINTEXT_BYTES_MAX;
 use kms_proto::kms::v1;
@@ -24,19 +24,19 @@ impl Service {
             request.encryption_algorithm.as_deref(),
             &context,
         )?;
-        self.use_key(call, |asked| {
-            let key = asked
-                .with_context(&context)
-                .key_to_use(&request.key_id, algorithm)?;
-            let key = self.sealing_key(&key, algorithm)?;
-            let sealed = self.seal(&key, &context, &plaintext)?;
-            unless_dry_run(request.dry_run)?;
+        self.use_key(call, |authorizer| {
+            let key = authorizer
+                .with_encryption_context(&context)
+                .usable_key(&request.key_id, algorithm)?;
+            let key = self.encryption_key(&key, algorithm)?;
+            let encrypted = self.encrypt_bytes(&key, &context, &plaintext)?;
+            stop_if_dry_run(request.dry_run)?;
             let response = v1::EncryptResponse {
-                ciphertext_blob: sealed.ciphertext,
-                key_id: sealed.key_arn,
+                ciphertext_blob: encrypted.ciphertext,
+                key_id: encrypted.key_arn,
                 encryption_algorithm: algorithm.to_string(),
             };
-            Ok((response, sealed.key))
+            Ok((response, encrypted.key))
         })
         .await
     }

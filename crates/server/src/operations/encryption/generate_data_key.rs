@@ -2,7 +2,7 @@
 
 use super::data_key::{DataKeyTarget, length};
 use crate::errors::OperationError;
-use crate::service::validation::{grant_tokens, new_encryption_context, no_recipient};
+use crate::service::validation::{grant_tokens, new_encryption_context, reject_recipient};
 use crate::service::{Call, Service};
 use kms_proto::kms::v1;
 
@@ -13,7 +13,7 @@ impl Service {
         call: &Call,
         request: v1::GenerateDataKeyRequest,
     ) -> Result<v1::GenerateDataKeyResponse, OperationError> {
-        no_recipient(request.recipient.as_ref())?;
+        reject_recipient(request.recipient.as_ref())?;
         grant_tokens(&request.grant_tokens)?;
         let context = new_encryption_context(request.encryption_context)?;
         let length = length(request.number_of_bytes, request.key_spec.as_deref())?;
@@ -22,13 +22,13 @@ impl Service {
             context: &context,
             dry_run: request.dry_run,
         };
-        let (data_key, sealed) = self.data_key(call, &target, length).await?;
+        let (data_key, encrypted) = self.data_key(call, &target, length).await?;
         Ok(v1::GenerateDataKeyResponse {
-            ciphertext_blob: sealed.ciphertext,
+            ciphertext_blob: encrypted.ciphertext,
             plaintext: data_key.expose().to_vec(),
-            key_id: sealed.key_arn,
+            key_id: encrypted.key_arn,
             ciphertext_for_recipient: None,
-            key_material_id: sealed.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
         })
     }
 }

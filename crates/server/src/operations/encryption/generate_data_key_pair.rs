@@ -3,7 +3,7 @@
 use super::data_key::DataKeyTarget;
 use super::data_key_pair::key_pair_spec;
 use crate::errors::OperationError;
-use crate::service::validation::{grant_tokens, new_encryption_context, no_recipient};
+use crate::service::validation::{grant_tokens, new_encryption_context, reject_recipient};
 use crate::service::{Call, Service};
 use kms_proto::kms::v1;
 
@@ -14,7 +14,7 @@ impl Service {
         call: &Call,
         request: v1::GenerateDataKeyPairRequest,
     ) -> Result<v1::GenerateDataKeyPairResponse, OperationError> {
-        no_recipient(request.recipient.as_ref())?;
+        reject_recipient(request.recipient.as_ref())?;
         grant_tokens(&request.grant_tokens)?;
         let spec = key_pair_spec(&request.key_pair_spec)?;
         let context = new_encryption_context(request.encryption_context)?;
@@ -23,15 +23,15 @@ impl Service {
             context: &context,
             dry_run: request.dry_run,
         };
-        let (pair, sealed) = self.data_key_pair(call, &target, spec).await?;
+        let (pair, encrypted) = self.data_key_pair(call, &target, spec).await?;
         Ok(v1::GenerateDataKeyPairResponse {
-            private_key_ciphertext_blob: sealed.ciphertext,
+            private_key_ciphertext_blob: encrypted.ciphertext,
             private_key_plaintext: pair.private_key_der.expose().to_vec(),
             public_key: pair.public_key_der,
-            key_id: sealed.key_arn,
+            key_id: encrypted.key_arn,
             key_pair_spec: spec.to_string(),
             ciphertext_for_recipient: None,
-            key_material_id: sealed.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
         })
     }
 }

@@ -22,13 +22,13 @@ impl Service {
             context: &context,
             dry_run: request.dry_run,
         };
-        let (pair, sealed) = self.data_key_pair(call, &target, spec).await?;
+        let (pair, encrypted) = self.data_key_pair(call, &target, spec).await?;
         Ok(v1::GenerateDataKeyPairWithoutPlaintextResponse {
-            private_key_ciphertext_blob: sealed.ciphertext,
+            private_key_ciphertext_blob: encrypted.ciphertext,
             public_key: pair.public_key_der,
-            key_id: sealed.key_arn,
+            key_id: encrypted.key_arn,
             key_pair_spec: spec.to_string(),
-            key_material_id: sealed.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
         })
     }
 }

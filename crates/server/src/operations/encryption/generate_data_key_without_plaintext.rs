@@ -21,11 +21,11 @@ impl Service {
             context: &context,
             dry_run: request.dry_run,
         };
-        let (_, sealed) = self.data_key(call, &target, length).await?;
+        let (_, encrypted) = self.data_key(call, &target, length).await?;
         Ok(v1::GenerateDataKeyWithoutPlaintextResponse {
-            ciphertext_blob: sealed.ciphertext,
-            key_id: sealed.key_arn,
-            key_material_id: sealed.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            ciphertext_blob: encrypted.ciphertext,
+            key_id: encrypted.key_arn,
+            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
         })
     }
 }

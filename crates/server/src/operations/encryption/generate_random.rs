@@ -2,7 +2,7 @@
 
 use super::data_key::number_of_random_bytes;
 use crate::errors::OperationError;
-use crate::service::validation::no_recipient;
+use crate::service::validation::reject_recipient;
 use crate::service::{Call, Service};
 use kms_crypto::data_key::generate_random;
 use kms_domain::KmsError;
@@ -15,7 +15,7 @@ impl Service {
         call: &Call,
         request: v1::GenerateRandomRequest,
     ) -> Result<v1::GenerateRandomResponse, OperationError> {
-        no_recipient(request.recipient.as_ref())?;
+        reject_recipient(request.recipient.as_ref())?;
         if request.custom_key_store_id.is_some() {
             return Err(
                 KmsError::UnsupportedOperation("Custom key stores are not supported yet.".into()).into(),
@@ -25,8 +25,8 @@ impl Service {
             .number_of_bytes
             .ok_or_else(|| KmsError::Validation("NumberOfBytes is required.".into()))?;
         let length = number_of_random_bytes(number)?;
-        self.look(call, |asked| {
-            asked.account()?.state().check_fence()?;
+        self.look(call, |authorizer| {
+            authorizer.account()?.state().check_fence()?;
             let random = self.keyring.with_rng(|rng| generate_random(length, rng));
             Ok(v1::GenerateRandomResponse {
                 plaintext: random.expose().to_vec(),

@@ -1,13 +1,13 @@
 //! CreateGrant: lets somebody use a key, from the moment on at which it answers.
 
-use super::shown::token_of;
+use super::format::token_of;
 use crate::errors::OperationError;
 use crate::service::validation::{
-    constraint, grant_tokens, not_for_services, one_of, text_within, unless_dry_run,
+    constraint, grant_tokens, one_of, reject_service_member, stop_if_dry_run, text_within,
 };
 use crate::service::{Call, Service};
 use kms_authz::Parameter;
-use kms_authz::key_policy::{principal_named, session_kept};
+use kms_authz::key_policy::{principal_named, stored_session_arn};
 use kms_domain::feature_level::SESSION_GRANTS_LEVEL;
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::limits::{GRANT_CONSTRAINT_PAIRS_MAX, GRANT_NAME_CHARS_MAX};
@@ -27,11 +27,11 @@ impl Service {
         call: &Call,
         request: v1::CreateGrantRequest,
     ) -> Result<v1::CreateGrantResponse, OperationError> {
-        not_for_services(
+        reject_service_member(
             "GranteeServicePrincipal",
             request.grantee_service_principal.as_ref(),
         )?;
-        not_for_services(
+        reject_service_member(
             "RetiringServicePrincipal",
             request.retiring_service_principal.as_ref(),
         )?;
@@ -75,15 +75,15 @@ impl Service {
             .change(
                 call,
                 &request,
-                |asked| {
-                    asked
+                |authorizer| {
+                    authorizer
                         .with_parameters(&parameters)
                         .key_for_grant(("keyId", &request.key_id), grant_on)
                 },
                 |key| {
                     key.check_state()?;
                     check_operations(&operations, key.row().spec, key.row().usage)?;
-                    unless_dry_run(request.dry_run)?;
+                    stop_if_dry_run(request.dry_run)?;
                     let grant = grant_on(key.state(), key.name())?;
                     Ok(key.decided(Command::CreateGrant(Box::new(grant))))
                 },
@@ -112,7 +112,7 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
     let Some(given) = given else {
         return Ok(None);
     };
-    not_for_services("SourceArn", given.source_arn.as_ref())?;
+    reject_service_member("SourceArn", given.source_arn.as_ref())?;
     let (equals, subset) = (&given.encryption_context_equals, &given.encryption_context_subset);
     let (is_subset, context) = match (equals.is_empty(), subset.is_empty()) {
         (true, true) => return Ok(None),
@@ -148,7 +148,9 @@ fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError>
     if let Some(session) = SessionArn::of(arn) {
         let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
         let is_name = (2..=64).contains(&session.name.len()) && session.name.bytes().all(is_of_name);
-        let arn = session_kept(state, arn).filter(|_| is_name).ok_or_else(unknown)?;
+        let arn = stored_session_arn(state, arn)
+            .filter(|_| is_name)
+            .ok_or_else(unknown)?;
         if !state.has_level(SESSION_GRANTS_LEVEL) {
             let text = format!(
                 "Grants for sessions need feature level {SESSION_GRANTS_LEVEL}. Finish upgrading the region, or \

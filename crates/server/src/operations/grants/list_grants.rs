@@ -1,10 +1,10 @@
 //! ListGrants: the grants on a key.
 
-use super::shown::entry;
+use super::format::entry;
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
 use crate::service::page::Listing;
-use crate::service::validation::{KeyForms, not_for_services};
+use crate::service::validation::{KeyForms, reject_service_member};
 use crate::service::{Call, Service};
 use kms_domain::grant::Grant;
 use kms_domain::vocabulary::GrantId;
@@ -18,15 +18,15 @@ impl Service {
         call: &Call,
         request: v1::ListGrantsRequest,
     ) -> Result<v1::ListGrantsResponse, OperationError> {
-        not_for_services(
+        reject_service_member(
             "GranteeServicePrincipal",
             request.grantee_service_principal.as_ref(),
         )?;
         let listing = Listing::new("ListGrants", call.account(), request.limit, 50, 1_000)?;
         let after: Option<GrantId> = self.position(&listing, request.marker.as_deref())?;
         let wanted = request.grant_id.as_deref().map(grant_id).transpose()?;
-        self.look(call, |asked| {
-            let key = asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+        self.look(call, |authorizer| {
+            let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let (state, name) = (key.state(), key.name());
             let region = region_of(state)?;
             let is_wanted = |grant: &&Arc<Grant>| {

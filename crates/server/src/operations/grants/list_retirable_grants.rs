@@ -1,12 +1,12 @@
 //! ListRetirableGrants: the grants that somebody may retire because they say so.
 
-use super::shown::entry;
+use super::format::entry;
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
 use crate::service::page::Listing;
-use crate::service::validation::{not_for_services, text_within};
+use crate::service::validation::{reject_service_member, text_within};
 use crate::service::{Call, Service};
-use kms_authz::key_policy::{principal_named, session_kept};
+use kms_authz::key_policy::{principal_named, stored_session_arn};
 use kms_domain::grant::Grant;
 use kms_policy::SessionArn;
 use kms_proto::kms::v1;
@@ -19,7 +19,7 @@ impl Service {
         call: &Call,
         request: v1::ListRetirableGrantsRequest,
     ) -> Result<v1::ListGrantsResponse, OperationError> {
-        not_for_services(
+        reject_service_member(
             "RetiringServicePrincipal",
             request.retiring_service_principal.as_ref(),
         )?;
@@ -27,27 +27,27 @@ impl Service {
         text_within("retiringPrincipal", arn, 1, 256)?;
         let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;
         let after: Option<String> = self.position(&listing, request.marker.as_deref())?;
-        self.look(call, |asked| {
-            let allowed = asked.account()?;
+        self.look(call, |authorizer| {
+            let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
             let row = principal_named(state, arn).filter(|row| row.account == call.account());
             let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
             let is_own_session =
                 SessionArn::of(arn).is_some_and(|session| session.account == call.account().as_str());
-            let session = session_kept(state, arn).filter(|_| is_own_session);
+            let session = stored_session_arn(state, arn).filter(|_| is_own_session);
             let named = row
                 .map(|row| row.id.to_string())
                 .or(account)
                 .or(session)
                 .unwrap_or_default();
-            let place = |grant: &&Arc<Grant>| format!("{}/{}", grant.key, grant.id);
+            let position_of = |grant: &&Arc<Grant>| format!("{}/{}", grant.key, grant.id);
             let page = self.page(
                 &listing,
                 state
                     .grants_retired_by(&named)
-                    .filter(|grant| after.as_ref().is_none_or(|after| place(grant) > *after)),
-                place,
+                    .filter(|grant| after.as_ref().is_none_or(|after| position_of(grant) > *after)),
+                position_of,
                 |grant| entry(state, region, grant),
             );
             Ok(v1::ListGrantsResponse {

@@ -1,9 +1,9 @@
 //! RetireGrant: ends a grant, by those for whom it was.
 
+use super::format::parse_token;
 use super::list_grants::grant_id;
-use super::shown::named_by;
 use crate::errors::OperationError;
-use crate::service::validation::unless_dry_run;
+use crate::service::validation::stop_if_dry_run;
 use crate::service::{Call, Service};
 use kms_domain::command::EndGrant;
 use kms_domain::key::KeyName;
@@ -22,9 +22,9 @@ impl Service {
         self.change(
             call,
             &request,
-            |asked| asked.key_of_grant(key, &id),
+            |authorizer| authorizer.key_of_grant(key, &id),
             |allowed| {
-                unless_dry_run(request.dry_run)?;
+                stop_if_dry_run(request.dry_run)?;
                 Ok(allowed.decided(Command::EndGrant(EndGrant { key, id })))
             },
         )
@@ -37,7 +37,7 @@ impl Service {
         request: &v1::RetireGrantRequest,
     ) -> Result<(KeyName, GrantId), OperationError> {
         match (&request.grant_token, &request.key_id, &request.grant_id) {
-            (Some(token), None, None) => named_by(&self.markers, token),
+            (Some(token), None, None) => parse_token(&self.markers, token),
             (None, Some(key), Some(id)) => match key.parse() {
                 Ok(KeyReference::KeyArn(arn)) => {
                     let (account, key_id) = (arn.account, arn.key_id);

@@ -2,7 +2,7 @@
 
 use super::list_grants::grant_id;
 use crate::errors::OperationError;
-use crate::service::validation::{KeyForms, unless_dry_run};
+use crate::service::validation::{KeyForms, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_domain::Command;
 use kms_domain::command::EndGrant;
@@ -19,9 +19,9 @@ impl Service {
         self.change(
             call,
             &request,
-            |asked| asked.key("keyId", &request.key_id, KeyForms::IdOrArn),
+            |authorizer| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn),
             |key| {
-                unless_dry_run(request.dry_run)?;
+                stop_if_dry_run(request.dry_run)?;
                 let key_name = key.name();
                 Ok(key.decided(Command::EndGrant(EndGrant { key: key_name, id })))
             },

@@ -1,6 +1,6 @@
 //! DeleteImportedKeyMaterial: the bytes go, what recognizes them stays.
 
-use super::import_key_material::{material_id, shown_material_id, symmetric_only};
+use super::import_key_material::{material_id, symmetric_only, visible_material_id};
 use crate::errors::OperationError;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
@@ -21,7 +21,7 @@ impl Service {
             .change(
                 call,
                 &request,
-                |asked| asked.key("keyId", &request.key_id, KeyForms::IdOrArn),
+                |authorizer| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn),
                 |key| {
                     // Behind the fence the caller may have a right that was taken away since, and nothing can be imported again.
                     key.state().check_fence()?;
@@ -42,7 +42,7 @@ impl Service {
         };
         Ok(v1::DeleteImportedKeyMaterialResponse {
             key_id: key.arn().to_string(),
-            key_material_id: material_id.and_then(|id| shown_material_id(key, id)),
+            key_material_id: material_id.and_then(|id| visible_material_id(key, id)),
         })
     }
 }

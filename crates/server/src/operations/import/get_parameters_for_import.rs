@@ -23,13 +23,14 @@ impl Service {
     ) -> Result<v1::GetParametersForImportResponse, OperationError> {
         let algorithm = wrapping_algorithm(&request.wrapping_algorithm)?;
         let spec = wrapping_key_spec(&request.wrapping_key_spec)?;
-        let authorize = |asked: &Asked<'_>| asked.key("keyId", &request.key_id, KeyForms::IdOrArn);
+        let authorize = |authorizer: &Asked<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
         let check = |key: &AuthorizedKey| {
             key.check_state()?;
             check_fits(key.row().spec, algorithm, spec)
         };
         // Nothing is made for a caller who may not have it.
-        self.look(call, |asked| Ok(check(&authorize(asked)?)?)).await?;
+        self.look(call, |authorizer| Ok(check(&authorize(authorizer)?)?))
+            .await?;
         let pair = self.spare_pairs.take(call, &self.generation, spec).await?;
         let token = ImportToken {
             id: ImportTokenId(self.keyring.random_bytes()),

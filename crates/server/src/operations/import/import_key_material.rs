@@ -21,7 +21,7 @@ use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
 /// What the caller asked for, parsed.
-struct Wanted {
+struct ImportOptions {
     expires: Option<Timestamp>,
     import_type: Option<ImportType>,
     description: Option<String>,
@@ -30,7 +30,7 @@ struct Wanted {
     request_sha256: [u8; 32],
 }
 
-impl Wanted {
+impl ImportOptions {
     /// The key's state allows an import, and its spec knows what was given.
     fn check(&self, key: &AuthorizedKey) -> Result<(), KmsError> {
         key.check_state()?;
@@ -54,16 +54,16 @@ impl Service {
             1,
             CIPHERTEXT_BYTES_MAX,
         )?;
-        let wanted = self.parse_import(&request)?;
+        let options = self.parse_import(&request)?;
         let new_id = MaterialId(self.keyring.random_bytes());
-        let authorize = |asked: &Asked<'_>| asked.key("keyId", &request.key_id, KeyForms::IdOrArn);
+        let authorize = |authorizer: &Asked<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
         // Unwrapping, and above all checking an RSA key, is work; it is done once, for a caller who may import here.
         let found = self
-            .look(call, |asked| {
-                let key = authorize(asked)?;
-                wanted.check(&key)?;
-                let row = self.parameters_of(&key, &request.import_token, &wanted)?;
-                let pair = self.keyring.open_import_key(key.state(), &row)?;
+            .look(call, |authorizer| {
+                let key = authorize(authorizer)?;
+                options.check(&key)?;
+                let row = self.parameters_of(&key, &request.import_token, &options)?;
+                let pair = self.keyring.unwrap_import_key(key.state(), &row)?;
                 Ok((key.row().spec, pair, row))
             })
             .await?;
@@ -72,9 +72,9 @@ impl Service {
             .await?;
         let changed = self
             .change(call, &request, authorize, |key| {
-                wanted.check(key)?;
-                let row = self.parameters_of(key, &request.import_token, &wanted)?;
-                self.decide_import(key, row.id, &material, new_id, &wanted)
+                options.check(key)?;
+                let row = self.parameters_of(key, &request.import_token, &options)?;
+                self.decide_import(key, row.id, &material, new_id, &options)
             })
             .await?;
         let key = &changed.allowed;
@@ -84,11 +84,11 @@ impl Service {
         };
         Ok(v1::ImportKeyMaterialResponse {
             key_id: key.arn().to_string(),
-            key_material_id: shown_material_id(key, material_id),
+            key_material_id: visible_material_id(key, material_id),
         })
     }
 
-    fn parse_import(&self, request: &v1::ImportKeyMaterialRequest) -> Result<Wanted, KmsError> {
+    fn parse_import(&self, request: &v1::ImportKeyMaterialRequest) -> Result<ImportOptions, KmsError> {
         let import_type = request
             .import_type
             .as_deref()
@@ -103,7 +103,7 @@ impl Service {
         if let Some(description) = &request.key_material_description {
             check_material_description(description)?;
         }
-        Ok(Wanted {
+        Ok(ImportOptions {
             request_sha256: Sha256::digest(request.encode_to_vec()).into(),
             expires: expiry(
                 request.expiration_model.as_deref(),
@@ -122,7 +122,7 @@ impl Service {
         &self,
         key: &AuthorizedKey,
         token: &[u8],
-        wanted: &Wanted,
+        options: &ImportOptions,
     ) -> Result<Arc<ImportParameters>, OperationError> {
         let state = key.state();
         let region = state.region().ok_or(KmsError::InvalidImportToken)?;
@@ -133,7 +133,7 @@ impl Service {
         let row = state.import_parameters(&key.name(), &token.id);
         let row = row.ok_or(KmsError::InvalidImportToken)?;
         let used = row.used.as_ref();
-        if used.is_some_and(|used| used.request_sha256 != wanted.request_sha256) {
+        if used.is_some_and(|used| used.request_sha256 != options.request_sha256) {
             return Err(KmsError::InvalidImportToken.into());
         }
         Ok(Arc::clone(row))
@@ -159,7 +159,7 @@ impl Service {
         token: ImportTokenId,
         material: &KeyMaterial,
         new_id: MaterialId,
-        wanted: &Wanted,
+        options: &ImportOptions,
     ) -> Result<Decided, OperationError> {
         let (state, row) = (key.state(), key.row());
         let is_long = matches!(material, KeyMaterial::Hmac(hmac) if hmac.is_long());
@@ -170,8 +170,8 @@ impl Service {
             ))
             .into());
         }
-        let matched = self.recognize(state, row, material)?;
-        if wanted.material_id.is_some() && wanted.material_id != matched {
+        let matched = self.find_matching_material(state, row, material)?;
+        if options.material_id.is_some() && options.material_id != matched {
             return Err(KmsError::IncorrectKeyMaterial(
                 "The key material does not match the specified KeyMaterialId.".into(),
             )
@@ -195,20 +195,20 @@ impl Service {
         let command = ImportKeyMaterial {
             key: key.name(),
             token,
-            request_sha256: wanted.request_sha256,
-            import_type: wanted.import_type.unwrap_or(default),
+            request_sha256: options.request_sha256,
+            import_type: options.import_type.unwrap_or(default),
             matched,
             material: NewMaterial { material_id, wrapped },
             commitment,
-            expires: wanted.expires,
-            description: wanted.description.clone(),
+            expires: options.expires,
+            description: options.description.clone(),
         };
         let decided = key.decided(Command::ImportKeyMaterial(Box::new(command)));
         Ok(decided.wrapped_under(wrapping_key))
     }
 
     /// Which material of the key these bytes are.
-    fn recognize(
+    fn find_matching_material(
         &self,
         state: &State,
         key: &Key,
@@ -260,7 +260,7 @@ pub(super) fn symmetric_only(member: &str, given: bool, key: &AuthorizedKey) -> 
 }
 
 /// Material ids are shown of symmetric encryption keys only.
-pub(super) fn shown_material_id(key: &AuthorizedKey, id: MaterialId) -> Option<String> {
+pub(super) fn visible_material_id(key: &AuthorizedKey, id: MaterialId) -> Option<String> {
     (key.row().spec == KeySpec::SymmetricDefault).then(|| id.to_string())
 }
 
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_to_lies_ahead_and_within_a_year() {
+    fn valid_to_must_be_in_the_future_and_within_a_year() {
         let last = 1_700_000_000 + 365 * 86_400;
         assert!(expiry(None, Some(&at(last)), NOW).is_ok());
         for refused in [0, -1, i64::MIN, i64::MAX, 1_700_000_000, last + 1] {
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_material_id_is_64_lower_case_hex_digits() {
+    fn key_material_id_is_64_lower_case_hex_digits() {
         assert_eq!(material_id(None), Ok(None));
         assert_eq!(
             material_id(Some(&"a".repeat(64))),

@@ -4,7 +4,7 @@ use crate::errors::OperationError;
 use crate::service::authorization::{Asked, region_of};
 use crate::service::change::{Decided, request_key};
 use crate::service::metadata::key_metadata;
-use crate::service::policies::{GivenPolicy, kept_or_default};
+use crate::service::policies::{SubmittedPolicy, stored_or_default};
 use crate::service::validation::{one_of, tags, text_within};
 use crate::service::{Call, Service};
 use kms_authz::{Authorized, Resource};
@@ -19,12 +19,12 @@ use kms_domain::{Command, KmsError, Operation, Reply};
 use kms_proto::kms::v1;
 
 /// What the caller asked for, parsed.
-struct Wanted {
+struct KeyOptions {
     spec: KeySpec,
     usage: KeyUsage,
     origin: KeyOrigin,
     description: String,
-    policy: Option<GivenPolicy>,
+    policy: Option<SubmittedPolicy>,
     tags: Tags,
     multi_region: bool,
 }
@@ -37,27 +37,27 @@ impl Service {
         request: v1::CreateKeyRequest,
     ) -> Result<v1::CreateKeyResponse, OperationError> {
         let account = call.account();
-        let wanted = parse(&request, self.keeps_sessions_by_id())?;
+        let options = parse(&request, self.keeps_sessions_by_id())?;
         let random = self.keyring.random_bytes::<16>();
-        let key_id = if wanted.multi_region {
+        let key_id = if options.multi_region {
             KeyId::multi_region(random)
         } else {
             KeyId::uuid(uuid_v4(random))
         };
         let name = KeyName { account, key_id };
-        let material = self.first_material(call, &request, (name, &wanted)).await?;
+        let material = self.first_material(call, &request, (name, &options)).await?;
         let changed = self
             .change(
                 call,
                 &request,
-                |asked| {
-                    let allowed = may_create(asked, name, &wanted)?;
-                    let kept = kept_or_default(wanted.policy.as_ref(), allowed.state(), account)?;
+                |authorizer| {
+                    let allowed = authorize_creation(authorizer, name, &options)?;
+                    let stored_text = stored_or_default(options.policy.as_ref(), allowed.state(), account)?;
                     let bypass = request.bypass_policy_lockout_safety_check;
-                    asked.check_lockout(&Resource::AbsentKey(name), &kept, bypass)?;
+                    authorizer.check_lockout(&Resource::AbsentKey(name), &stored_text, bypass)?;
                     Ok(allowed)
                 },
-                |allowed| self.decide_create_key(allowed, name, &wanted, material.as_ref()),
+                |allowed| self.decide_create_key(allowed, name, &options, material.as_ref()),
             )
             .await?;
         let Reply::KeyCreated { key_id } = changed.reply else {
@@ -83,25 +83,25 @@ impl Service {
         &self,
         call: &Call,
         request: &v1::CreateKeyRequest,
-        (name, wanted): (KeyName, &Wanted),
+        (name, options): (KeyName, &KeyOptions),
     ) -> Result<Option<(MaterialId, KeyMaterial)>, OperationError> {
-        if wanted.origin != KeyOrigin::AwsKms {
+        if options.origin != KeyOrigin::AwsKms {
             return Ok(None);
         }
-        if wanted.spec.is_rsa() {
+        if options.spec.is_rsa() {
             let repeated = request_key(call, request);
-            let made_before = self
-                .look(call, |asked| {
-                    let allowed = may_create(asked, name, wanted)?;
+            let is_repeated = self
+                .look(call, |authorizer| {
+                    let allowed = authorize_creation(authorizer, name, options)?;
                     let answer = allowed.state().remembered(call.principal(), &repeated);
                     Ok(answer.is_some())
                 })
                 .await?;
-            if made_before {
+            if is_repeated {
                 return Ok(None);
             }
         }
-        let material = self.make_material(call, wanted.spec).await?;
+        let material = self.make_material(call, options.spec).await?;
         Ok(Some((MaterialId(self.keyring.random_bytes()), material)))
     }
 
@@ -109,11 +109,11 @@ impl Service {
         &self,
         allowed: &Authorized,
         name: KeyName,
-        wanted: &Wanted,
+        options: &KeyOptions,
         material: Option<&(MaterialId, KeyMaterial)>,
     ) -> Result<Decided, OperationError> {
         let wrap = |(material_id, material): &(MaterialId, KeyMaterial)| {
-            let (material_id, origin) = (*material_id, wanted.origin);
+            let (material_id, origin) = (*material_id, options.origin);
             self.keyring
                 .wrap_material(allowed.state(), name, material_id, origin, material)
                 .map(|wrapped| NewMaterial { material_id, wrapped })
@@ -122,13 +122,13 @@ impl Service {
         let wrapping_key = material.as_ref().map(|material| material.wrapped.wrapping_key);
         let command = CreateKey {
             name,
-            spec: wanted.spec,
-            usage: wanted.usage,
-            origin: wanted.origin,
-            description: wanted.description.clone(),
-            policy: kept_or_default(wanted.policy.as_ref(), allowed.state(), name.account)?,
-            tags: wanted.tags.clone(),
-            multi_region: wanted
+            spec: options.spec,
+            usage: options.usage,
+            origin: options.origin,
+            description: options.description.clone(),
+            policy: stored_or_default(options.policy.as_ref(), allowed.state(), name.account)?,
+            tags: options.tags.clone(),
+            multi_region: options
                 .multi_region
                 .then(|| kms_domain::vocabulary::Incarnation(self.keyring.random_bytes::<16>())),
             material,
@@ -142,15 +142,19 @@ impl Service {
 }
 
 /// Whoever gives a new key tags needs the right to that, too.
-fn may_create(asked: &Asked<'_>, name: KeyName, wanted: &Wanted) -> Result<Authorized, OperationError> {
-    let asked = asked.with_tags(&wanted.tags);
-    if !wanted.tags.is_empty() {
-        asked.to(Operation::TagResource).new_key(name)?;
+fn authorize_creation(
+    authorizer: &Asked<'_>,
+    name: KeyName,
+    options: &KeyOptions,
+) -> Result<Authorized, OperationError> {
+    let authorizer = authorizer.with_tags(&options.tags);
+    if !options.tags.is_empty() {
+        authorizer.to(Operation::TagResource).new_key(name)?;
     }
-    asked.account()
+    authorizer.account()
 }
 
-fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<Wanted, OperationError> {
+fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOptions, OperationError> {
     if request.key_spec.is_some() && request.customer_master_key_spec.is_some() {
         let text = "You cannot specify KeySpec and CustomerMasterKeySpec in the same request.";
         return Err(KmsError::Validation(text.into()).into());
@@ -192,12 +196,12 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<Wanted,
     check_origin(spec, origin)?;
     let description = request.description.clone().unwrap_or_default();
     text_within("description", &description, 0, DESCRIPTION_CHARS_MAX)?;
-    Ok(Wanted {
+    Ok(KeyOptions {
         spec,
         usage,
         origin,
         description,
-        policy: GivenPolicy::read(request.policy.as_deref(), sessions_by_id)?,
+        policy: SubmittedPolicy::read(request.policy.as_deref(), sessions_by_id)?,
         tags: tags_from_list(&tags(request.tags.clone())?)?,
         multi_region: request.multi_region.unwrap_or(false),
     })

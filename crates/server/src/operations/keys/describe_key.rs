@@ -22,10 +22,14 @@ impl Service {
         grant_tokens(&request.grant_tokens)?;
         let key_id = request.key_id.as_str();
         let key_metadata = match self.service_alias(call, key_id) {
-            Some((service, alias)) if self.look(call, |asked| lacks_key(asked, call, &alias)).await? => {
+            Some((service, alias))
+                if self
+                    .look(call, |authorizer| lacks_key(authorizer, call, &alias))
+                    .await? =>
+            {
                 Box::pin(self.create_service_key(call, service, key_id)).await?
             }
-            _ => Some(self.look(call, |asked| describe(asked, key_id)).await?),
+            _ => Some(self.look(call, |authorizer| describe(authorizer, key_id)).await?),
         };
         Ok(v1::DescribeKeyResponse { key_metadata })
     }
@@ -59,28 +63,31 @@ impl Service {
         };
         let created = answer(&self.audit, Ok(creation), Ok(request), |creation, _| async move {
             make_service_key(self, &creation, service, call.account()).await?;
-            let key_metadata = Some(self.look_again(call, |asked| describe(asked, key_id)).await?);
+            let key_metadata = Some(
+                self.read_latest(call, |authorizer| describe(authorizer, key_id))
+                    .await?,
+            );
             Ok(v1::CreateKeyResponse { key_metadata })
         });
         Ok(created.await?.key_metadata)
     }
 }
 
-fn describe(asked: &Asked<'_>, key_id: &str) -> Result<v1::KeyMetadata, OperationError> {
-    let key = asked.key("keyId", key_id, KeyForms::Any)?;
+fn describe(authorizer: &Asked<'_>, key_id: &str) -> Result<v1::KeyMetadata, OperationError> {
+    let key = authorizer.key("keyId", key_id, KeyForms::Any)?;
     Ok(key_metadata(key.state(), key.row(), key.arn()))
 }
 
 /// Whether the alias has no key yet. In that case the caller needs permission to describe the alias, or a key
 /// whose id is not known yet.
-fn lacks_key(asked: &Asked<'_>, call: &Call, alias: &AliasName) -> Result<bool, OperationError> {
+fn lacks_key(authorizer: &Asked<'_>, call: &Call, alias: &AliasName) -> Result<bool, OperationError> {
     let account = call.account();
-    if asked.caller()?.state().alias(account, alias).is_some() {
+    if authorizer.caller()?.state().alias(account, alias).is_some() {
         return Ok(false);
     }
     let key_id = KeyId::uuid(uuid::Uuid::new_v4().into_bytes());
-    asked
+    authorizer
         .new_key(KeyName { account, key_id })
-        .or_else(|_| asked.alias(alias))?;
+        .or_else(|_| authorizer.alias(alias))?;
     Ok(true)
 }

@@ -17,8 +17,8 @@ impl Service {
         self.change(
             call,
             &request,
-            |asked| {
-                asked
+            |authorizer| {
+                authorizer
                     .with_parameters(&parameters)
                     .key("keyId", &request.key_id, KeyForms::IdOrArn)
             },

@@ -15,11 +15,11 @@ impl Service {
         call: &Call,
         request: v1::GetKeyLastUsageRequest,
     ) -> Result<v1::GetKeyLastUsageResponse, OperationError> {
-        let authorize = |asked: &Asked<'_>| asked.key("keyId", &request.key_id, KeyForms::IdOrArn);
+        let authorize = |authorizer: &Asked<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
         let name = self.look(call, authorize).await?.name();
         let unflushed = self.unflushed_uses.newest(name, call.deadline).await;
-        self.look_again(call, |asked| {
-            let key = authorize(asked)?;
+        self.read_latest(call, |authorizer| {
+            let key = authorize(authorizer)?;
             let known = key.state().key_usage(&key.name()).map(|row| (**row).clone());
             let newest = known
                 .into_iter()
@@ -28,7 +28,7 @@ impl Service {
             let created = timestamp(key.row().creation_date);
             Ok(v1::GetKeyLastUsageResponse {
                 key_id: key.arn().to_string(),
-                key_last_usage: Some(newest.map(shown).unwrap_or_default()),
+                key_last_usage: Some(newest.map(usage_entry).unwrap_or_default()),
                 tracking_start_date: Some(created),
                 key_creation_date: Some(created),
             })
@@ -37,7 +37,7 @@ impl Service {
     }
 }
 
-fn shown(usage: KeyUsageRow) -> v1::KeyLastUsageData {
+fn usage_entry(usage: KeyUsageRow) -> v1::KeyLastUsageData {
     v1::KeyLastUsageData {
         operation: Some(usage.operation.to_string()),
         timestamp: Some(timestamp(usage.at)),

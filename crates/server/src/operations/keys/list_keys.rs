@@ -26,8 +26,8 @@ impl Service {
             request.resource_owners.is_empty() || request.resource_owners.iter().any(|o| o == "SELF");
         let listing = Listing::new("ListKeys", account, request.limit, 100, 1_000)?;
         let after: Option<KeyId> = self.position(&listing, request.marker.as_deref())?;
-        self.look(call, |asked| {
-            let allowed = asked.account()?;
+        self.look(call, |authorizer| {
+            let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
             let page = self.page(

@@ -28,8 +28,8 @@ impl Service {
             .change(
                 call,
                 &request,
-                |asked| {
-                    asked
+                |authorizer| {
+                    authorizer
                         .with_parameters(&parameters)
                         .key("keyId", &request.key_id, KeyForms::IdOrArn)
                 },

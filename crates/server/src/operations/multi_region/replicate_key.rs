@@ -3,7 +3,7 @@
 use crate::errors::OperationError;
 use crate::service::authorization::AuthorizedKey;
 use crate::service::metadata::replica_metadata;
-use crate::service::policies::{GivenPolicy, kept_or_default};
+use crate::service::policies::{SubmittedPolicy, stored_or_default};
 use crate::service::validation::{KeyForms, region_name, tags, text_within};
 use crate::service::{Call, Service};
 use kms_authz::key_policy::policy_shown;
@@ -29,9 +29,10 @@ impl Service {
         let region = region_name("replicaRegion", &request.replica_region)?;
         let description = request.description.clone().unwrap_or_default();
         text_within("description", &description, 0, DESCRIPTION_CHARS_MAX)?;
-        let policy = GivenPolicy::read(request.policy.as_deref(), self.keeps_sessions_by_id())?;
-        self.check_policies_are_known(&region, policy.as_ref(), call)?;
-        let kept = |key: &AuthorizedKey| kept_or_default(policy.as_ref(), key.state(), key.name().account);
+        let policy = SubmittedPolicy::read(request.policy.as_deref(), self.keeps_sessions_by_id())?;
+        self.check_region_enforces_policies(&region, policy.as_ref(), call)?;
+        let stored_text =
+            |key: &AuthorizedKey| stored_or_default(policy.as_ref(), key.state(), key.name().account);
         let tags = tags_from_list(&tags(request.tags.clone())?)?;
         let incarnation = Incarnation(self.keyring.random_bytes::<16>());
         let created = self.clock.now();
@@ -41,11 +42,11 @@ impl Service {
                 region: region.clone(),
                 incarnation,
                 description: description.clone(),
-                policy: kept(key)?,
+                policy: stored_text(key)?,
                 tags: tags.clone(),
             })))
         };
-        let there = Context {
+        let replica_context = Context {
             region: region.clone(),
             ..call.context.clone()
         };
@@ -53,19 +54,23 @@ impl Service {
             .change(
                 call,
                 &request,
-                |asked| {
-                    let asked = asked.with_tags(&tags);
-                    let key = asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+                |authorizer| {
+                    let authorizer = authorizer.with_tags(&tags);
+                    let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
                     let mut parameters = call.parameters.clone();
                     parameters.add_replica_of(key.row());
                     // The other region has the same users and policies, and makes the key in this caller's name.
-                    let made = asked.under(&there).with_parameters(&parameters);
-                    made.to(Operation::CreateKey).account()?;
+                    let in_replica_region = authorizer.under(&replica_context).with_parameters(&parameters);
+                    in_replica_region.to(Operation::CreateKey).account()?;
                     if !tags.is_empty() {
-                        made.to(Operation::TagResource).new_key(key.name())?;
+                        in_replica_region.to(Operation::TagResource).new_key(key.name())?;
                     }
                     let bypass = request.bypass_policy_lockout_safety_check;
-                    made.check_lockout(&Resource::AbsentKey(key.name()), &kept(&key)?, bypass)?;
+                    in_replica_region.check_lockout(
+                        &Resource::AbsentKey(key.name()),
+                        &stored_text(&key)?,
+                        bypass,
+                    )?;
                     Ok(key)
                 },
                 |key| Ok(key.decided(replicate(key)?)),
@@ -77,23 +82,23 @@ impl Service {
             _ => Confirmation::Safe,
         };
         // A region that refuses is not silent.
-        let answered = |state: &State| match refusal(state, &name, &region) {
+        let confirmed_or_rejected = |state: &State| match rejection(state, &name, &region) {
             Some(_) => Confirmation::Safe,
             None => confirmation(state),
         };
-        self.await_confirmation(call, answered).await?;
+        self.await_confirmation(call, confirmed_or_rejected).await?;
         let state = self
             .await_region(call, &region, |state| is_known(state, &name, &region))
             .await;
-        let says = |reason| format!("{arn}: {region} has not accepted the replica: {reason}");
-        match refusal(&state, &name, &region) {
+        let not_accepted = |reason| format!("{arn}: {region} has not accepted the replica: {reason}");
+        match rejection(&state, &name, &region) {
             Some(reason) if reason.is_replica_rejected() => {
-                Err(KmsError::UnsupportedOperation(says(reason.as_str())))
+                Err(KmsError::UnsupportedOperation(not_accepted(reason.as_str())))
             }
-            reason if confirmation(&state) != Confirmation::Safe => Err(KmsError::DependencyTimeout(says(
-                reason.map_or("no confirmation yet; try again", StoredReason::as_str),
-            ))),
-            _ if is_given_up(&state, &name, &region) => Err(KmsError::UnsupportedOperation(format!(
+            reason if confirmation(&state) != Confirmation::Safe => Err(KmsError::DependencyTimeout(
+                not_accepted(reason.map_or("no confirmation yet; try again", StoredReason::as_str)),
+            )),
+            _ if is_abandoned(&state, &name, &region) => Err(KmsError::UnsupportedOperation(format!(
                 "{arn}: the replica in {region} was rejected by that region or has been abandoned"
             ))),
             _ => Ok(()),
@@ -106,7 +111,7 @@ impl Service {
                 &description,
                 created,
             )),
-            replica_policy: policy_shown(&state, &kept(&changed.allowed)?, arn.account),
+            replica_policy: policy_shown(&state, &stored_text(&changed.allowed)?, arn.account),
             replica_tags: request.tags,
         })
     }
@@ -114,10 +119,10 @@ impl Service {
 
 impl Service {
     /// Programs from before there were policies would let everybody in whom this one shuts out.
-    fn check_policies_are_known(
+    fn check_region_enforces_policies(
         &self,
         region: &RegionName,
-        policy: Option<&GivenPolicy>,
+        policy: Option<&SubmittedPolicy>,
         call: &Call,
     ) -> Result<(), KmsError> {
         let is_old = self.replication.feature_level(region) < Some(IAM_LEVEL);
@@ -132,13 +137,13 @@ impl Service {
 }
 
 /// What the replica's region has said against it last.
-fn refusal<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a StoredReason> {
+fn rejection<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a StoredReason> {
     let outbox = state.outbox_row(region, &(*key).into())?;
     outbox.refusal.as_ref().map(|refusal| &refusal.reason)
 }
 
 /// Whether the primary does not count the replica any more.
-fn is_given_up(state: &State, key: &KeyName, region: &RegionName) -> bool {
+fn is_abandoned(state: &State, key: &KeyName, region: &RegionName) -> bool {
     let primary = state.key(key).filter(|key| !key.is_replica());
     let copy = primary.and_then(|key| key.multi_region.as_ref());
     copy.is_some_and(|copy| !copy.replicas.contains_key(region))
@@ -148,5 +153,5 @@ fn is_given_up(state: &State, key: &KeyName, region: &RegionName) -> bool {
 fn is_known(state: &State, key: &KeyName, region: &RegionName) -> bool {
     let copy = state.key(key).and_then(|key| key.multi_region.as_ref());
     let replica = copy.and_then(|copy| copy.replicas.get(region));
-    replica.is_none_or(|replica| replica.creation.is_none()) || refusal(state, key, region).is_some()
+    replica.is_none_or(|replica| replica.creation.is_none()) || rejection(state, key, region).is_some()
 }

@@ -23,7 +23,7 @@ impl Service {
             .change(
                 call,
                 &request,
-                |asked| asked.key("keyId", &request.key_id, KeyForms::IdOrArn),
+                |authorizer| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn),
                 |key| {
                     key.check_state()?;
                     let copy = key.row().multi_region.as_ref();
@@ -57,14 +57,14 @@ impl Service {
         match stayed.map(|copy| copy.replicas.get(&target).map(|replica| replica.declined.clone())) {
             // It was deleted meanwhile.
             Some(None) => Err(KmsError::KeyNotFound(replica).into()),
-            Some(Some(Some(reason))) => Err(refusal(replica, &reason).into()),
+            Some(Some(Some(reason))) => Err(decline_error(replica, &reason).into()),
             _ => Ok(v1::UpdatePrimaryRegionResponse {}),
         }
     }
 }
 
 /// What a replica's region has said, as if the replica had been asked.
-fn refusal(replica: KeyArn, reason: &StoredReason) -> KmsError {
+fn decline_error(replica: KeyArn, reason: &StoredReason) -> KmsError {
     match reason.decline_reason() {
         Some(DeclineReason::Disabled) => KmsError::Disabled(replica),
         Some(DeclineReason::PendingDeletion) => {

@@ -13,8 +13,8 @@ impl Service {
         call: &Call,
         request: v1::GetKeyPolicyRequest,
     ) -> Result<v1::GetKeyPolicyResponse, OperationError> {
-        self.look(call, |asked| {
-            let key = asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+        self.look(call, |authorizer| {
+            let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             policy_name(request.policy_name.as_deref())?;
             Ok(v1::GetKeyPolicyResponse {
                 policy: policy_shown(key.state(), &key.row().policy, key.name().account),

@@ -17,8 +17,8 @@ impl Service {
         let listing = Listing::new("ListKeyPolicies", call.account(), request.limit, 100, 1_000)?;
         // Never given out, because one page holds all.
         self.position::<String>(&listing, request.marker.as_deref())?;
-        self.look(call, |asked| {
-            asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+        self.look(call, |authorizer| {
+            authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             Ok(v1::ListKeyPoliciesResponse {
                 policy_names: vec![POLICY_NAME.to_owned()],
                 next_marker: None,

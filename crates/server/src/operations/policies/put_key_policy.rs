@@ -1,7 +1,7 @@
 //! PutKeyPolicy: replaces a key's policy.
 
 use crate::errors::OperationError;
-use crate::service::policies::GivenPolicy;
+use crate::service::policies::SubmittedPolicy;
 use crate::service::validation::{KeyForms, policy_name};
 use crate::service::{Call, Service};
 use kms_domain::command::PutKeyPolicy;
@@ -16,22 +16,22 @@ impl Service {
         request: v1::PutKeyPolicyRequest,
     ) -> Result<v1::PutKeyPolicyResponse, OperationError> {
         policy_name(request.policy_name.as_deref())?;
-        let given = GivenPolicy::read(Some(&request.policy), self.keeps_sessions_by_id())?;
+        let given = SubmittedPolicy::read(Some(&request.policy), self.keeps_sessions_by_id())?;
         let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
         self.change(
             call,
             &request,
-            |asked| {
-                let key = asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
-                let kept = given.kept(key.state(), key.name().account)?;
+            |authorizer| {
+                let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+                let stored_text = given.stored_text(key.state(), key.name().account)?;
                 let bypass = request.bypass_policy_lockout_safety_check;
-                asked.check_lockout(&key.resource(), &kept, bypass)?;
+                authorizer.check_lockout(&key.resource(), &stored_text, bypass)?;
                 Ok(key)
             },
             |key| {
                 Ok(key.decided(Command::PutKeyPolicy(PutKeyPolicy {
                     key: key.name(),
-                    policy: given.kept(key.state(), key.name().account)?,
+                    policy: given.stored_text(key.state(), key.name().account)?,
                 })))
             },
         )

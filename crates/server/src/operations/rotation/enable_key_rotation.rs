@@ -16,14 +16,14 @@ impl Service {
         request: v1::EnableKeyRotationRequest,
     ) -> Result<v1::EnableKeyRotationResponse, OperationError> {
         let (min, max) = (*ROTATION_PERIOD_DAYS.start(), *ROTATION_PERIOD_DAYS.end());
-        let asked = request
+        let period_days = request
             .rotation_period_in_days
             .map(|days| number_within("rotationPeriodInDays", days, min, max))
             .transpose()?;
         self.change_key(call, &request, ("keyId", &request.key_id), |key| {
             Command::EnableKeyRotation(EnableKeyRotation {
                 key: key.name(),
-                period_days: asked.unwrap_or(ROTATION_PERIOD_DAYS_DEFAULT),
+                period_days: period_days.unwrap_or(ROTATION_PERIOD_DAYS_DEFAULT),
             })
         })
         .await?;

@@ -15,8 +15,8 @@ impl Service {
         call: &Call,
         request: v1::GetKeyRotationStatusRequest,
     ) -> Result<v1::GetKeyRotationStatusResponse, OperationError> {
-        self.look(call, |asked| {
-            let key = asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+        self.look(call, |authorizer| {
+            let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let rotation = &key.row().rotation;
             let automatic = rotation.automatic && key.row().deletion.is_none();
             let pending_on_demand = rotation

@@ -30,8 +30,8 @@ impl Service {
         let listing = Listing::new("ListKeyRotations", call.account(), request.limit, 100, 1_000)?;
         let after: Option<u64> = self.position(&listing, request.marker.as_deref())?;
         let from = after.map_or(0, |sequence| sequence.saturating_add(1));
-        self.look(call, |asked| {
-            let key = asked.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+        self.look(call, |authorizer| {
+            let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             key.check_state()?;
             if key.row().spec != KeySpec::SymmetricDefault {
                 // As AWS KMS answers every rotation of a key whose spec does not rotate.

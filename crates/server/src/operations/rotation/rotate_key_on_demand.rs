@@ -20,7 +20,7 @@ impl Service {
             .change(
                 call,
                 &request,
-                |asked| asked.key("keyId", &request.key_id, KeyForms::IdOrArn),
+                |authorizer| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn),
                 |key| {
                     key.check_state()?;
                     check_on_demand_quota(key.row(), key.arn(), self.on_demand_rotations_max)?;

@@ -2,7 +2,7 @@
 
 use super::encapsulation::EncapsulationRequest;
 use crate::errors::OperationError;
-use crate::service::validation::{blob_within, grant_tokens, unless_dry_run};
+use crate::service::validation::{blob_within, grant_tokens, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_crypto::encapsulation;
 use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
@@ -23,16 +23,16 @@ impl Service {
             1,
             CIPHERTEXT_BYTES_MAX,
         )?;
-        let wanted = EncapsulationRequest::parse(&request.key_id, &request.encapsulation_algorithm)?;
-        self.use_key(call, |asked| {
-            let key = wanted.key(asked)?;
+        let parsed = EncapsulationRequest::parse(&request.key_id, &request.encapsulation_algorithm)?;
+        self.use_key(call, |authorizer| {
+            let key = parsed.key(authorizer)?;
             let (_, material) = self.current_material(&key)?;
             let secret = encapsulation::decapsulate(&material, encapsulated)?;
-            unless_dry_run(request.dry_run)?;
+            stop_if_dry_run(request.dry_run)?;
             let response = v1::DecapsulateResponse {
                 key_id: key.arn().to_string(),
                 shared_secret: secret.expose().to_vec(),
-                encapsulation_algorithm: wanted.algorithm.to_string(),
+                encapsulation_algorithm: parsed.algorithm.to_string(),
             };
             Ok((response, key.name()))
         })

@@ -1,7 +1,7 @@
 //! DeriveSharedSecret: elliptic curve Diffie-Hellman between a key and another party's public key.
 
 use crate::errors::OperationError;
-use crate::service::validation::{blob_within, grant_tokens, no_recipient, one_of, unless_dry_run};
+use crate::service::validation::{blob_within, grant_tokens, one_of, reject_recipient, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_crypto::key_agreement;
 use kms_domain::limits::PUBLIC_KEY_BYTES_MAX;
@@ -15,7 +15,7 @@ impl Service {
         call: &Call,
         request: v1::DeriveSharedSecretRequest,
     ) -> Result<v1::DeriveSharedSecretResponse, OperationError> {
-        no_recipient(request.recipient.as_ref())?;
+        reject_recipient(request.recipient.as_ref())?;
         grant_tokens(&request.grant_tokens)?;
         blob_within("publicKey", &request.public_key, 1, PUBLIC_KEY_BYTES_MAX)?;
         let algorithm = one_of(
@@ -24,11 +24,11 @@ impl Service {
             KeyAgreementAlgorithm::ALL,
             KeyAgreementAlgorithm::as_str,
         )?;
-        self.use_key(call, |asked| {
-            let key = asked.key_to_use(&request.key_id, algorithm)?;
+        self.use_key(call, |authorizer| {
+            let key = authorizer.usable_key(&request.key_id, algorithm)?;
             let (_, material) = self.current_material(&key)?;
             let secret = key_agreement::derive_shared_secret(&material, &request.public_key)?;
-            unless_dry_run(request.dry_run)?;
+            stop_if_dry_run(request.dry_run)?;
             let response = v1::DeriveSharedSecretResponse {
                 key_id: key.arn().to_string(),
                 shared_secret: secret.expose().to_vec(),

@@ -2,7 +2,7 @@
 
 use super::encapsulation::EncapsulationRequest;
 use crate::errors::OperationError;
-use crate::service::validation::{grant_tokens, unless_dry_run};
+use crate::service::validation::{grant_tokens, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_crypto::encapsulation;
 use kms_proto::kms::v1;
@@ -15,17 +15,17 @@ impl Service {
         request: v1::EncapsulateRequest,
     ) -> Result<v1::EncapsulateResponse, OperationError> {
         grant_tokens(&request.grant_tokens)?;
-        let wanted = EncapsulationRequest::parse(&request.key_id, &request.encapsulation_algorithm)?;
-        self.use_key(call, |asked| {
-            let key = wanted.key(asked)?;
+        let parsed = EncapsulationRequest::parse(&request.key_id, &request.encapsulation_algorithm)?;
+        self.use_key(call, |authorizer| {
+            let key = parsed.key(authorizer)?;
             let (_, material) = self.current_material(&key)?;
-            unless_dry_run(request.dry_run)?;
-            let made = encapsulation::encapsulate(&material)?;
+            stop_if_dry_run(request.dry_run)?;
+            let encapsulated = encapsulation::encapsulate(&material)?;
             let response = v1::EncapsulateResponse {
                 key_id: key.arn().to_string(),
-                shared_secret: made.shared_secret.expose().to_vec(),
-                shared_secret_ciphertext_blob: made.ciphertext,
-                encapsulation_algorithm: wanted.algorithm.to_string(),
+                shared_secret: encapsulated.shared_secret.expose().to_vec(),
+                shared_secret_ciphertext_blob: encapsulated.ciphertext,
+                encapsulation_algorithm: parsed.algorithm.to_string(),
             };
             Ok((response, key.name()))
         })

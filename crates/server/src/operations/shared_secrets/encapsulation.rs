@@ -2,7 +2,7 @@
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use crate::service::usable::KeyToUse;
+use crate::service::usable_key::UsableKey;
 use crate::service::validation::one_of;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::EncapsulationAlgorithm;
@@ -26,7 +26,7 @@ impl<'a> EncapsulationRequest<'a> {
     }
 
     /// The key, if the caller may use it so.
-    pub(super) fn key(&self, asked: &Asked<'_>) -> Result<KeyToUse, OperationError> {
-        asked.key_to_use(self.key_id, self.algorithm)
+    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<UsableKey, OperationError> {
+        authorizer.usable_key(self.key_id, self.algorithm)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::message_authentication::MacRequest;
 use crate::errors::OperationError;
-use crate::service::validation::{grant_tokens, unless_dry_run};
+use crate::service::validation::{grant_tokens, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_crypto::mac;
 use kms_proto::kms::v1;
@@ -17,14 +17,14 @@ impl Service {
     ) -> Result<v1::GenerateMacResponse, OperationError> {
         let message = Zeroizing::new(request.message);
         grant_tokens(&request.grant_tokens)?;
-        let wanted = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
-        self.use_key(call, |asked| {
-            let key = wanted.key(asked)?;
+        let parsed = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
+        self.use_key(call, |authorizer| {
+            let key = parsed.key(authorizer)?;
             let (_, material) = self.current_material(&key)?;
-            unless_dry_run(request.dry_run)?;
+            stop_if_dry_run(request.dry_run)?;
             let response = v1::GenerateMacResponse {
-                mac: mac::generate(&material, wanted.algorithm, wanted.message)?,
-                mac_algorithm: wanted.algorithm.to_string(),
+                mac: mac::generate(&material, parsed.algorithm, parsed.message)?,
+                mac_algorithm: parsed.algorithm.to_string(),
                 key_id: key.arn().to_string(),
             };
             Ok((response, key.name()))

@@ -1,7 +1,7 @@
 //! GetPublicKey: the public half of an asymmetric key.
 
 use crate::errors::OperationError;
-use crate::service::metadata::{names, older_spec_name};
+use crate::service::metadata::{legacy_spec_name, names};
 use crate::service::validation::{KeyForms, grant_tokens};
 use crate::service::{Call, Service};
 use kms_domain::KmsError;
@@ -15,9 +15,9 @@ impl Service {
         request: v1::GetPublicKeyRequest,
     ) -> Result<v1::GetPublicKeyResponse, OperationError> {
         grant_tokens(&request.grant_tokens)?;
-        self.look(call, |asked| {
-            let key = asked.key("keyId", &request.key_id, KeyForms::Any)?;
-            let key = key.into_use()?;
+        self.look(call, |authorizer| {
+            let key = authorizer.key("keyId", &request.key_id, KeyForms::Any)?;
+            let key = key.into_usable()?;
             let (spec, usage) = (key.row().spec, key.row().usage);
             if !spec.is_asymmetric() {
                 return Err(KmsError::UnsupportedOperation(format!(
@@ -31,7 +31,7 @@ impl Service {
             Ok(v1::GetPublicKeyResponse {
                 key_id: key.arn().to_string(),
                 public_key,
-                customer_master_key_spec: older_spec_name(spec),
+                customer_master_key_spec: legacy_spec_name(spec),
                 key_spec: spec.to_string(),
                 key_usage: usage.to_string(),
                 encryption_algorithms: names(spec.encryption_algorithms(usage)),

@@ -2,7 +2,7 @@
 
 use super::signing::SigningRequest;
 use crate::errors::OperationError;
-use crate::service::validation::{grant_tokens, unless_dry_run};
+use crate::service::validation::{grant_tokens, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_crypto::{KeyMaterial, signing};
 use kms_proto::kms::v1;
@@ -18,22 +18,22 @@ impl Service {
     ) -> Result<v1::SignResponse, OperationError> {
         let message = Arc::new(Zeroizing::new(request.message));
         grant_tokens(&request.grant_tokens)?;
-        let wanted = SigningRequest::parse(
+        let parsed = SigningRequest::parse(
             &request.key_id,
             &message,
             request.message_type.as_deref(),
             &request.signing_algorithm,
         )?;
-        let signed = self.look_and_work(
+        let signed = self.read_then_run(
             call,
-            |asked| {
-                let key = wanted.key(asked)?;
+            |authorizer| {
+                let key = parsed.key(authorizer)?;
                 let (_, material) = self.current_material(&key)?;
-                unless_dry_run(request.dry_run)?;
+                stop_if_dry_run(request.dry_run)?;
                 Ok((key.name(), key.arn().clone(), material))
             },
             |(key, arn, material)| {
-                let (algorithm, message_type) = (wanted.algorithm, wanted.message_type);
+                let (algorithm, message_type) = (parsed.algorithm, parsed.message_type);
                 let (message, keyring) = (Arc::clone(&message), Arc::clone(&self.keyring));
                 let sign = move |material: &KeyMaterial| {
                     keyring.with_rng(|rng| signing::sign(material, algorithm, message_type, &message, rng))
@@ -45,11 +45,11 @@ impl Service {
             },
         );
         let (key, arn, signature) = signed.await?;
-        self.note_use(call, key);
+        self.record_key_use(call, key);
         Ok(v1::SignResponse {
             key_id: arn.to_string(),
             signature,
-            signing_algorithm: wanted.algorithm.to_string(),
+            signing_algorithm: parsed.algorithm.to_string(),
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use crate::service::usable::KeyToUse;
+use crate::service::usable_key::UsableKey;
 use crate::service::validation::{blob_within, one_of};
 use kms_domain::KmsError;
 use kms_domain::limits::MESSAGE_BYTES_MAX;
@@ -44,8 +44,8 @@ impl<'a> SigningRequest<'a> {
     }
 
     /// The key, if the caller may use it so. What does not fit the algorithm is told only after that.
-    pub(super) fn key(&self, asked: &Asked<'_>) -> Result<KeyToUse, OperationError> {
-        let key = asked.key_to_use(self.key_id, self.algorithm)?;
+    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<UsableKey, OperationError> {
+        let key = authorizer.usable_key(self.key_id, self.algorithm)?;
         self.check_message()?;
         Ok(key)
     }

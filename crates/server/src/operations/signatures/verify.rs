@@ -2,7 +2,7 @@
 
 use super::signing::SigningRequest;
 use crate::errors::OperationError;
-use crate::service::validation::{blob_within, grant_tokens, unless_dry_run};
+use crate::service::validation::{blob_within, grant_tokens, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_crypto::signing;
 use kms_domain::limits::SIGNATURE_BYTES_MAX;
@@ -19,27 +19,27 @@ impl Service {
         let message = Zeroizing::new(request.message);
         grant_tokens(&request.grant_tokens)?;
         blob_within("signature", &request.signature, 1, SIGNATURE_BYTES_MAX)?;
-        let wanted = SigningRequest::parse(
+        let parsed = SigningRequest::parse(
             &request.key_id,
             &message,
             request.message_type.as_deref(),
             &request.signing_algorithm,
         )?;
-        self.use_key(call, |asked| {
-            let key = wanted.key(asked)?;
+        self.use_key(call, |authorizer| {
+            let key = parsed.key(authorizer)?;
             let (_, material) = self.current_material(&key)?;
             signing::verify(
                 &material,
-                wanted.algorithm,
-                wanted.message_type,
-                wanted.message,
+                parsed.algorithm,
+                parsed.message_type,
+                parsed.message,
                 &request.signature,
             )?;
-            unless_dry_run(request.dry_run)?;
+            stop_if_dry_run(request.dry_run)?;
             let response = v1::VerifyResponse {
                 key_id: key.arn().to_string(),
                 signature_valid: true,
-                signing_algorithm: wanted.algorithm.to_string(),
+                signing_algorithm: parsed.algorithm.to_string(),
             };
             Ok((response, key.name()))
         })

@@ -2,7 +2,7 @@
 
 use super::message_authentication::MacRequest;
 use crate::errors::OperationError;
-use crate::service::validation::{blob_within, grant_tokens, unless_dry_run};
+use crate::service::validation::{blob_within, grant_tokens, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_crypto::mac;
 use kms_domain::limits::SIGNATURE_BYTES_MAX;
@@ -19,16 +19,16 @@ impl Service {
         let message = Zeroizing::new(request.message);
         grant_tokens(&request.grant_tokens)?;
         blob_within("mac", &request.mac, 1, SIGNATURE_BYTES_MAX)?;
-        let wanted = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
-        self.use_key(call, |asked| {
-            let key = wanted.key(asked)?;
+        let parsed = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
+        self.use_key(call, |authorizer| {
+            let key = parsed.key(authorizer)?;
             let (_, material) = self.current_material(&key)?;
-            mac::verify(&material, wanted.algorithm, wanted.message, &request.mac)?;
-            unless_dry_run(request.dry_run)?;
+            mac::verify(&material, parsed.algorithm, parsed.message, &request.mac)?;
+            stop_if_dry_run(request.dry_run)?;
             let response = v1::VerifyMacResponse {
                 key_id: key.arn().to_string(),
                 mac_valid: true,
-                mac_algorithm: wanted.algorithm.to_string(),
+                mac_algorithm: parsed.algorithm.to_string(),
             };
             Ok((response, key.name()))
         })

@@ -15,13 +15,13 @@ impl Service {
         request: v1::TagResourceRequest,
     ) -> Result<v1::TagResourceResponse, OperationError> {
         let tags = tags(request.tags.clone())?;
-        let wanted = tags.iter().cloned().collect();
+        let requested_tags = tags.iter().cloned().collect();
         self.change(
             call,
             &request,
-            |asked| {
-                asked
-                    .with_tags(&wanted)
+            |authorizer| {
+                authorizer
+                    .with_tags(&requested_tags)
                     .key("keyId", &request.key_id, KeyForms::IdOrArn)
             },
             |key| {

@@ -21,7 +21,7 @@ struct Scripted {
 }
 
 fn next<T: Clone>(script: &Mutex<VecDeque<T>>) -> T {
-    let mut script = script.lock().expect("nobody panicked");
+    let mut script = script.lock().expect("the lock is not poisoned");
     match script.len() {
         1 => script[0].clone(),
         _ => script.pop_front().expect("a script is not empty"),
@@ -55,7 +55,7 @@ impl Region for Scripted {
 }
 
 /// What a caller is told by a region with this script.
-async fn told(
+async fn run_script(
     reads: Vec<Result<u64, ReadError>>,
     proposals: Vec<Result<Applied, ProposeError>>,
 ) -> Result<Reply, OperationError> {
@@ -64,7 +64,7 @@ async fn told(
         proposals: Mutex::new(proposals.into()),
     };
     let call = call(Operation::DisableKey, Duration::from_secs(2));
-    let wanted = Wanted {
+    let change = Wanted {
         call: &call,
         request: RequestKey {
             operation: "DisableKey".to_owned(),
@@ -76,7 +76,7 @@ async fn told(
     };
     let command = Command::MarkAllDirty("eu-west-1".parse().expect("region"));
     let decide = |allowed: &Authorized| Ok(Decided::new(allowed, command.clone()));
-    let changed = carry_out(&region, &wanted, |asked| asked.account(), decide).await?;
+    let changed = carry_out(&region, &change, |authorizer| authorizer.account(), decide).await?;
     Ok(changed.reply)
 }
 
@@ -88,7 +88,7 @@ fn unknown() -> Result<Applied, ProposeError> {
     Err(ProposeError::Unknown("the leader died".to_owned()))
 }
 
-fn away() -> ReadError {
+fn no_quorum() -> ReadError {
     ReadError::Unavailable("no quorum".to_owned())
 }
 
@@ -97,47 +97,56 @@ fn refused() -> Result<Applied, ProposeError> {
 }
 
 #[tokio::test]
-async fn nothing_was_done_is_said_only_before_anything_was_proposed() {
-    let said = told(vec![Err(away())], vec![unknown()]).await;
-    assert!(matches!(said, Err(OperationError::Unavailable(_))), "{said:?}");
-    let said = told(vec![Ok(1)], vec![refused()]).await;
-    assert!(matches!(said, Err(OperationError::Unavailable(_))), "{said:?}");
+async fn failure_before_any_proposal_is_unavailable() {
+    let result = run_script(vec![Err(no_quorum())], vec![unknown()]).await;
+    assert!(
+        matches!(result, Err(OperationError::Unavailable(_))),
+        "{result:?}"
+    );
+    let result = run_script(vec![Ok(1)], vec![refused()]).await;
+    assert!(
+        matches!(result, Err(OperationError::Unavailable(_))),
+        "{result:?}"
+    );
 }
 
 #[tokio::test]
-async fn a_change_that_was_made_and_cannot_be_shown_is_of_unknown_outcome() {
-    let said = told(vec![Ok(1), Err(away())], vec![applied(Ok(Reply::Done))]).await;
-    assert!(matches!(said, Err(OperationError::Unknown(_))), "{said:?}");
+async fn read_failure_after_commit_is_unknown_outcome() {
+    let result = run_script(vec![Ok(1), Err(no_quorum())], vec![applied(Ok(Reply::Done))]).await;
+    assert!(matches!(result, Err(OperationError::Unknown(_))), "{result:?}");
 }
 
 #[tokio::test]
-async fn after_an_unknown_outcome_no_failure_says_that_nothing_was_done() {
-    let read_fails = told(vec![Ok(1), Err(away())], vec![unknown()]).await;
-    let proposal_fails = told(vec![Ok(1)], vec![unknown(), refused()]).await;
-    let never_known = told(vec![Ok(1)], vec![unknown()]).await;
-    for said in [read_fails, proposal_fails, never_known] {
-        assert!(matches!(said, Err(OperationError::Unknown(_))), "{said:?}");
+async fn failure_after_unknown_outcome_stays_unknown() {
+    let read_fails = run_script(vec![Ok(1), Err(no_quorum())], vec![unknown()]).await;
+    let proposal_fails = run_script(vec![Ok(1)], vec![unknown(), refused()]).await;
+    let never_known = run_script(vec![Ok(1)], vec![unknown()]).await;
+    for result in [read_fails, proposal_fails, never_known] {
+        assert!(matches!(result, Err(OperationError::Unknown(_))), "{result:?}");
     }
 }
 
 #[tokio::test]
-async fn an_outcome_that_becomes_known_is_the_answer() {
-    let done = told(
+async fn retry_after_unknown_outcome_returns_the_known_result() {
+    let done = run_script(
         vec![Ok(1), Ok(1), Ok(7)],
         vec![unknown(), applied(Ok(Reply::Done))],
     )
     .await;
     assert_eq!(done, Ok(Reply::Done));
     let refusal = KmsError::Validation("no".to_owned());
-    let said = told(vec![Ok(1)], vec![unknown(), applied(Err(refusal.clone()))]).await;
-    assert_eq!(said, Err(OperationError::Kms(refusal)));
+    let result = run_script(vec![Ok(1)], vec![unknown(), applied(Err(refusal.clone()))]).await;
+    assert_eq!(result, Err(OperationError::Kms(refusal)));
 }
 
 #[tokio::test]
-async fn a_stale_decision_is_made_again_and_given_up_without_harm() {
+async fn stale_guard_is_retried_then_reported_as_unavailable() {
     let stale = || applied(Err(KmsError::StaleGuard));
-    let done = told(vec![Ok(7)], vec![stale(), stale(), applied(Ok(Reply::Done))]).await;
+    let done = run_script(vec![Ok(7)], vec![stale(), stale(), applied(Ok(Reply::Done))]).await;
     assert_eq!(done, Ok(Reply::Done));
-    let said = told(vec![Ok(1)], vec![stale()]).await;
-    assert!(matches!(said, Err(OperationError::Unavailable(_))), "{said:?}");
+    let result = run_script(vec![Ok(1)], vec![stale()]).await;
+    assert!(
+        matches!(result, Err(OperationError::Unavailable(_))),
+        "{result:?}"
+    );
 }

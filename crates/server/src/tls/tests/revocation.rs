@@ -40,7 +40,7 @@ async fn is_cut(mut stream: Streaming<HealthCheckResponse>) -> bool {
 }
 
 #[tokio::test]
-async fn a_revoked_certificate_is_refused_and_its_open_connection_ends_while_others_stay() {
+async fn revocation_closes_and_rejects_only_the_revoked_peer() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let (pem, stolen) = (authority.pem(), node_certificate(&authority, 2));
@@ -72,7 +72,7 @@ async fn a_revoked_certificate_is_refused_and_its_open_connection_ends_while_oth
 }
 
 #[tokio::test]
-async fn a_dialled_node_whose_certificate_is_revoked_is_left() {
+async fn dialler_disconnects_from_a_revoked_node() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let (pem, stolen) = (authority.pem(), node_certificate(&authority, 1));
@@ -96,7 +96,7 @@ async fn a_dialled_node_whose_certificate_is_revoked_is_left() {
 }
 
 #[tokio::test]
-async fn a_connection_ends_with_the_ca_that_admitted_it() {
+async fn connection_closes_when_its_ca_is_removed() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let both = format!("{}{}", old.pem(), new.pem());
@@ -112,7 +112,7 @@ async fn a_connection_ends_with_the_ca_that_admitted_it() {
 }
 
 #[tokio::test]
-async fn a_connection_ends_when_the_peers_certificate_expires() {
+async fn connection_closes_when_peer_certificate_expires() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let pem = authority.pem();
@@ -130,7 +130,7 @@ async fn a_connection_ends_when_the_peers_certificate_expires() {
 }
 
 #[tokio::test]
-async fn a_revocation_list_keeps_out_whom_it_names_and_nobody_else() {
+async fn crl_rejects_only_the_listed_certificates() {
     let folder = tempfile::tempdir().unwrap();
     // A renewed CA often keeps its name.
     let (old, new, silent) = (Authority::new("a"), Authority::new("a"), Authority::new("b"));
@@ -152,24 +152,24 @@ async fn a_revocation_list_keeps_out_whom_it_names_and_nobody_else() {
 }
 
 #[test]
-fn a_revocation_list_that_can_keep_nobody_out_is_refused() {
+fn crl_file_without_a_list_signed_by_a_ca_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let (mine, other) = (Authority::new("same name"), Authority::new("same name"));
     let issued = node_certificate(&mine, 1);
-    for (list, complaint) in [
+    for (list, expected) in [
         (other.revoke(&[], DAY), "has signed"),
         (mine.pem(), "contains no revocation list"),
     ] {
         let files = files_with_list(folder.path(), "server", &issued, &mine.pem(), &list);
-        let refusal = ReloadingTls::load("test", &files, Mode::Development)
+        let error = ReloadingTls::load("test", &files, Mode::Development)
             .err()
             .unwrap();
-        assert!(refusal.to_string().contains(complaint), "{refusal}");
+        assert!(error.to_string().contains(expected), "{error}");
     }
 }
 
 #[test]
-fn an_expired_certificate_or_another_nodes_is_not_taken_over() {
+fn reload_ignores_expired_or_wrong_node_certificate() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let name = node_dns_name("local", &region(), 1);

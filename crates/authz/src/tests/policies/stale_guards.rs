@@ -30,7 +30,7 @@ fn allowing(action: &str) -> PolicyText {
 
 impl Account {
     /// Its user has no right to the key. A managed policy has every right, in the first of two versions, and by it a group and a role.
-    fn furnished() -> Self {
+    fn with_fixtures() -> Self {
         let mut account = Self::new();
         account.restrict(SOMETHING_ELSE);
         let user = account.user();
@@ -111,13 +111,16 @@ impl Account {
             .state()
             .resolve(self.key.account, &KeyReference::KeyId(self.key.key_id));
         let (context, grant) = (context(caller), self.numbered_grant(9));
-        let mut asked = request(
+        let mut authz_request = request(
             &context,
             Operation::CreateGrant.into(),
             vec![Resource::Key(key.expect("the key"))],
         );
-        asked.grant = Some(&grant);
-        (evaluate(self.state(), &asked), Command::CreateGrant(grant))
+        authz_request.grant = Some(&grant);
+        (
+            evaluate(self.state(), &authz_request),
+            Command::CreateGrant(grant),
+        )
     }
 
     fn decide_access_key(&self) -> (Decision, Command) {
@@ -145,10 +148,10 @@ impl Account {
 type Step = fn(&mut Account);
 
 /// The change is applied if a grant is added meanwhile, and is not if the right is taken away.
-fn race(what: &str, (give, take): (Step, Step), decide: impl Fn(&Account) -> (Decision, Command)) {
+fn race(what: &str, (permit, revoke): (Step, Step), decide: impl Fn(&Account) -> (Decision, Command)) {
     let decided = || {
-        let mut account = Account::furnished();
-        give(&mut account);
+        let mut account = Account::with_fixtures();
+        permit(&mut account);
         let (decision, command) = decide(&account);
         assert_eq!(decision.verdict, Verdict::Allow, "{what}");
         (account, decision.depended_on, command)
@@ -158,7 +161,7 @@ fn race(what: &str, (give, take): (Step, Step), decide: impl Fn(&Account) -> (De
     assert_eq!(account.identities.run_under(guard, command), Ok(()), "{what}");
 
     let (mut account, guard, command) = decided();
-    take(&mut account);
+    revoke(&mut account);
     assert_eq!(decide(&account).0.verdict, Verdict::Deny, "{what}");
     let before: Vec<_> = account.state().rows().collect();
     assert_eq!(
@@ -175,7 +178,7 @@ const OTHER_VERSION: Step = |it| it.edit(id(Policy), |policy| policy.default_ver
 const BY_TAG: Step = |it| it.allow_if(r#"{"StringEquals":{"aws:ResourceTag/Team":"payroll"}}"#);
 
 /// How a user comes by a right, and how it loses it.
-const WAYS: &[(&str, Step, Step)] = &[
+const REVOCATIONS: &[(&str, Step, Step)] = &[
     ("inline policy", BY_TAG, |it| it.restrict(SOMETHING_ELSE)),
     ("detached", ATTACH, |it| {
         it.edit(it.user().id, |user| user.attached_policies.clear())
@@ -242,14 +245,14 @@ const WAYS: &[(&str, Step, Step)] = &[
 ];
 
 #[test]
-fn a_change_is_not_applied_once_its_right_is_gone_and_a_new_grant_makes_none_stale() {
-    for (what, give, take) in WAYS {
-        race(what, (*give, *take), |it| it.decide_grant(&it.caller()));
+fn guard_goes_stale_on_revocation_but_not_on_new_grant() {
+    for (what, permit, revoke) in REVOCATIONS {
+        race(what, (*permit, *revoke), |it| it.decide_grant(&it.caller()));
     }
 }
 
 #[test]
-fn keto_1085_a_change_is_decided_on_old_data_of_a_role() {
+fn session_guard_goes_stale_when_role_or_origin_changes() {
     let session = Caller::Session(Arc::new(Session {
         id: AccessKeyId::temporary([2; 10]),
         principal: "arn:aws:sts::111122223333:assumed-role/other/s"
@@ -277,34 +280,34 @@ fn keto_1085_a_change_is_decided_on_old_data_of_a_role() {
         ("deleted", |it| it.edit(id(Role), |role| *role = role.ended())),
         ("blocked", |it| it.block(IdentityId::IamResource(id(Role)))),
     ];
-    for (what, take) in ways {
-        race(what, (|_| (), take), |it| it.decide_grant(&session));
+    for (what, revoke) in ways {
+        race(what, (|_| (), revoke), |it| it.decide_grant(&session));
     }
 }
 
 #[test]
-fn a_certificates_change_is_not_applied_once_the_user_whom_the_key_names_is_gone() {
+fn certificate_guard_goes_stale_when_named_user_is_deleted() {
     let bearer = Caller::Administrator(USER.replace("app", "other").parse().expect("principal"));
-    let give: Step = |it| it.open_key_to(&USER.replace("app", "other"));
-    let take: Step = |it| it.edit(id(User), |user| *user = user.ended());
-    race("deleted", (give, take), |it| it.decide_grant(&bearer));
+    let permit: Step = |it| it.open_key_to(&USER.replace("app", "other"));
+    let revoke: Step = |it| it.edit(id(User), |user| *user = user.ended());
+    race("deleted", (permit, revoke), |it| it.decide_grant(&bearer));
 }
 
 #[test]
-fn no_access_key_is_made_for_a_user_who_has_lost_the_tag_that_allowed_it() {
-    let give: Step = |it| {
+fn guard_goes_stale_when_target_user_loses_required_tag() {
+    let permit: Step = |it| {
         BY_TAG(it);
         it.edit(id(User), |user| {
             user.tags = [("Team".into(), "payroll".into())].into()
         });
     };
-    let take: Step = |it| it.edit(id(User), |user| user.tags.clear());
-    race("tag", (give, take), Account::decide_access_key);
+    let revoke: Step = |it| it.edit(id(User), |user| user.tags.clear());
+    race("tag", (permit, revoke), Account::decide_access_key);
 }
 
 #[test]
-fn a_blocked_user_is_still_managed() {
-    let mut account = Account::furnished();
+fn blocked_user_can_still_be_managed() {
+    let mut account = Account::with_fixtures();
     ATTACH(&mut account);
     account.block(IdentityId::IamResource(id(User)));
     let (decision, command) = account.decide_access_key();

@@ -16,53 +16,53 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A peer's certificate is looked at again whenever other files are in use, when it expires, and this often, since its CA may
 /// have expired or the clock been set.
-const LOOK: Duration = Duration::from_secs(600);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A certificate is still valid in the second that it names as its last.
 const LAST_SECOND: Duration = Duration::from_secs(1);
 
 /// A connection that ends with its term.
-pub(super) struct Limited<S> {
+pub(super) struct CertificateBoundStream<S> {
     stream: S,
     /// Ends when the peer has to go. As a set, of this one alone, because a set polls what has been woken, and not for every
     /// packet.
-    term: FuturesUnordered<BoxFuture<'static, ()>>,
+    rejected: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
-impl<S> Limited<S> {
+impl<S> CertificateBoundStream<S> {
     /// Ends `stream` when `tls` does not accept `chain` any more, which the peer has shown.
     pub(super) fn new(stream: S, tls: Arc<ReloadingTls>, chain: Vec<CertificateDer<'static>>) -> Self {
         let expires_at = credentials::expires_at(&chain);
-        let term = async move {
+        let rejected = async move {
             loop {
                 let changed = tls.changed();
                 if tls.issuer_spki_sha256(&chain).is_none() {
                     return;
                 }
                 // Either way it is time to look.
-                let _ = tokio::time::timeout(next_look(expires_at), changed).await;
+                let _ = tokio::time::timeout(time_to_next_check(expires_at), changed).await;
             }
         };
         Self {
             stream,
-            term: FuturesUnordered::from_iter([term.boxed()]),
+            rejected: FuturesUnordered::from_iter([rejected.boxed()]),
         }
     }
 }
 
 /// The time until a certificate that expires at this moment is to be looked at again.
-fn next_look(expires_at: Option<SystemTime>) -> Duration {
+fn time_to_next_check(expires_at: Option<SystemTime>) -> Duration {
     let left = expires_at.map(|at| at.duration_since(SystemTime::now()).unwrap_or_default());
-    left.map_or(LOOK, |left| LOOK.min(left + LAST_SECOND))
+    left.map_or(RECHECK_INTERVAL, |left| RECHECK_INTERVAL.min(left + LAST_SECOND))
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Limited<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CertificateBoundStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.term.poll_next_unpin(cx).is_ready() {
+        if self.rejected.poll_next_unpin(cx).is_ready() {
             let text = "the peer's certificate has expired, was revoked, or is no longer trusted";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, text)));
         }
@@ -70,7 +70,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Limited<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Limited<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CertificateBoundStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

@@ -16,12 +16,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The real state machine, to which something else happens before every proposal.
-struct Overtaking {
+struct RacingRegion {
     state: Mutex<State>,
     first: Command,
 }
 
-impl Overtaking {
+impl RacingRegion {
     fn run(&self, command: Command) {
         let proposal = Proposal {
             time: Timestamp(1),
@@ -34,7 +34,7 @@ impl Overtaking {
     }
 }
 
-impl Region for Overtaking {
+impl Region for RacingRegion {
     fn read(&self, _: Instant) -> impl Future<Output = Result<Arc<View>, ReadError>> + Send {
         ready(Ok(self.view()))
     }
@@ -86,7 +86,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
     let alias: AliasName = "alias/a".parse().unwrap();
     let policy =
         format!(r#"{{"Statement":{{"Effect":"{effect}","Principal":"*","Action":"kms:*","Resource":"*"}}}}"#);
-    let region = Overtaking {
+    let region = RacingRegion {
         state: Mutex::new(founded_state()),
         first: Command::PutKeyPolicy(PutKeyPolicy { key, policy }),
     };
@@ -96,7 +96,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
         key,
         alias: alias.clone(),
     }));
-    let wanted = Wanted {
+    let change = Wanted {
         call: &call,
         request: RequestKey {
             operation: "DeleteAlias".to_owned(),
@@ -112,12 +112,12 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
     });
     let changed = carry_out(
         &region,
-        &wanted,
-        |asked| {
-            asked.key_of_alias(&alias)?;
+        &change,
+        |authorizer| {
+            authorizer.key_of_alias(&alias)?;
             // As ReplicateKey asks for the tags of a replica.
-            asked.new_key(key)?;
-            asked.alias(&alias)
+            authorizer.new_key(key)?;
+            authorizer.alias(&alias)
         },
         |allowed: &Authorized| Ok(Decided::new(allowed, command.clone())),
     );
@@ -125,7 +125,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
 }
 
 #[tokio::test]
-async fn an_alias_is_not_taken_from_a_key_that_has_forbidden_it_meanwhile() {
+async fn delete_alias_is_denied_by_concurrent_key_policy_change() {
     assert_eq!(delete_alias("Allow").await, Ok(Reply::Done));
     assert_eq!(
         delete_alias("Deny").await.unwrap_err().exception(),

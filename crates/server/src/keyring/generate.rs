@@ -34,7 +34,7 @@ impl Keyring {
             region: region.clone(),
             incarnation: Incarnation(self.random_bytes()),
         };
-        let (signing, signing_private_wrapped) = self.make_signing_key(cluster, &life)?;
+        let (signing, signing_private_wrapped) = self.generate_signing_key(cluster, &life)?;
         let wrapping_key = self.with_rng(|rng| WrappingKey::generate(FIRST_WRAPPING_KEY, rng));
         let wrapped =
             self.with_rng(|rng| self.root.wrap_wrapping_key(cluster, region, &wrapping_key, rng))?;
@@ -67,7 +67,7 @@ impl Keyring {
             region: region.name.clone(),
             incarnation: Incarnation(self.random_bytes()),
         };
-        let (signing, signing_private_wrapped) = self.make_signing_key(&region.cluster, &life)?;
+        let (signing, signing_private_wrapped) = self.generate_signing_key(&region.cluster, &life)?;
         Ok(NewLife {
             incarnation: life.incarnation,
             signing_public: *signing.verifying_key().as_bytes(),
@@ -79,7 +79,7 @@ impl Keyring {
     }
 
     /// A signing key for a life of a region, and its private half, wrapped.
-    fn make_signing_key(
+    fn generate_signing_key(
         &self,
         cluster: &str,
         life: &RegionLife,

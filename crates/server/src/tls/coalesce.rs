@@ -12,42 +12,42 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use zeroize::{Zeroize, Zeroizing};
 
 /// What waits at the most, the payload of a TLS record; more is sent at once.
-const WAITING_BYTES_MAX: usize = 16 << 10;
+const BUFFER_BYTES_MAX: usize = 16 << 10;
 
 /// A stream of an HTTP/2 connection, which gathers what is written to it.
-pub(super) struct Gathering<S> {
+pub(super) struct CoalescingStream<S> {
     stream: S,
     /// Written by the connection; plaintexts may be among it. Has its whole size from the first write on, so that it
     /// never moves.
-    waiting: Zeroizing<Vec<u8>>,
+    pending: Zeroizing<Vec<u8>>,
     /// Of these so many have been sent.
     sent: usize,
-    due: Due,
+    flush_state: FlushState,
 }
 
 /// What the stream owes to what was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Due {
-    Nothing,
+enum FlushState {
+    Idle,
     /// A flush was asked for; the next poll sends.
     Sending,
     /// Everything was handed to the stream below, which has not flushed it.
     Flushing,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Gathering<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingStream<S> {
     pub(super) fn new(stream: S) -> Self {
         Self {
             stream,
-            waiting: Zeroizing::new(Vec::new()),
+            pending: Zeroizing::new(Vec::new()),
             sent: 0,
-            due: Due::Nothing,
+            flush_state: FlushState::Idle,
         }
     }
 
     /// Sends everything that waits.
     fn send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while let Some(rest) = self.waiting.get(self.sent..).filter(|rest| !rest.is_empty()) {
+        while let Some(rest) = self.pending.get(self.sent..).filter(|rest| !rest.is_empty()) {
             let count = ready!(Pin::new(&mut self.stream).poll_write(cx, rest))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
@@ -55,38 +55,38 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathering<S> {
             self.sent += count;
         }
         if self.sent > 0 {
-            self.waiting.as_mut_slice().zeroize();
-            self.waiting.clear();
+            self.pending.as_mut_slice().zeroize();
+            self.pending.clear();
             self.sent = 0;
-            self.due = Due::Flushing;
+            self.flush_state = FlushState::Flushing;
         }
-        if self.due != Due::Nothing {
+        if self.flush_state != FlushState::Idle {
             ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
-            self.due = Due::Nothing;
+            self.flush_state = FlushState::Idle;
         }
         Poll::Ready(Ok(()))
     }
 
     /// Room in the buffer, made by sending if there is none.
-    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if self.waiting.len() >= WAITING_BYTES_MAX {
+    fn poll_free_space(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if self.pending.len() >= BUFFER_BYTES_MAX {
             ready!(self.send(cx))?;
         }
-        if self.waiting.capacity() == 0 {
-            self.waiting.reserve_exact(WAITING_BYTES_MAX);
+        if self.pending.capacity() == 0 {
+            self.pending.reserve_exact(BUFFER_BYTES_MAX);
         }
-        Poll::Ready(Ok(WAITING_BYTES_MAX - self.waiting.len()))
+        Poll::Ready(Ok(BUFFER_BYTES_MAX - self.pending.len()))
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for CoalescingStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         // What cannot be sent yet wakes this task when it can be; reading goes on meanwhile.
-        if self.due != Due::Nothing
+        if self.flush_state != FlushState::Idle
             && let Poll::Ready(Err(error)) = self.send(cx)
         {
             return Poll::Ready(Err(error));
@@ -95,11 +95,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let room = ready!(self.poll_room(cx))?;
-        let taken = bytes.get(..room).unwrap_or(bytes);
-        self.waiting.extend_from_slice(taken);
+        let free = ready!(self.poll_free_space(cx))?;
+        let taken = bytes.get(..free).unwrap_or(bytes);
+        self.pending.extend_from_slice(taken);
         Poll::Ready(Ok(taken.len()))
     }
 
@@ -108,14 +108,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut room = ready!(self.poll_room(cx))?;
-        let before = room;
+        let mut free = ready!(self.poll_free_space(cx))?;
+        let before = free;
         for slice in slices {
-            let taken = slice.get(..room).unwrap_or(slice);
-            self.waiting.extend_from_slice(taken);
-            room -= taken.len();
+            let taken = slice.get(..free).unwrap_or(slice);
+            self.pending.extend_from_slice(taken);
+            free -= taken.len();
         }
-        Poll::Ready(Ok(before - room))
+        Poll::Ready(Ok(before - free))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -124,8 +124,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
 
     /// Ready at once: what waits is sent by the task's next poll.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.due != Due::Sending && !self.waiting.is_empty() {
-            self.due = Due::Sending;
+        if self.flush_state != FlushState::Sending && !self.pending.is_empty() {
+            self.flush_state = FlushState::Sending;
             cx.waker().wake_by_ref();
         }
         Poll::Ready(Ok(()))
@@ -178,13 +178,13 @@ mod tests {
         }
     }
 
-    fn gathering(room: usize) -> (Gathering<Counting>, DuplexStream) {
-        let (here, there) = duplex(room);
+    fn coalescing(free: usize) -> (CoalescingStream<Counting>, DuplexStream) {
+        let (here, there) = duplex(free);
         let counting = Counting {
             stream: here,
             writes: 0,
         };
-        (Gathering::new(counting), there)
+        (CoalescingStream::new(counting), there)
     }
 
     /// Polls for reading once, as a connection does on every poll; nothing is there to read.
@@ -197,8 +197,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_flushed_before_the_next_poll_leaves_in_one_write() -> io::Result<()> {
-        let (mut stream, mut peer) = gathering(1_000);
+    async fn flushes_before_the_next_poll_become_one_write() -> io::Result<()> {
+        let (mut stream, mut peer) = coalescing(1_000);
         for answer in [b"one ".as_slice(), b"two ", b"three"] {
             stream.write_all(answer).await?;
             stream.flush().await?;
@@ -215,8 +215,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_task_that_flushes_and_then_reads_is_polled_again_and_sends() -> io::Result<()> {
-        let (mut stream, mut peer) = gathering(1_000);
+    async fn flush_followed_by_read_sends_the_data() -> io::Result<()> {
+        let (mut stream, mut peer) = coalescing(1_000);
         let task = tokio::spawn(async move {
             stream.write_all(b"answer").await?;
             stream.flush().await?;
@@ -231,15 +231,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn more_than_the_buffer_passes_whole_and_in_order_through_a_narrow_stream() -> io::Result<()> {
-        let (mut stream, mut peer) = gathering(4_001);
-        let sent: Vec<u8> = (0..5 * WAITING_BYTES_MAX).map(|i| (i % 251) as u8).collect();
+    async fn data_larger_than_the_buffer_arrives_complete_and_in_order() -> io::Result<()> {
+        let (mut stream, mut peer) = coalescing(4_001);
+        let sent: Vec<u8> = (0..5 * BUFFER_BYTES_MAX).map(|i| (i % 251) as u8).collect();
         let expected = sent.clone();
         let writing = tokio::spawn(async move {
             for part in sent.chunks(10_007) {
                 stream.write_all(part).await?;
                 stream.flush().await?;
-                assert!(stream.waiting.len() <= WAITING_BYTES_MAX);
+                assert!(stream.pending.len() <= BUFFER_BYTES_MAX);
             }
             stream.shutdown().await
         });
@@ -251,8 +251,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn vectored_writes_are_gathered_alike() -> io::Result<()> {
-        let (mut stream, mut peer) = gathering(1_000);
+    async fn vectored_writes_are_coalesced() -> io::Result<()> {
+        let (mut stream, mut peer) = coalescing(1_000);
         let slices = [io::IoSlice::new(b"head "), io::IoSlice::new(b"body")];
         assert_eq!(stream.write_vectored(&slices).await?, 9);
         stream.shutdown().await?;
@@ -263,8 +263,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_that_is_gone_is_an_error_of_the_next_poll() -> io::Result<()> {
-        let (mut stream, peer) = gathering(1_000);
+    async fn closed_peer_causes_an_error_on_the_next_poll() -> io::Result<()> {
+        let (mut stream, peer) = coalescing(1_000);
         drop(peer);
         stream.write_all(b"answer").await?;
         stream.flush().await?;

@@ -3,7 +3,7 @@
 use crate::errors::OperationError;
 use crate::service::marker::Markers;
 use crate::service::metadata::timestamp;
-use kms_authz::key_policy::session_shown;
+use kms_authz::key_policy::display_session_arn;
 use kms_domain::State;
 use kms_domain::grant::{Grant, GrantPrincipal};
 use kms_domain::key::KeyName;
@@ -37,8 +37,11 @@ pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::Gr
         grant_id: grant.id.to_string(),
         name: Some(grant.name.clone()).filter(|name| !name.is_empty()),
         creation_date: Some(timestamp(grant.creation_date)),
-        grantee_principal: shown(state, &grant.grantee),
-        retiring_principal: grant.retiring.as_ref().map(|principal| shown(state, principal)),
+        grantee_principal: display_principal(state, &grant.grantee),
+        retiring_principal: grant
+            .retiring
+            .as_ref()
+            .map(|principal| display_principal(state, principal)),
         issuing_account: format!("arn:aws:iam::{}:root", grant.issuing_account),
         operations: grant.operations.iter().map(ToString::to_string).collect(),
         constraints: constraint,
@@ -46,12 +49,12 @@ pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::Gr
 }
 
 /// Whoever is gone is shown by the unique id, since the name may be somebody else's.
-fn shown(state: &State, principal: &GrantPrincipal) -> String {
+fn display_principal(state: &State, principal: &GrantPrincipal) -> String {
     let row = principal.id.and_then(|id| state.iam_resource(&id));
     match row {
         Some(gone) if gone.deleted => gone.id.to_string(),
         Some(row) => row.arn(),
-        None => session_shown(state, &principal.arn).unwrap_or_else(|| principal.arn.clone()),
+        None => display_session_arn(state, &principal.arn).unwrap_or_else(|| principal.arn.clone()),
     }
 }
 
@@ -61,7 +64,7 @@ pub(super) fn token_of(markers: &Markers, key: &KeyName, id: &GrantId) -> String
 }
 
 /// The grant that a token names.
-pub(super) fn named_by(markers: &Markers, token: &str) -> Result<(KeyName, GrantId), OperationError> {
+pub(super) fn parse_token(markers: &Markers, token: &str) -> Result<(KeyName, GrantId), OperationError> {
     let invalid = || OperationError::InvalidGrantToken;
     let position = markers
         .open(TOKENS, AccountId::FIRST, token)

@@ -1,7 +1,7 @@
 //! A key that does not let a caller of another account in is to that caller like none: the same words, after the same work.
 
 use super::{Account, ENCRYPT};
-use crate::facts::ASKED;
+use crate::facts::QUERIED_KEYS;
 use crate::tests::{context, key_of, request};
 use crate::{Action, Resource, authorize};
 use kms_domain::command::CreateAccount;
@@ -51,13 +51,13 @@ fn foreign_key(account: &Account, policy: &str) -> Resource {
 /// What the account's user is told, and what conditions have asked until then.
 fn refused(account: &Account, action: Action, resource: &Resource) -> (KmsError, Vec<String>) {
     let (state, context) = (Arc::new(account.state().clone()), context(&account.caller()));
-    ASKED.take();
+    QUERIED_KEYS.take();
     let denied = authorize(&state, request(&context, action, vec![resource.clone()])).expect_err("denied");
-    (denied.into(), ASKED.take())
+    (denied.into(), QUERIED_KEYS.take())
 }
 
 #[test]
-fn a_forbidden_key_costs_a_stranger_the_work_of_a_missing_one_and_gets_the_same_words() {
+fn forbidden_and_missing_keys_give_same_error_after_same_work() {
     let (mut account, missing) = (Account::new(), Resource::AbsentKey(key_of(OWNER)));
     let keys = [
         ("the default policy", String::new()),
@@ -81,19 +81,19 @@ fn a_forbidden_key_costs_a_stranger_the_work_of_a_missing_one_and_gets_the_same_
 }
 
 #[test]
-fn a_key_that_is_for_everybody_under_conditions_costs_those_and_shows_a_strangers_policies_nothing() {
+fn conditional_public_key_policy_hides_key_from_caller_policies() {
     let (mut account, missing) = (Account::new(), Resource::AbsentKey(key_of(OWNER)));
     let key = foreign_key(&account, &policy("Allow", "*", 1));
     for own in OWN_POLICIES {
         account.restrict(own);
-        let (words, mut work) = refused(&account, ENCRYPT, &missing);
+        let (message, mut work) = refused(&account, ENCRYPT, &missing);
         work.insert(0, "kms:calleraccount".to_owned());
-        assert_eq!(refused(&account, ENCRYPT, &key), (words, work), "{own}");
+        assert_eq!(refused(&account, ENCRYPT, &key), (message, work), "{own}");
     }
 }
 
 #[test]
-fn a_role_that_does_not_trust_a_stranger_is_like_none() {
+fn untrusting_role_is_indistinguishable_from_missing_role() {
     let (id, assume) = (key_of(OWNER).account, Action::Sts("AssumeRole"));
     let trust =
         format!(r#"{{"Statement":{{"Effect":"Allow","Principal":{{"AWS":"{OWNER}"}},"Action":"sts:*"}}}}"#);

@@ -16,16 +16,16 @@ pub(crate) trait Algorithm: PartialEq + Display + Copy + 'static {
     const USAGE: KeyUsage;
 
     /// Those of a key of this spec and usage.
-    fn offered(spec: KeySpec, usage: KeyUsage) -> &'static [Self];
+    fn supported(spec: KeySpec, usage: KeyUsage) -> &'static [Self];
 }
 
 macro_rules! algorithm {
-    ($kind:ty, $usage:ident, $offered:ident) => {
+    ($kind:ty, $usage:ident, $supported:ident) => {
         impl Algorithm for $kind {
             const USAGE: KeyUsage = KeyUsage::$usage;
 
-            fn offered(spec: KeySpec, usage: KeyUsage) -> &'static [Self] {
-                spec.$offered(usage)
+            fn supported(spec: KeySpec, usage: KeyUsage) -> &'static [Self] {
+                spec.$supported(usage)
             }
         }
     };
@@ -43,9 +43,9 @@ algorithm!(
 
 /// A key that the caller may use, in a state that allows it: what gives out key material asks for one.
 #[derive(Debug)]
-pub(crate) struct KeyToUse(AuthorizedKey);
+pub(crate) struct UsableKey(AuthorizedKey);
 
-impl Deref for KeyToUse {
+impl Deref for UsableKey {
     type Target = AuthorizedKey;
 
     fn deref(&self) -> &AuthorizedKey {
@@ -55,26 +55,26 @@ impl Deref for KeyToUse {
 
 impl Asked<'_> {
     /// The key that a request names as `keyId`, if the caller may use it so and it can do so.
-    pub(crate) fn key_to_use(
+    pub(crate) fn usable_key(
         &self,
         key_id: &str,
         algorithm: impl Algorithm,
-    ) -> Result<KeyToUse, OperationError> {
+    ) -> Result<UsableKey, OperationError> {
         let key = self.key("keyId", key_id, KeyForms::Any)?;
-        Ok(key.into_use_with(algorithm)?)
+        Ok(key.into_usable_with(algorithm)?)
     }
 }
 
 impl AuthorizedKey {
     /// The key, if its region uses keys and its state allows the operation.
-    pub(crate) fn into_use(self) -> Result<KeyToUse, KmsError> {
+    pub(crate) fn into_usable(self) -> Result<UsableKey, KmsError> {
         self.state().check_fence()?;
         self.check_state()?;
-        Ok(KeyToUse(self))
+        Ok(UsableKey(self))
     }
 
     /// The key, if its usage is the one that the algorithm needs, its state allows the operation, and its spec offers it.
-    pub(crate) fn into_use_with<A: Algorithm>(self, algorithm: A) -> Result<KeyToUse, KmsError> {
+    pub(crate) fn into_usable_with<A: Algorithm>(self, algorithm: A) -> Result<UsableKey, KmsError> {
         let (spec, usage) = (self.row().spec, self.row().usage);
         if usage != A::USAGE {
             return Err(KmsError::InvalidKeyUsage(format!(
@@ -83,8 +83,8 @@ impl AuthorizedKey {
                 self.operation().as_str()
             )));
         }
-        let key = self.into_use()?;
-        if !A::offered(spec, usage).contains(&algorithm) {
+        let key = self.into_usable()?;
+        if !A::supported(spec, usage).contains(&algorithm) {
             return Err(KmsError::InvalidKeyUsage(format!(
                 "Algorithm {algorithm} is incompatible with key spec {spec}."
             )));

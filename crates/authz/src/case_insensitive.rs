@@ -5,18 +5,22 @@ use std::cell::OnceCell;
 
 /// Values by their names in lower case. Made when the first is asked for: a decision may ask thousands of times about hundreds of names.
 #[derive(Default)]
-pub(crate) struct AnyCase<'a>(OnceCell<Vec<(String, &'a str)>>);
+pub(crate) struct CaseInsensitiveIndex<'a>(OnceCell<Vec<(String, &'a str)>>);
 
-impl<'a> AnyCase<'a> {
+impl<'a> CaseInsensitiveIndex<'a> {
     /// What `pairs`, which are the same each time, have under a name. Two names that differ in case only are one: then there is no one value.
-    pub(crate) fn get(&self, pairs: impl Iterator<Item = (&'a str, &'a str)>, wanted: &str) -> Fact<'a> {
+    pub(crate) fn get(
+        &self,
+        pairs: impl Iterator<Item = (&'a str, &'a str)>,
+        name_lowercase: &str,
+    ) -> Fact<'a> {
         let all = self.0.get_or_init(|| {
             let mut all: Vec<_> = pairs.map(|(name, value)| (name.to_lowercase(), value)).collect();
             all.sort_unstable();
             all
         });
-        let first = all.partition_point(|(name, _)| name.as_str() < wanted);
-        let end = all.partition_point(|(name, _)| name.as_str() <= wanted);
+        let first = all.partition_point(|(name, _)| name.as_str() < name_lowercase);
+        let end = all.partition_point(|(name, _)| name.as_str() <= name_lowercase);
         match all.get(first..end).unwrap_or_default() {
             [] => Fact::Absent,
             [(_, value)] => Fact::One((*value).into()),
@@ -30,13 +34,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_gone_through_once_however_often_they_are_asked_for() {
-        let (names, looked_at) = (AnyCase::default(), std::cell::Cell::new(0));
+    fn index_is_built_once_for_repeated_lookups() {
+        let (names, visited) = (CaseInsensitiveIndex::default(), std::cell::Cell::new(0));
         let pairs = [("Team", "a"), ("ÄRA", "b"), ("team", "c")];
-        let get = |name| names.get(pairs.into_iter().inspect(|_| looked_at.update(|n| n + 1)), name);
+        let get = |name| names.get(pairs.into_iter().inspect(|_| visited.update(|n| n + 1)), name);
         assert!(matches!(get("ära"), Fact::One(value) if value == "b"));
         assert!(matches!(get("team"), Fact::Many(values) if values == ["a", "c"]));
         assert!(matches!(get("tea"), Fact::Absent));
-        assert_eq!(looked_at.get(), pairs.len());
+        assert_eq!(visited.get(), pairs.len());
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use tonic::Code;
 
 #[tokio::test]
-async fn a_peer_that_is_not_admitted_is_told_why() {
+async fn rejected_peer_receives_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let pem = authority.pem();
@@ -29,11 +29,11 @@ async fn a_peer_that_is_not_admitted_is_told_why() {
 }
 
 #[tokio::test]
-async fn a_peer_is_reached_although_the_first_address_of_its_name_never_says_a_word() {
+async fn dialler_tries_next_address_when_the_first_hangs() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let pem = authority.pem();
-    let living = serve(loaded(
+    let responsive = serve(loaded(
         folder.path(),
         "server",
         &node_certificate(&authority, 1),
@@ -42,7 +42,7 @@ async fn a_peer_is_reached_although_the_first_address_of_its_name_never_says_a_w
     .await;
     // It takes connections and does nothing with them, as a stopped process does.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addresses = [silent.local_addr().unwrap(), living.parse().unwrap()];
+    let addresses = [silent.local_addr().unwrap(), responsive.parse().unwrap()];
     let member = loaded(folder.path(), "member", &node_certificate(&authority, 2), &pem);
     let target = NodeDialler::new(member, "local", region()).target(1);
     target.connect_to_any(addresses.into_iter()).await.unwrap();

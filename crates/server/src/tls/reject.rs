@@ -15,14 +15,18 @@ use tokio_rustls::server::TlsStream;
 use tonic::Status;
 
 /// Peers that are told at the same time on one listener; others are only closed.
-pub(super) const TOLD_AT_ONCE_MAX: usize = 32;
+pub(super) const CONCURRENT_REJECTIONS_MAX: usize = 32;
 
 /// How long a peer may listen.
-const TELLING_TIME: Duration = Duration::from_secs(2);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Answers all calls on `stream` with `reason` until the peer leaves or its time is over. It holds one of the places for those
 /// who are told.
-pub(super) async fn tell(stream: TlsStream<TcpStream>, reason: String, _place: OwnedSemaphorePermit) {
+pub(super) async fn serve_rejection(
+    stream: TlsStream<TcpStream>,
+    reason: String,
+    _permit: OwnedSemaphorePermit,
+) {
     let service = service_fn(move |_: Request<Incoming>| {
         let answer: Response<Empty<Bytes>> = Status::permission_denied(&reason).into_http();
         std::future::ready(Ok::<_, Infallible>(answer))
@@ -30,5 +34,5 @@ pub(super) async fn tell(stream: TlsStream<TcpStream>, reason: String, _place: O
     let connection =
         http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service);
     // How it ends is the peer's affair.
-    let _ = tokio::time::timeout(TELLING_TIME, connection).await;
+    let _ = tokio::time::timeout(REJECTION_TIMEOUT, connection).await;
 }

@@ -4,7 +4,7 @@
 use crate::errors::OperationError;
 use crate::service::authorization::{Asked, AuthorizedKey};
 use crate::service::call::Call;
-use crate::service::usable::KeyToUse;
+use crate::service::usable_key::UsableKey;
 use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of};
 use crate::service::{Service, material_name};
 use kms_crypto::{CryptoError, KeyMaterial, MaterialName, SecretBytes, rsa_oaep, symmetric};
@@ -26,7 +26,7 @@ const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key
 const IGNORE_CIPHERTEXT: &str = "IGNORE_CIPHERTEXT";
 
 /// A new ciphertext, and under what it was made.
-pub(super) struct Sealed {
+pub(super) struct Encrypted {
     pub(super) ciphertext: Vec<u8>,
     pub(super) key: KeyName,
     pub(super) key_arn: String,
@@ -46,7 +46,7 @@ pub(super) struct EncryptionKey {
 
 impl EncryptionKey {
     fn new(
-        key: &KeyToUse,
+        key: &UsableKey,
         algorithm: EncryptionAlgorithm,
         row: &Material,
         material: Arc<KeyMaterial>,
@@ -67,16 +67,16 @@ impl EncryptionKey {
 }
 
 /// The key for a ciphertext, unless its material is not here.
-pub(super) type Opening = Result<EncryptionKey, Box<UnknownMaterial>>;
+pub(super) type DecryptionKeyLookup = Result<EncryptionKey, Box<UnknownMaterial>>;
 
 /// A material that a ciphertext names, of a key that the caller may use.
 pub(super) struct UnknownMaterial {
-    key: KeyToUse,
+    key: UsableKey,
     id: MaterialId,
 }
 
 /// A ciphertext to open, with what its caller says about it.
-pub(super) struct OpenRequest<'a> {
+pub(super) struct DecryptionInput<'a> {
     pub(super) ciphertext: &'a [u8],
     pub(super) algorithm: EncryptionAlgorithm,
     pub(super) context: &'a EncryptionContext,
@@ -122,9 +122,9 @@ pub(super) fn ciphertext_parameter(blob: Option<&[u8]>) -> Result<&[u8], KmsErro
 
 impl Service {
     /// The current material of a key that was found usable with this algorithm.
-    pub(super) fn sealing_key(
+    pub(super) fn encryption_key(
         &self,
-        key: &KeyToUse,
+        key: &UsableKey,
         algorithm: EncryptionAlgorithm,
     ) -> Result<EncryptionKey, OperationError> {
         let (row, material) = self.current_material(key)?;
@@ -132,19 +132,19 @@ impl Service {
     }
 
     /// Encrypts. RSA's public operation is quick.
-    pub(super) fn seal(
+    pub(super) fn encrypt_bytes(
         &self,
         key: &EncryptionKey,
         context: &EncryptionContext,
         plaintext: &[u8],
-    ) -> Result<Sealed, OperationError> {
+    ) -> Result<Encrypted, OperationError> {
         let ciphertext = match &*key.material {
             KeyMaterial::Symmetric(symmetric) => self
                 .keyring
                 .with_rng(|rng| symmetric::encrypt(symmetric, &key.name, context, plaintext, rng))?,
-            rsa => rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_refusal(key, e))?,
+            rsa => rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_error(key, e))?,
         };
-        Ok(Sealed {
+        Ok(Encrypted {
             ciphertext,
             key: key.key,
             key_arn: key.key_arn.clone(),
@@ -154,28 +154,28 @@ impl Service {
 
     /// Finds the key that opens a ciphertext and checks what the caller may do with it. In this order: parse, authorize,
     /// IncorrectKey, state.
-    pub(super) fn opening_key(
+    pub(super) fn decryption_key(
         &self,
-        asked: &Asked<'_>,
-        request: &OpenRequest<'_>,
-    ) -> Result<Opening, OperationError> {
-        let asked = asked.with_context(request.context);
+        authorizer: &Asked<'_>,
+        request: &DecryptionInput<'_>,
+    ) -> Result<DecryptionKeyLookup, OperationError> {
+        let authorizer = authorizer.with_encryption_context(request.context);
         match request.algorithm {
-            EncryptionAlgorithm::SymmetricDefault => self.symmetric_opening_key(&asked, request),
+            EncryptionAlgorithm::SymmetricDefault => self.symmetric_decryption_key(&authorizer, request),
             EncryptionAlgorithm::RsaesOaepSha1 | EncryptionAlgorithm::RsaesOaepSha256 => {
-                self.rsa_opening_key(&asked, request).map(Ok)
+                self.rsa_decryption_key(&authorizer, request).map(Ok)
             }
         }
     }
 
-    fn symmetric_opening_key(
+    fn symmetric_decryption_key(
         &self,
-        asked: &Asked<'_>,
-        request: &OpenRequest<'_>,
-    ) -> Result<Opening, OperationError> {
+        authorizer: &Asked<'_>,
+        request: &DecryptionInput<'_>,
+    ) -> Result<DecryptionKeyLookup, OperationError> {
         let named = request
             .key_id
-            .map(|text| asked.key(request.key_member, text, KeyForms::Any))
+            .map(|text| authorizer.key(request.key_member, text, KeyForms::Any))
             .transpose()?;
         let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
         let key = match (named, header) {
@@ -187,7 +187,7 @@ impl Service {
                 });
             }
             (Some(key), _) => key,
-            (None, Some(header)) => named_by_ciphertext(asked, &header)?,
+            (None, Some(header)) => named_by_ciphertext(authorizer, &header)?,
             (None, None) => return Err(KmsError::InvalidCiphertext.into()),
         };
         // Of an RSA key, whose ciphertexts need their algorithm.
@@ -195,7 +195,7 @@ impl Service {
         if needs_algorithm && key.row().usage == KeyUsage::EncryptDecrypt {
             return Err(KmsError::InvalidCiphertext.into());
         }
-        let key = key.into_use_with(request.algorithm)?;
+        let key = key.into_usable_with(request.algorithm)?;
         let header = header.ok_or(KmsError::InvalidCiphertext)?;
         let found = self.material(&key, &header.material_id)?;
         Ok(match found {
@@ -209,8 +209,12 @@ impl Service {
 
     /// The key that opens a ciphertext, or why there is none. It is invalid only if no other copy of the key has its material either; if one
     /// has, or does not say, the caller is to try again.
-    pub(super) async fn found(&self, call: &Call, opening: Opening) -> Result<EncryptionKey, OperationError> {
-        let UnknownMaterial { key, id } = match opening {
+    pub(super) async fn require_material(
+        &self,
+        call: &Call,
+        lookup: DecryptionKeyLookup,
+    ) -> Result<EncryptionKey, OperationError> {
+        let UnknownMaterial { key, id } = match lookup {
             Ok(found) => return Ok(found),
             Err(unknown) => *unknown,
         };
@@ -219,10 +223,10 @@ impl Service {
             .cloned()
             .collect();
         // The caller is to hear of it in time.
-        let patience = call.deadline.saturating_duration_since(Instant::now()) / 2;
+        let max_wait = call.deadline.saturating_duration_since(Instant::now()) / 2;
         // On the heap: every call that opens something would carry this future.
         match others.is_empty()
-            || Box::pin(self.replication.all_lack(&others, &key.name(), &id, patience)).await
+            || Box::pin(self.replication.all_lack(&others, &key.name(), &id, max_wait)).await
         {
             true => Err(KmsError::InvalidCiphertext.into()),
             false => Err(KmsError::KeyUnavailable(key.arn().clone()).into()),
@@ -230,10 +234,10 @@ impl Service {
     }
 
     /// RSA ciphertexts name no key, so the caller must.
-    fn rsa_opening_key(
+    fn rsa_decryption_key(
         &self,
-        asked: &Asked<'_>,
-        request: &OpenRequest<'_>,
+        authorizer: &Asked<'_>,
+        request: &DecryptionInput<'_>,
     ) -> Result<EncryptionKey, OperationError> {
         let Some(text) = request.key_id else {
             return Err(KmsError::Validation(format!(
@@ -242,20 +246,20 @@ impl Service {
             ))
             .into());
         };
-        let key = asked.key(request.key_member, text, KeyForms::Any)?;
-        let key = key.into_use_with(request.algorithm)?;
+        let key = authorizer.key(request.key_member, text, KeyForms::Any)?;
+        let key = key.into_usable_with(request.algorithm)?;
         let (row, material) = self.current_material(&key)?;
         Ok(EncryptionKey::new(&key, request.algorithm, row, material))
     }
 
     /// Decrypts. Every cryptographic failure is the same refusal.
-    pub(super) async fn open(
+    pub(super) async fn decrypt_bytes(
         &self,
         call: &Call,
         key: &EncryptionKey,
-        request: &OpenRequest<'_>,
+        request: &DecryptionInput<'_>,
     ) -> Result<SecretBytes, OperationError> {
-        let opened = match &*key.material {
+        let decrypted = match &*key.material {
             KeyMaterial::Symmetric(symmetric) => {
                 symmetric::decrypt(symmetric, &key.name, request.context, request.ciphertext)
             }
@@ -267,12 +271,12 @@ impl Service {
                 .await?
             }
         };
-        opened.map_err(|_: CryptoError| KmsError::InvalidCiphertext.into())
+        decrypted.map_err(|_: CryptoError| KmsError::InvalidCiphertext.into())
     }
 }
 
 /// AWS KMS names the limit, which callers meet before any other of RSA-OAEP.
-fn oaep_refusal(key: &EncryptionKey, error: CryptoError) -> OperationError {
+fn oaep_error(key: &EncryptionKey, error: CryptoError) -> OperationError {
     match error {
         CryptoError::OaepPlaintextLength { max_bytes } => KmsError::Validation(format!(
             "Algorithm {} and key spec {} cannot encrypt data larger than {max_bytes} bytes.",
@@ -285,21 +289,21 @@ fn oaep_refusal(key: &EncryptionKey, error: CryptoError) -> OperationError {
 }
 
 /// The key that a ciphertext of a symmetric key names.
-pub(super) fn key_of_ciphertext(asked: &Asked<'_>, ciphertext: &[u8]) -> Option<KeyReference> {
+pub(super) fn key_of_ciphertext(authorizer: &Asked<'_>, ciphertext: &[u8]) -> Option<KeyReference> {
     let header = symmetric::CiphertextHeader::parse(ciphertext).ok()?;
-    Some(asked.key_with_id(header.key_id).0)
+    Some(authorizer.key_with_id(header.key_id).0)
 }
 
 /// The key that a ciphertext names by its id, whoever owns it. If it is gone, or another account's that does not let the caller in, its
 /// bearer is told no more than that.
 fn named_by_ciphertext(
-    asked: &Asked<'_>,
+    authorizer: &Asked<'_>,
     header: &symmetric::CiphertextHeader,
 ) -> Result<AuthorizedKey, OperationError> {
-    let (reference, is_own) = asked.key_with_id(header.key_id);
-    match asked.reference(&reference) {
+    let (reference, is_own) = authorizer.key_with_id(header.key_id);
+    match authorizer.reference(&reference) {
         Err(OperationError::Kms(KmsError::KeyNotFound(_) | KmsError::AccessDenied(_))) if !is_own => {
-            match asked.may_use_key_with_material(one_bit_away(header.key_id), &header.material_id) {
+            match authorizer.may_use_key_with_material(one_bit_away(header.key_id), &header.material_id) {
                 true => Err(KmsError::InvalidCiphertext.into()),
                 false => Err(KmsError::AccessDenied(FOREIGN_CIPHERTEXT.into()).into()),
             }
