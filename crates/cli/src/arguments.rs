@@ -42,6 +42,7 @@ use crate::commands::replication::ReplicationCommand;
 use crate::commands::rotation::RotationCommand;
 use crate::commands::setup::Setup;
 use crate::commands::sign::Sign;
+use crate::commands::status::Status;
 use crate::commands::tags::TagsCommand;
 use crate::commands::verify::Verify;
 use crate::exit_code;
@@ -61,6 +62,8 @@ pub(crate) struct Arguments {
 /// The top-level commands. Add each new command to one of the `GROUPS`, or the help will not list it.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Check all regions, and show each problem with the command to run next
+    Status(Status),
     /// Create, list, describe, enable, disable and delete keys
     #[command(subcommand, visible_alias = "key")]
     Keys(KeysCommand),
@@ -145,7 +148,7 @@ pub(crate) enum Command {
     /// Export a profile for the AWS CLI and SDKs
     #[command(subcommand)]
     Profile(ProfileCommand),
-    /// Generate or renew the certificates and configuration files of an installation
+    /// Set up an installation from a topology file, or renew its certificates
     Setup(Setup),
     /// List the configured contexts (regions) and choose the default
     #[command(subcommand)]
