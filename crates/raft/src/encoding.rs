@@ -1,4 +1,4 @@
-//! What a forwarded proposal answers, in the encoding of `kms-storage`.
+//! Encodes proposals, and the outcome that a leader returns for a forwarded proposal, with `kms-encoding`.
 
 use bytes::Bytes;
 use kms_domain::{KmsError, Proposal, Reply};

@@ -1,6 +1,8 @@
-//! Doors for `kms-fuzz` to what peers, the log and snapshots say in Raft's words. It is decoded inside a running node
-//! only, and openraft's types do not leave this crate: a door reads bytes and gives what this version writes for what
-//! it read, `None` when it refuses them.
+//! Entry points through which `kms-fuzz` reaches the decoders of Raft messages, log entries and snapshot
+//! metadata.
+//!
+//! The decoders are private and return openraft's types, which must not leave this crate. Each function
+//! therefore decodes its input and returns it re-encoded, or `None` if the input is rejected.
 
 use bytes::Bytes;
 use kms_proto::internal::raft::v1 as pb;
@@ -9,31 +11,31 @@ use prost::Message;
 use crate::state_machine::{decode_membership, encode_meta};
 use crate::wire;
 
-/// An entry's payload, as it travels and as it lies in the log.
+/// Re-encodes an entry's payload, which has the same form on the wire and in the log.
 pub fn rewrite_payload(bytes: &[u8]) -> Option<Vec<u8>> {
     let payload = wire::decode_payload(Bytes::copy_from_slice(bytes)).ok()?;
     Some(wire::encode_payload(&payload).into())
 }
 
-/// A vote as it lies on disk.
+/// Re-encodes a stored vote.
 pub fn rewrite_vote(bytes: &[u8]) -> Option<Vec<u8>> {
     let vote = wire::decode_vote(bytes).ok()?;
     Some(wire::encode_vote(&vote))
 }
 
-/// A log id as it lies on disk.
+/// Re-encodes a stored log id.
 pub fn rewrite_log_id(bytes: &[u8]) -> Option<Vec<u8>> {
     let id = wire::decode_log_id(bytes).ok()?;
     Some(wire::encode_log_id(&id).into())
 }
 
-/// What a snapshot says beside its rows: the membership.
+/// Re-encodes a snapshot's metadata, which is the membership.
 pub fn rewrite_snapshot_meta(bytes: &[u8]) -> Option<Vec<u8>> {
     let membership = decode_membership(bytes).ok()?;
     Some(encode_meta(&membership).into())
 }
 
-/// A leader's request to append entries.
+/// Re-encodes an AppendEntries request.
 pub fn rewrite_append_entries(bytes: &[u8]) -> Option<Vec<u8>> {
     let request = pb::AppendEntriesRequest::decode(bytes).ok()?;
     let vote = wire::vote_from_pb(request.vote.as_ref()).ok()?;

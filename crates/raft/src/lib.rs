@@ -1,9 +1,10 @@
-//! One Raft group per region: the only crate that names openraft.
+//! One Raft group per region. This is the only crate that depends on openraft.
 //!
-//! A [`Node`] proposes commands through the leader ([`Node::propose`]), reads linearizably on every
-//! node ([`Node::read`]), and manages membership, snapshots and recovery. It must not know what
-//! commands mean (that is `kms-domain`), how bytes lie on disk (`kms-storage`), or how certificates
-//! are checked: the server supplies authenticated channels ([`Dial`]) and tells who calls
+//! A [`Node`] proposes commands through the leader ([`Node::propose`]), serves linearizable reads on every
+//! node ([`Node::read`]), and manages membership, snapshots and restarts.
+//!
+//! The meaning of commands belongs to `kms-domain`, and the on-disk layout to `kms-storage`. Certificates
+//! belong to the server, which supplies authenticated channels ([`Dial`]) and identifies each caller
 //! ([`CallingNode`]).
 
 #![forbid(unsafe_code)]
@@ -12,7 +13,7 @@
 mod encoding;
 mod error;
 mod restore;
-// What peers send is decoded only inside a running node, after its admission.
+// Public only so that the fuzzers can reach decoders that otherwise run inside a node.
 #[doc(hidden)]
 pub mod fuzzing;
 mod log_store;
@@ -27,7 +28,7 @@ mod wire;
 mod tests;
 
 pub use error::{BootstrapError, MembershipError, ProposeError, ReadError, StartError};
-/// The encoding of what regions ship to each other is the log's own, so that a record has one form.
+/// Regions exchange records in the same encoding that the log uses, so each record has a single form.
 pub use kms_encoding::{
     FEATURE_LEVEL, decode_council_answer, decode_motion, decode_receipt, decode_resolution, decode_row,
     decode_sealed_shipment, encode_council_answer, encode_motion, encode_receipt, encode_resolution,

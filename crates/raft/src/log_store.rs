@@ -1,5 +1,5 @@
-//! openraft's log storage on top of the durable log of `kms-storage`. It translates and does nothing
-//! else: order, grouping and durability are the store's.
+//! Adapts the durable log of `kms-storage` to openraft's log storage traits. This module only converts types:
+//! the store is responsible for write ordering, batching and durability.
 
 mod disk_space;
 
@@ -17,10 +17,10 @@ use crate::type_config::{Entry, LogId, TypeConfig, Vote, log_id, term_of};
 use crate::wire;
 pub(crate) use disk_space::{PeerDisks, full_disk};
 
-/// Payload bytes read at once while committed entries are applied.
+/// Maximum payload bytes per read while committed entries are applied.
 const APPLY_READ_BYTES_MAX: usize = 4 << 20;
 
-/// The log of this node as openraft sees it. Cheap to clone.
+/// This node's log, as an openraft log store. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct RaftLog {
     store: LogStore,
@@ -49,13 +49,13 @@ impl RaftLog {
     }
 }
 
-/// The log id of a mark. A leader is alone in its term, so (term, index) says it all and the opaque
-/// id of the store stays empty.
+/// Converts a store position to a log id. Each term has at most one leader, so (term, index) identifies an
+/// entry and the store's opaque `log_id` field stays empty.
 fn log_id_of(mark: &LogMark) -> LogId {
     log_id(mark.term, mark.index)
 }
 
-/// The mark of a log id.
+/// Converts a log id to a store position.
 pub(crate) fn mark_of(id: &LogId) -> LogMark {
     LogMark {
         index: id.index,
@@ -106,7 +106,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         self.read(start..end, self.append_bytes_max).await
     }
 
-    /// Reads piece by piece, so that a long run of committed entries is never in memory as a whole.
+    /// Reads in chunks, so that a long run of committed entries is never in memory all at once.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -185,7 +185,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let kept = last_log_id.as_ref().map(mark_of);
-        // The store takes the mark for its new end, so a mark at or past the end must not reach it.
+        // The store would adopt the mark as its new end, so do not pass it one at or past the current end.
         if let (Some(kept), Some(last)) = (&kept, self.store.last())
             && last.index <= kept.index
         {

@@ -1,4 +1,4 @@
-//! Calls between the nodes of a region: who may speak, and how openraft's messages travel.
+//! RPCs between the nodes of a region: caller admission and the transport for openraft's messages.
 
 mod admission;
 mod dial;

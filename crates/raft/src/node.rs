@@ -1,4 +1,4 @@
-//! A node of a region: the state, the log and the group, behind one handle.
+//! [`Node`], the handle to one member of a region's Raft group, with its log and state.
 
 mod address_check;
 mod backup;
@@ -56,22 +56,22 @@ pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
 /// The wall clock, injected.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// The wait between two tries while nobody leads or the leader does not answer.
+/// Delay between retries while there is no leader or the leader does not respond.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The longest that a shutdown waits for the Raft core, and for the log.
+/// How long a shutdown waits for the Raft core to stop, and then for the log to be flushed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The longest that a shutdown waits for another node to take the lead.
+/// How long a shutdown waits for the leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node of a region. Cheap to clone; all clones are one node.
+/// One member of a region's Raft group. Cheap to clone; all clones refer to the same node.
 #[derive(Clone)]
 pub struct Node {
     inner: Arc<Inner>,
 }
 
-/// What all parts of a node share.
+/// The state shared by the [`Node`] handles and the RPC service.
 pub(crate) struct Inner {
     pub(crate) core: Arc<Core>,
     pub(crate) admission: Admission,
@@ -81,7 +81,7 @@ pub(crate) struct Inner {
     pub(crate) cancel: CancellationToken,
 }
 
-/// What proposals and reads need.
+/// The part of a node that proposals, reads and background tasks use.
 pub(crate) struct Core {
     pub(crate) raft: RaftHandle,
     pub(crate) local: Arc<LocalNode>,
@@ -91,7 +91,8 @@ pub(crate) struct Core {
     observed: Observed,
     views: watch::Receiver<Arc<View>>,
     readers: read_queue::ReadQueue,
-    /// Which of the others a leader asks for its vote: counted up when one did not confirm.
+    /// Selects the voter that a leader queries to confirm a read. Incremented when that voter fails to
+    /// confirm.
     confirming_voter_turn: AtomicUsize,
     pub(crate) vote_stream: VoteStream,
     log: LogStore,
@@ -99,22 +100,22 @@ pub(crate) struct Core {
     proposals_waiting_bytes: Semaphore,
     /// Held while this node changes the membership.
     changing: tokio::sync::Mutex<()>,
-    /// Which root key this node holds; not secret.
+    /// The id of this node's root key. Not secret.
     pub(crate) root_key_id: [u8; 16],
-    /// The newest feature level that this program knows.
+    /// The highest feature level that this binary supports.
     pub(crate) feature_level: u32,
     started_at: Instant,
-    /// When there was last a sign of a quorum.
+    /// When this node last had evidence of a quorum.
     pub(crate) quorum_contact: QuorumContact,
 }
 
 impl Core {
-    /// The last entry in this node's state; zero before the first.
+    /// The index of the last applied entry, or zero if there is none.
     pub(crate) fn applied_index(&self) -> u64 {
         self.views.borrow().applied_index().unwrap_or(0)
     }
 
-    /// Why the region does not count this node in, if a member has said so lately, or its own log says it.
+    /// Why this node is excluded from the region, according to a recent report by a member or to its own log.
     fn exclusion(&self) -> Option<Exclusion> {
         let node_id = self.local.node_id();
         let was_removed =
@@ -123,18 +124,18 @@ impl Core {
         heard.or_else(|| was_removed().then_some(Exclusion::Removed { node_id }))
     }
 
-    /// A member to call, if the membership names it.
+    /// Returns a client for a member, or `None` if the membership does not contain it.
     pub(crate) fn peer(&self, node_id: NodeId) -> Option<Peer> {
         let membership = Arc::clone(&self.observed.membership.borrow());
         let member = membership.get_node(&node_id)?;
         Some(self.peers.shared(node_id, member))
     }
 
-    /// Waits until another try may go better: another leader, or a little time. `false` if the
-    /// deadline comes first.
+    /// Waits until the leader is no longer `tried`, or for [`RETRY_PAUSE`]. Returns `false`, at the deadline,
+    /// if too little time is left for another attempt.
     async fn pause_before_retry(&self, tried: Option<NodeId>, deadline: Instant) -> bool {
         let retry_at = Instant::now() + RETRY_PAUSE;
-        // A try that has no time to be answered would only leave open what is certain now.
+        // An attempt that times out would turn a definite failure into an unknown outcome.
         if retry_at + RETRY_PAUSE >= deadline {
             tokio::time::sleep_until(deadline).await;
             return false;
@@ -146,16 +147,19 @@ impl Core {
     }
 }
 
-// Nearly every operation of the server awaits `propose` or `read`. Their futures are boxed so that the compiler does not
-// examine openraft's nested future types again for each operation.
+// Nearly every server operation awaits `propose` or `read`. Their futures are boxed so that the compiler does
+// not examine openraft's nested future types again for each operation.
 impl Node {
-    /// Proposes a command through the leader, at most one hop away, and waits until it is applied
-    /// there. The state machine's refusal is a reply.
+    /// Proposes a command and waits until the leader has applied it. A follower forwards it to the leader, at
+    /// most one hop. A rejection by the state machine is returned in [`Applied::reply`].
     ///
     /// # Errors
-    /// [`ProposeError::Unknown`] if it may still commit; [`ProposeError::Unavailable`] if it was not
-    /// appended by `deadline`; [`ProposeError::Overloaded`] if a queue is full, here or on the leader;
-    /// [`ProposeError::DiskFull`] for lack of disk space; [`ProposeError::Fatal`] if this node has stopped.
+    /// - [`ProposeError::Unknown`] if the command may still commit.
+    /// - [`ProposeError::Unavailable`] if it was not appended by `deadline`.
+    /// - [`ProposeError::Overloaded`] if a queue is full, on this node or on the leader.
+    /// - [`ProposeError::DiskFull`] for lack of disk space.
+    /// - [`ProposeError::TooNew`] if the region's feature level is too low for the command.
+    /// - [`ProposeError::Fatal`] if this node has stopped.
     pub fn propose<'a>(
         &'a self,
         proposal: &'a Proposal,
@@ -164,10 +168,10 @@ impl Node {
         Box::pin(self.inner.core.propose(proposal, deadline))
     }
 
-    /// Proposes only if this node leads.
+    /// Like [`Node::propose`], but never forwards.
     ///
     /// # Errors
-    /// [`ProposeError::NotLeader`] if it does not; otherwise as [`Node::propose`].
+    /// [`ProposeError::NotLeader`] if this node is not the leader; otherwise as [`Node::propose`].
     pub async fn propose_as_leader(
         &self,
         proposal: &Proposal,
@@ -178,39 +182,39 @@ impl Node {
         self.inner.core.propose_as_leader(bytes, deadline).await
     }
 
-    /// A view that holds every write acknowledged, on any node of the region, before this was
-    /// called. Everything that decides reads this way.
+    /// Performs a linearizable read. The view contains every write that any node of the region acknowledged
+    /// before this call. Every decision must be based on such a view.
     ///
     /// # Errors
-    /// [`ReadError::Unavailable`] if no quorum confirmed a leader by `deadline`;
-    /// [`ReadError::Overloaded`] if the queue is full, here or on the leader; [`ReadError::Fatal`] if
-    /// this node has stopped.
+    /// - [`ReadError::Unavailable`] if no quorum confirmed a leader by `deadline`.
+    /// - [`ReadError::Overloaded`] if the read queue is full, on this node or on the leader.
+    /// - [`ReadError::Fatal`] if this node has stopped.
     pub fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<View>, ReadError>> {
         Box::pin(self.inner.core.read(deadline))
     }
 
-    /// The newest local view, for what decides nothing: it may be behind.
+    /// Returns the newest local view. It may be stale, so do not base decisions on it.
     pub fn view(&self) -> Arc<View> {
         Arc::clone(&self.inner.core.views.borrow())
     }
 
-    /// Tells of every new local view.
+    /// Subscribes to new local views.
     pub fn watch_views(&self) -> watch::Receiver<Arc<View>> {
         self.inner.core.views.clone()
     }
 
-    /// Tells who leads, as far as this node knows.
+    /// Subscribes to leader changes, as this node observes them.
     pub fn watch_leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.core.observed.leadership.clone()
     }
 
-    /// Whether this node leads, as far as it knows. Another node may have been elected since.
+    /// Whether this node believes that it is the leader. Another node may have been elected since.
     pub fn is_leader(&self) -> bool {
         self.inner.core.observed.leadership.borrow().leads
     }
 
-    /// Why the region does not count this node in, if it does not and this node has heard of it: it was removed, or has
-    /// lost its disk. The text says what to do.
+    /// Returns why this node is excluded from the region, if it knows that it is: it was removed, or its disk
+    /// was replaced. The error text says what to do.
     pub fn exclusion(&self) -> Option<Exclusion> {
         self.inner.core.exclusion()
     }
@@ -220,7 +224,7 @@ impl Node {
         self.inner.core.local.node_id()
     }
 
-    /// This node's disk, for what it remembers by itself.
+    /// This node's data folder, for local data that is not replicated.
     pub fn disk(&self) -> &DataFolder {
         &self.inner.disk
     }
@@ -235,8 +239,8 @@ impl Node {
         RaftService::server(Arc::clone(&self.inner))
     }
 
-    /// Returns the reason when the node has stopped by itself: its disk failed, or the log holds
-    /// what this version does not understand. The process should end then.
+    /// Waits until the node stops and returns the reason, after which the process should exit. A node stops
+    /// on its own when its disk fails or turns out to be an old copy, or when it cannot decode the log.
     pub async fn stopped(&self) -> String {
         let mut stopped = self.inner.core.observed.stopped.clone();
         let reason = stopped
@@ -249,11 +253,11 @@ impl Node {
         }
     }
 
-    /// Waits until this node has applied everything that was committed when it started, so that its
-    /// views are not older than those it showed before a restart.
+    /// Waits until this node has applied everything that was committed when it started, so that its views are
+    /// not older than those it served before the restart.
     ///
     /// # Errors
-    /// [`ReadError::Unavailable`] if the group does not tell by `deadline`.
+    /// [`ReadError::Unavailable`] if that is not confirmed by `deadline`.
     pub async fn wait_for_recovery(&self, deadline: Instant) -> Result<(), ReadError> {
         let timeout = deadline.saturating_duration_since(Instant::now());
         let recovered = self.inner.core.raft.wait_for_recovery(Some(timeout)).await;
@@ -262,15 +266,15 @@ impl Node {
             .map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 
-    /// Stops the node; a leader hands over first. When this returns everything acknowledged is on
-    /// disk and the data folder can be closed once all clones of this handle are gone.
+    /// Stops the node. A leader first transfers leadership. On return, every acknowledged write is on disk.
+    /// The data folder closes when all clones of this handle have been dropped.
     pub async fn shutdown(&self) {
         if self.is_leader() {
             self.transfer_to_successor(Instant::now() + TRANSFER_TIMEOUT)
                 .await;
         }
         self.inner.cancel.cancel();
-        // What was acknowledged is durable already, so a core that hangs must not keep the process alive.
+        // Acknowledged writes are already durable, so a hung core need not keep the process alive.
         match tokio::time::timeout(SHUTDOWN_TIMEOUT, self.inner.core.raft.shutdown()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the Raft core did not shut down cleanly"),
@@ -286,7 +290,7 @@ impl Node {
 
 #[cfg(test)]
 impl Node {
-    /// Stops without handing over, as a crash does.
+    /// Stops without transferring leadership, like a crash.
     pub(crate) async fn abort_for_test(&self) {
         self.inner.cancel.cancel();
         self.inner.core.raft.shutdown().await.expect("the Raft core ends");
@@ -299,13 +303,13 @@ impl Node {
 
 #[cfg(test)]
 impl Inner {
-    /// Takes every place for waiting proposals, for good, and for waiting reads.
+    /// Makes the proposal queue permanently full, and the read queue full.
     pub(crate) fn fill_queues_for_test(&self) {
         self.core.proposals_waiting.forget_permits(usize::MAX);
         self.core.readers.set_waiting_max_for_test(0);
     }
 
-    /// Has places for waiting reads again.
+    /// Lets the read queue accept callers again.
     pub(crate) fn admit_reads_for_test(&self) {
         self.core.readers.set_waiting_max_for_test(1);
     }

@@ -1,5 +1,7 @@
-//! A region begins again from a state that was kept elsewhere, or that a disk has which is left of it: it is laid onto an empty disk, whose node is the region's only member
-//! when it starts. Other nodes are added to it.
+//! Restores a region from a backup or from one surviving disk.
+//!
+//! The state is written to an empty data folder, whose node starts as the region's only member. Operators
+//! then add the other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +14,10 @@ use crate::state_machine::{decode_membership, encode_meta, encoded_row, meta_of,
 use crate::type_config::{Member, Membership, Payload, Removed, StoredMembership, log_id, removed_from};
 use crate::wire::decode_payload;
 
-/// Payload bytes of the log in memory at once.
+/// Maximum payload bytes per read of the log.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// The ids that nodes of the region have had, with the disks that had them.
+/// Returns the id and store of every current and removed member.
 fn used_ids(members: &[u8]) -> Result<BTreeMap<NodeId, crate::StoreId>, StorageError> {
     let members = decode_membership(members).map_err(|error| StorageError::Corrupt(error.to_string()))?;
     let mut used = removed_from(members.membership()).as_ref().clone();
@@ -28,10 +30,11 @@ fn used_ids(members: &[u8]) -> Result<BTreeMap<NodeId, crate::StoreId>, StorageE
     Ok(used)
 }
 
-/// The lowest id that no node of the region has had. `members` is what [`crate::Node::state_to_back_up`] gave.
+/// Returns the id after the highest one that the region has ever used. `members` is the encoded membership
+/// from [`crate::Node::state_to_back_up`].
 ///
 /// # Errors
-/// [`StorageError::Corrupt`] when it does not read.
+/// [`StorageError::Corrupt`] if `members` cannot be decoded.
 pub fn first_free_node_id(members: &[u8]) -> Result<NodeId, StorageError> {
     let used = used_ids(members)?;
     Ok(used.keys().next_back().map_or(1, |last| last + 1))
@@ -46,7 +49,7 @@ pub fn member_ids(members: &[u8]) -> Result<Vec<NodeId>, StorageError> {
     Ok(members.membership().nodes().map(|(id, _)| *id).collect())
 }
 
-/// The hash of a state, as views have it.
+/// Computes the hash of a state. It equals [`crate::View::hash`] for the same state.
 pub fn state_hash(state: &State) -> StateHash {
     let mut hash = StateHash::default();
     for row in state.rows() {
@@ -56,11 +59,14 @@ pub fn state_hash(state: &State) -> StateHash {
     hash
 }
 
-/// What the disk of one node holds, by itself: state, index of the last log entry, and members as [`lay_down`] takes them. All of its
-/// log counts, whether or not an entry was ever known to be committed: nobody is left who knows more. Blocks on the disk.
+/// Rebuilds the state from a single node's disk. Returns the state, the index of the last log entry, and the
+/// encoded membership for [`lay_down`]. Blocks on disk I/O.
+///
+/// The whole log is applied, including entries not known to be committed, because no other node is left that
+/// could have a better log.
 ///
 /// # Errors
-/// Those of the disk, and [`StorageError::Corrupt`] for an entry that this program does not read.
+/// Storage errors, and [`StorageError::Corrupt`] for an entry that this binary cannot decode.
 pub fn surviving_state(disk: &DataFolder) -> Result<(State, u64, Bytes), StorageError> {
     let snapshots = SnapshotStore::open(disk, SnapshotOptions::default())?;
     let (mut state, mut last, mut membership) = (State::default(), None, StoredMembership::default());
@@ -93,11 +99,13 @@ pub fn surviving_state(disk: &DataFolder) -> Result<(State, u64, Bytes), Storage
     }
 }
 
-/// Lays a state onto a disk on which nothing is yet, as the one after log entry `index`. Its node is to be found at `address`; none
-/// of the region's former nodes can join any more. Blocks on the disk.
+/// Writes `state` to an empty data folder, as a snapshot at log entry `index`. Blocks on disk I/O.
+///
+/// The folder's node becomes the only member, at `address`. All nodes in `members` are recorded as removed,
+/// so none of them can rejoin.
 ///
 /// # Errors
-/// Those of the disk; [`StorageError::Corrupt`] when `members` does not read.
+/// Storage errors, and [`StorageError::Corrupt`] if `members` cannot be decoded.
 pub fn lay_down(
     disk: &DataFolder,
     state: &State,
@@ -113,7 +121,7 @@ pub fn lay_down(
     let nodes = BTreeMap::from([(node_id, member)]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
         .map_err(|error| StorageError::Corrupt(error.to_string()))?;
-    // The group begins anew, so its terms do; indexes go on, since rows count by them.
+    // This is a new Raft group, so terms restart at zero. Indexes continue, because rows contain log indexes.
     let last = LogMark {
         index,
         term: 0,

@@ -1,52 +1,56 @@
-//! How the Raft group behaves: times, batch sizes, snapshots. Defaults suit nodes of one region.
+//! Timeouts, batch sizes and snapshot settings of the Raft group. The defaults assume that all nodes are in
+//! one region.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
-/// Largest message between nodes, in bytes: the longest row in a part of a snapshot, or a batch of
-/// entries, and its envelope.
+/// Maximum size of a message between nodes, in bytes. It fits a snapshot chunk with the largest row, or a
+/// batch of entries, plus the envelope.
 pub(crate) const MESSAGE_BYTES_MAX: usize = kms_encoding::ROW_BYTES_MAX + (2 << 20);
 
-/// Bytes of a snapshot in one message.
+/// Snapshot bytes per message.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
-/// Settings of one region's Raft group. All nodes of a region should have the same.
+/// Settings of one region's Raft group. All nodes of a region should use the same values.
 #[derive(Debug, Clone)]
 pub struct RaftSettings {
     /// Time between a leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// Shortest wait before an election, in milliseconds.
+    /// Minimum election timeout, in milliseconds.
     pub election_ms_min: u64,
-    /// Longest wait before an election, in milliseconds; also the leader's lease. A follower waits the
-    /// lease plus a random time between the two bounds, so a fail-over takes up to twice this.
+    /// Maximum election timeout, in milliseconds, which is also the leader's lease. A follower waits for the
+    /// lease plus a random election timeout, so detecting a dead leader takes up to twice this.
     pub election_ms_max: u64,
-    /// Entries in one message to a follower.
+    /// Maximum entries per message to a follower.
     pub append_entries_max: u64,
-    /// Payload bytes in one message to a follower. A single larger entry still goes alone.
+    /// Maximum payload bytes per message to a follower. A single larger entry is sent on its own.
     pub append_bytes_max: usize,
     /// A snapshot is built after this many entries.
     pub snapshot_every_entries: u64,
-    /// Entries kept in the log though a snapshot covers them, for followers that are a little behind.
+    /// Entries kept in the log after a snapshot covers them, so that a slightly lagging follower needs no
+    /// snapshot.
     pub keep_entries: u64,
-    /// Time within which a whole snapshot has to be sent and installed, in seconds.
+    /// Time limit for sending and installing a whole snapshot, in seconds.
     pub snapshot_timeout_s: u64,
-    /// Bytes of one encoded proposal.
+    /// Maximum size of one encoded proposal, in bytes.
     pub proposal_bytes_max: usize,
-    /// Proposals of this node that may wait at the same time; more are refused at once.
+    /// Maximum pending proposals on this node. Further ones are rejected immediately.
     pub proposals_waiting_max: usize,
-    /// Encoded bytes of all waiting proposals of this node.
+    /// Maximum total size of the pending proposals on this node, in encoded bytes.
     pub proposals_waiting_bytes_max: usize,
-    /// Reads that may wait at the same time; more are refused at once.
+    /// Maximum pending reads on this node. Further ones are rejected immediately.
     pub reads_waiting_max: usize,
-    /// Time between two raises of the boot count, in milliseconds: a copy of the disk that is older than this is told
-    /// apart. The count is raised only after a peer has accepted the present one.
+    /// Interval at which a running node raises its boot count, in milliseconds. Peers can detect a disk copy
+    /// that is older than this. The count is raised only after a peer has accepted the current one.
     pub boot_count_interval_ms: u64,
-    /// How long a node must have run before it would have its region take a new feature level, in seconds; 0 for never.
+    /// Uptime after which this node agrees to raise the region's feature level automatically, in seconds.
+    /// Zero disables automatic raising.
     pub raise_feature_level_after_s: u64,
-    /// Time after which the stream on which a leader asks for this node's vote is ended, in milliseconds. It keeps its
-    /// connection open, and the certificates are checked again only when that is made anew.
+    /// Lifetime of a stream on which a leader reads this node's vote, in milliseconds. The limit exists
+    /// because an open stream keeps its connection alive, and certificates are only checked on a new
+    /// connection.
     pub vote_stream_ms: u64,
 }
 
@@ -73,10 +77,10 @@ impl Default for RaftSettings {
 }
 
 impl RaftSettings {
-    /// The same as openraft takes it.
+    /// Converts the settings to openraft's configuration.
     ///
     /// # Errors
-    /// When the values contradict each other; the text says how.
+    /// A description of the conflict, if the values contradict each other.
     pub(crate) fn to_config(&self, region: &str) -> Result<Arc<Config>, String> {
         let defaults = Config::default();
         let config = Config {
@@ -87,25 +91,25 @@ impl RaftSettings {
             install_snapshot_timeout: self.snapshot_timeout_s.saturating_mul(1_000),
             max_payload_entries: self.append_entries_max,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every_entries),
-            // Below the distance at which a snapshot is built, or a snapshot would never end the lag.
+            // Must not be less than the snapshot interval, or sending a snapshot might never end the lag.
             replication_lag_threshold: self.snapshot_every_entries.saturating_add(self.keep_entries),
             snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES as u64,
             max_in_snapshot_log_to_keep: self.keep_entries,
             removed_leader_step_down: StepDownPolicy::After(self.heartbeat_ms),
-            // A node that cannot win must not depose a leader that serves.
+            // A node that cannot win an election must not depose a working leader.
             enable_pre_vote: Some(true),
-            // Reconnects fast enough that a restarted follower is back within one election time-out.
+            // Reconnect quickly enough that a restarted follower is back within one election timeout.
             backoff: "50ms 100ms 200ms ..500ms".to_owned(),
-            // A disk that forgot entries is another disk: it gets a new store id and a new node id.
+            // A disk that lost entries counts as a different disk, with a new store id and a new node id.
             allow_log_reversion: Some(false),
-            // A restarted leader asks for votes like anybody else.
+            // A restarted leader must win a new election.
             enable_leader_restore: Some(false),
             ..defaults
         };
         config.validate().map(Arc::new).map_err(|error| error.to_string())
     }
 
-    /// After this long without a quorum's answer a leader has lost its lease.
+    /// The leader's lease: how long it remains valid without a response from a quorum.
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.election_ms_max)
     }

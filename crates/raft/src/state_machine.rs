@@ -1,5 +1,5 @@
-//! The replicated state: applies entries in memory, publishes views, feeds the image, builds and
-//! installs snapshots. It decides nothing; `kms_domain::State::apply` does.
+//! The replicated state machine: applies entries in memory, publishes views, updates the on-disk image, and
+//! builds and installs snapshots. The rules themselves are in `kms_domain::State::apply`.
 
 mod effects;
 mod image;
@@ -35,10 +35,10 @@ use crate::type_config::{
     Entry, EntryReply, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, term_of,
 };
 
-/// Entries applied between two published views. More would only delay the first one's answer.
+/// Maximum entries applied between two published views. A larger batch would delay the first entry's reply.
 const ENTRIES_PER_VIEW_MAX: usize = 64;
 
-/// What a node starts with: the state as image or snapshot had it.
+/// The state that a node loads at startup, from the image or from a snapshot.
 pub(crate) struct Recovered {
     pub(crate) state: State,
     pub(crate) hash: StateHash,
@@ -46,7 +46,7 @@ pub(crate) struct Recovered {
     pub(crate) membership: StoredMembership,
 }
 
-/// The one writer of the state.
+/// Applies committed entries. It is the only writer of the state.
 pub(crate) struct StateMachine {
     state: State,
     hash: StateHash,
@@ -57,7 +57,7 @@ pub(crate) struct StateMachine {
     snapshots: SnapshotStore,
     image: ImageFeed,
     effects: EffectSender,
-    /// The newest feature level that this program knows.
+    /// The highest feature level that this binary supports.
     feature_level: u32,
 }
 
@@ -95,7 +95,7 @@ impl StateMachine {
         self.views.subscribe()
     }
 
-    /// Shows the present state to readers.
+    /// Publishes the current state to readers.
     fn publish(&self) {
         let applied = self.applied.map(|id| AppliedId {
             term: term_of(&id),
@@ -110,8 +110,8 @@ impl StateMachine {
         self.views.send_replace(Arc::new(view));
     }
 
-    /// Applies one committed entry. An entry that does not decode stops the node: every guess would
-    /// be another state than the other nodes have.
+    /// Applies one committed entry. An entry that cannot be decoded stops the node, because skipping it would
+    /// make this node's state diverge from the others'.
     fn apply_entry(&mut self, entry: Entry) -> io::Result<Option<Result<Reply, KmsError>>> {
         let index = entry.log_id.index;
         if self
@@ -148,7 +148,7 @@ impl StateMachine {
         Ok(reply)
     }
 
-    /// Brings the state hash up to date and gives the changed rows as storage keeps them.
+    /// Updates the state hash, and returns the changed rows in their stored encoding.
     fn hash_and_encode_changes(&mut self, changes: &[RowChange]) -> Vec<(Bytes, Option<Bytes>)> {
         let mut encoded = Vec::with_capacity(changes.len());
         for change in changes {
@@ -190,7 +190,7 @@ impl StateMachine {
     }
 }
 
-/// The node stops: from here on the log may hold what this program does not read.
+/// The error that stops a node whose region is at a higher feature level than this binary supports.
 fn unsupported_level(problem: String) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, problem)
 }
@@ -203,8 +203,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    /// A batch is applied, then published, then answered, so that whoever has an answer finds a view
-    /// that holds it.
+    /// Applies each batch and publishes the view before sending the replies, so that a caller with a reply
+    /// always finds its write in the local view.
     async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
@@ -225,7 +225,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// Puts off a snapshot of nothing.
+    /// Declines to build a snapshot before the first entry is applied, unless forced.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if self.applied.is_none() && !force {
             return None;

@@ -1,5 +1,5 @@
-//! One region's group in one process: real sockets on loopback, real disks in temporary folders,
-//! plain text instead of TLS.
+//! Tests of one region's Raft group in a single process, with real loopback sockets and real data folders,
+//! but without TLS.
 
 mod addresses;
 mod admission;

@@ -1,4 +1,4 @@
-//! The types that openraft is instantiated with. Nothing here leaves the crate except [`Member`].
+//! The types with which openraft is instantiated. Only [`NodeId`] is visible outside this crate.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,22 +10,24 @@ use openraft::vote::RaftLeaderId;
 
 use crate::StoreId;
 
-/// Identifies a node within its region; never used again for another disk.
+/// Identifies a node within its region. An id is never reused with a different disk.
 pub type NodeId = u64;
 
-/// The nodes that were ever removed from the region, each with the disk it had: neither may join again. An entry has some
-/// twenty bytes, and a region that replaces a node a week has a thousand after twenty years.
+/// Every node that was ever removed from the region, with its store. Neither the id nor the store may rejoin.
+///
+/// The map is never pruned. An entry takes about 20 bytes, and replacing one node a week adds about 1,000
+/// entries in 20 years.
 pub(crate) type Removed = Arc<BTreeMap<NodeId, StoreId>>;
 
-/// What the membership says of a node.
+/// A node's entry in the membership.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     /// The random identity of the node's disk.
     pub(crate) store_id: StoreId,
     /// `host:port` of the node's raft listener.
     pub(crate) address: String,
-    /// What belongs to the membership as a whole, for which openraft's has no place: every member carries it, and all of
-    /// them together say who was removed ([`removed_from`]).
+    /// The removed nodes. This belongs to the membership as a whole, but openraft has no field for it, so
+    /// every member carries a copy. [`removed_from`] merges the copies.
     pub(crate) removed: Removed,
 }
 
@@ -43,20 +45,21 @@ impl Member {
         Self::new(StoreId([0; 16]), address)
     }
 
-    /// Whether both are the same disk at the same address.
+    /// Whether both have the same store and address.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         self.store_id == other.store_id && self.address == other.address
     }
 }
 
 impl fmt::Debug for Member {
-    /// openraft logs whole memberships; who was removed would be in each line as often as there are members.
+    /// Omits the removed nodes: openraft logs whole memberships, which would repeat the list for every
+    /// member.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {}", self.store_id, self.address)
     }
 }
 
-/// Who was ever removed, as this membership has it.
+/// Returns every node that the membership records as removed.
 pub(crate) fn removed_from(membership: &Membership) -> Removed {
     let mut lists = membership.nodes().map(|(_, member)| &member.removed);
     let Some(first) = lists.next() else {
@@ -70,14 +73,14 @@ pub(crate) fn removed_from(membership: &Membership) -> Removed {
 }
 
 impl Default for Member {
-    /// No node at all; openraft's storage tests ask for it.
+    /// A placeholder that openraft's storage tests require.
     fn default() -> Self {
         Self::unidentified("")
     }
 }
 
-/// A proposal as it lies in the log. It stays encoded until it is applied, so that the leader, its
-/// followers and a restarted node all decode the same bytes.
+/// An encoded proposal, as stored in the log. It is decoded only when applied, so the leader, its followers
+/// and a restarted node all decode the same bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ProposalBytes(pub(crate) Bytes);
 
@@ -88,18 +91,18 @@ impl fmt::Debug for ProposalBytes {
 }
 
 impl fmt::Display for ProposalBytes {
-    /// Shows the size alone: a log entry holds wrapped material and callers' words.
+    /// Shows only the size, because an entry can contain wrapped key material and callers' data.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "proposal of {} bytes", self.0.len())
     }
 }
 
-/// What applying an entry answered; none for the entries that Raft itself makes.
+/// The result of applying an entry. `None` for blank and membership entries.
 #[derive(Debug, Clone)]
 pub(crate) struct EntryReply(pub(crate) Option<Result<Reply, KmsError>>);
 
 openraft::declare_raft_types!(
-    /// One leader in a term, as the Raft paper has it: a log id is (term, index).
+    /// Standard Raft, with at most one leader per term: a log id is (term, index).
     pub(crate) TypeConfig:
         D = ProposalBytes,
         R = EntryReply,
@@ -109,7 +112,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = RaftRuntime,
 );
 
-/// openraft's own runtime binding; reached through its re-export to keep one version in the tree.
+/// openraft's Tokio runtime binding. Using the re-export avoids a second version in the dependency tree.
 #[allow(deprecated)]
 pub(crate) type RaftRuntime = openraft::impls::TokioRuntime;
 

@@ -1,5 +1,5 @@
-//! Between openraft's types and the messages of `raft.proto`. The encoded forms of entries,
-//! memberships and votes are the same on the wire and on disk.
+//! Converts between openraft's types and the messages of `raft.proto`. Entries, memberships and votes have
+//! the same encoding on the wire and on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::type_config::{
     log_id, removed_from, term_of,
 };
 
-/// Bytes that do not mean anything this version knows.
+/// Input that this version cannot decode. The text names what was being decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
@@ -70,12 +70,14 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote, Malformed> {
     vote_from_pb(Some(&vote))
 }
 
-/// The commit position of an AppendEntries request, unless it is from another term than the request's leader.
+/// Returns the commit position of an AppendEntries request, unless it is from another term than the request's
+/// leader.
 ///
-/// openraft before 0.10.2 can pair a deposed leader's vote with the commit position of its successor (upstream #2245). A
-/// follower that is still in the old term would then apply entries that were never committed. A position in the leader's
-/// own term is always in that leader's log. Ignoring the others delays a follower only until the leader has committed the
-/// first entry of its term. Both ends apply this rule, because either end may be an older version.
+/// openraft before 0.10.2 can pair a deposed leader's vote with the commit position of its successor
+/// (upstream #2245). A follower that is still in the old term would then apply entries that were never
+/// committed. A position in the leader's own term is always in that leader's log. Ignoring the others delays
+/// a follower only until the leader has committed the first entry of its term. Both ends apply this rule,
+/// because either end may be an older version.
 pub(crate) fn commit_of_own_term(leader: &Vote, commit: Option<LogId>) -> Option<LogId> {
     commit.filter(|commit| term_of(commit) == leader.leader_id.term)
 }
@@ -146,8 +148,7 @@ pub(crate) fn stored_membership_from_pb(
     let Some(membership) = &stored.membership else {
         return Err(Malformed("stored membership"));
     };
-    // A node that was never told of any member stores the empty membership, which `Membership::new`
-    // would refuse as a proposal.
+    // A node that has not joined a group stores an empty membership, which `Membership::new` would reject.
     let membership = if membership.voters.is_empty() && membership.members.is_empty() {
         Membership::default()
     } else {
@@ -159,7 +160,7 @@ pub(crate) fn stored_membership_from_pb(
     ))
 }
 
-/// The payload of an entry as it lies in the log and travels.
+/// Encodes an entry's payload for the log and for the wire.
 pub(crate) fn encode_payload(payload: &Payload) -> Bytes {
     let kind = match payload {
         Payload::Blank => pb::entry_payload::Kind::Blank(true),
@@ -251,7 +252,7 @@ mod tests {
         }
     }
 
-    /// What versions wrote that did not remember who was removed: voter 1 and learner 2, each on its disk.
+    /// A membership as the first release encoded it, without removed nodes: voter 1 and learner 2.
     fn first_release_membership() -> Vec<u8> {
         let member = |node_id: u8| {
             let mut bytes = vec![0x12, 0x1f, 0x08, node_id, 0x12, 0x10];
@@ -286,7 +287,7 @@ mod tests {
             address: String::new(),
         });
         let written = with_removed.encode_to_vec();
-        // A field that it does not know, after all that it does: prost passes over it.
+        // The new field comes after all the old ones, and the first release skips it as unknown.
         assert_eq!(written[..bytes.len()], bytes);
         assert_eq!(written[bytes.len()], 0x1a);
         let read = membership_from_pb(&with_removed).unwrap();

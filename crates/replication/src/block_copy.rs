@@ -1,4 +1,5 @@
-//! A block as it travels between its region and a peer that stores a copy. See [`kms_domain::peer_blocks`].
+//! Encodes the copies of a region's blocks (deny list entries) that its peers store. See
+//! [`kms_domain::peer_blocks`].
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_row, encode_row};
 
-/// The bytes that a copy's tag covers.
+/// Encodes a block. A copy's authentication tag covers these bytes.
 pub(crate) fn encode_block(block: &Block) -> Vec<u8> {
     encode_row(&Row::Block(Arc::new(block.clone())))
 }

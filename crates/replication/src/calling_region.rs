@@ -1,4 +1,4 @@
-//! Who calls from another region.
+//! Identifies callers from other regions.
 
 use kms_domain::State;
 use kms_domain::rows::PeerRegion;
@@ -6,20 +6,20 @@ use kms_domain::vocabulary::{NodeId, RegionName};
 use std::sync::Arc;
 use tonic::Status;
 
-/// The other end of a replication connection, as its certificate names it. The server's TLS layer puts one into the
-/// extensions of every request; a request without it is refused.
+/// The identity in the certificate of a replication caller. The server's TLS layer adds it to the extensions
+/// of every request. A request without it is rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallingRegion {
     /// The node's region.
     pub region: RegionName,
-    /// The node in it.
+    /// The calling node's id.
     pub node_id: NodeId,
     /// SHA-256 of the SubjectPublicKeyInfo of the CA that issued its certificate.
     pub issuing_ca_spki_sha256: [u8; 32],
 }
 
-/// The pinned region that `identity` belongs to. A region that is not pinned and one whose certificate comes from
-/// another CA than the pinned one are told the same.
+/// Returns the paired region that `identity` belongs to. An unpaired region and a certificate from the wrong
+/// CA get the same error, so the caller cannot tell them apart.
 pub(crate) fn pinned_region(state: &State, identity: &CallingRegion) -> Result<Arc<PeerRegion>, Status> {
     state
         .peer(&identity.region)

@@ -1,21 +1,21 @@
-//! How connections to other regions are made. This crate must not know certificates: the server supplies channels
-//! that authenticate both ends.
+//! Connections to other regions. This crate does not handle certificates: the server supplies mutually
+//! authenticated channels.
 
 use kms_domain::rows::PeerRegion;
 use tonic::transport::Channel;
 
-/// Why there is no channel to a peer region, for example an endpoint that does not parse.
+/// Why a channel to a peer region cannot be created, for example an invalid endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct DialError(pub String);
 
-/// Makes channels to the replication listeners of peer regions.
+/// Creates channels to the replication listeners of peer regions.
 pub trait DialRegion: Send + Sync + 'static {
-    /// A channel to one of `peer`'s endpoints that connects when first used, reconnects by itself, and refuses a
-    /// server whose certificate does not name the peer's region or was not issued by the pinned CA: what such a
-    /// server answered would be taken for the peer's word.
+    /// Creates a channel to one of `peer`'s endpoints. The channel must connect on first use and reconnect
+    /// automatically. It must reject a server whose certificate does not name the peer's region or was not
+    /// issued by the pinned CA, because every response on it is trusted as the peer's.
     ///
     /// # Errors
-    /// When the endpoint or the local certificate cannot be used.
+    /// If the endpoint or the local certificate cannot be used.
     fn channel(&self, peer: &PeerRegion, endpoint: &str) -> Result<Channel, DialError>;
 }

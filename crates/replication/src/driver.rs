@@ -1,7 +1,8 @@
-//! The sending side: while this node leads, one task for each pinned region ships what is dirty for it.
+//! The sending side of replication. While this node leads, one task per paired region ships the records in
+//! that region's outbox. The driver also runs the heartbeat, council, failover and deny list tasks.
 //!
-//! The state says what is due and the protocol says what to send; nothing here decides. Back-off, what is on its way
-//! and what failed last are kept in memory: another leader finds everything in its state.
+//! `kms-domain` decides what is due and what to send. Back-off, requests in flight and recent failures are
+//! kept only in memory, because a new leader can resume from the replicated state alone.
 
 mod back_off;
 mod batch;
@@ -49,25 +50,25 @@ use board::StatusBoard;
 use heartbeat::Heartbeats;
 use peer_task::PeerTask;
 
-/// How soon a change of leader or of the pinned regions is noticed.
+/// How often the driver checks for changes of leadership and of the paired regions.
 const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The wall clock, injected.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// What the driver needs.
+/// The driver's dependencies and settings.
 pub struct Options {
     /// This node.
     pub region: Arc<dyn LocalRegion>,
     /// This region's keys.
     pub key_ring: Arc<dyn KeyRing>,
-    /// Makes connections to peer regions.
+    /// Creates connections to peer regions.
     pub dial: Arc<dyn DialRegion>,
-    /// The wall clock, for times that are shown.
+    /// The wall clock, for timestamps in proposals and status reports.
     pub clock: Clock,
-    /// Bounds and times.
+    /// Limits and timeouts.
     pub limits: Limits,
-    /// Hears of other regions' audit trails, if somebody wants to.
+    /// Receives the audit trail heads in other regions' heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
 }
 
@@ -82,7 +83,7 @@ pub(crate) struct Shared {
     board: StatusBoard,
     pub(crate) heartbeats: Heartbeats,
     inquiries: Semaphore,
-    /// Told when something is dirty for a peer; only of peers that have a task.
+    /// Wakes a peer's task when its outbox changes. Contains only peers with a running task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
     /// A latch, which [`Handle::catch_up`] sets by cancelling it.
     caught_up: CancellationToken,
@@ -97,7 +98,7 @@ impl Shared {
     }
 }
 
-/// A running driver. Cheap to clone; all clones are one driver.
+/// A running driver. Cheap to clone; all clones refer to the same driver.
 #[derive(Clone)]
 pub struct Handle {
     pub(crate) shared: Arc<Shared>,
@@ -105,7 +106,8 @@ pub struct Handle {
     supervisor: Arc<Mutex<Option<JoinHandle<()>>>>,
 }
 
-/// Starts the driver. Start one on every node: it ships only while its node leads, and greets always.
+/// Starts the driver. Every node should run one: it always sends heartbeats, and ships records only while the
+/// node leads.
 pub fn start(options: Options) -> Handle {
     let Options {
         region,
@@ -145,49 +147,50 @@ pub fn start(options: Options) -> Handle {
 }
 
 impl Handle {
-    /// Something became dirty for `peer` ([`kms_domain::Effect::Ship`]). A hint: what is dirty is found without it,
-    /// only later.
+    /// Signals that `peer`'s outbox has changed ([`kms_domain::Effect::Ship`]). This only reduces latency:
+    /// the driver also polls the outbox.
     pub fn wake(&self, peer: &RegionName) {
         self.shared.wake(peer);
     }
 
-    /// Whether something that a peer refused may be shipped again by this node's clock, but not by log time, which
-    /// only a Pulse moves.
+    /// Whether a Pulse is needed to retry a record that a peer refused: the retry is due by this node's
+    /// clock, but not yet by log time.
     pub fn wants_pulse(&self) -> bool {
         self.shared.board.wants_pulse()
     }
 
-    /// How shipping to every pinned region goes; empty on a node that does not lead.
+    /// Returns the replication status of every paired region. Empty unless this node leads.
     pub fn peers(&self) -> Vec<PeerStatus> {
         self.shared.board.peers()
     }
 
-    /// How shipping to one region goes; `None` on a node that does not lead.
+    /// Returns the replication status of one region. `None` unless this node leads.
     pub fn peer(&self, region: &RegionName) -> Option<PeerStatus> {
         self.shared.board.peer(region)
     }
 
-    /// How a pinned region has answered this node's greetings; `None` before the first.
+    /// Returns the outcome of this node's heartbeats to a paired region. `None` until the first has
+    /// completed.
     pub fn greeting(&self, region: &RegionName) -> Option<Greeting> {
         self.shared.heartbeats.of(region)
     }
 
-    /// Whether a pinned region ran on old copies of its disks when it last answered this node.
+    /// Whether a paired region's last heartbeat response showed that it was rolled back.
     pub(crate) fn is_rolled_back(&self, peer: &kms_domain::rows::PeerRegion) -> bool {
         self.shared.heartbeats.is_rolled_back(peer)
     }
 
-    /// The feature level of a pinned region, once it has answered this node.
+    /// Returns a paired region's feature level, once it has responded to this node.
     pub fn feature_level(&self, region: &RegionName) -> Option<u32> {
         self.greeting(region)?.feature_level()
     }
 
-    /// The last failure to ship one key. Refusals by the peer are in the state instead.
+    /// Returns the last failure to ship one key. Refusals by the peer are recorded in the state instead.
     pub fn key_failure(&self, region: &RegionName, key: &KeyName) -> Option<Failure> {
         self.shared.board.failure_of(region, &RecordId::Key(*key))
     }
 
-    /// Stops shipping. What is on its way is shipped again by the next leader.
+    /// Stops the driver and waits for its tasks. The next leader ships any records that were in flight again.
     pub async fn shutdown(&self) {
         self.cancel.cancel();
         let supervisor = self
@@ -203,13 +206,13 @@ impl Handle {
     }
 }
 
-/// A peer's task, and what ends it.
+/// A peer's replication task and its cancellation token.
 struct Running {
     task: JoinHandle<()>,
     cancel: CancellationToken,
 }
 
-/// Keeps one task for each pinned region while this node leads.
+/// Keeps one replication task running per paired region while this node leads.
 async fn supervise(shared: Arc<Shared>, cancel: CancellationToken) {
     let mut running: BTreeMap<RegionName, Running> = BTreeMap::new();
     let mut ticks = tokio::time::interval(LEADERSHIP_INTERVAL);
@@ -248,7 +251,7 @@ fn start_missing(
         let cancel = cancel.child_token();
         let task = PeerTask::new(Arc::clone(shared), peer.name.clone(), wake).run(cancel.clone());
         let key_refresh = hpke_key::keep_fresh(Arc::clone(shared), peer.name.clone());
-        // Shipping ends by itself; asking ends with it.
+        // The key refresh never returns, so it is dropped when the shipping task ends.
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = task => {}

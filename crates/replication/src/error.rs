@@ -1,36 +1,41 @@
-//! What can go wrong between regions. Refusals of a record are not here: they are answers of the protocol.
+//! Errors of replication. A peer's refusal of a record is not one of them: it is a regular outcome in a
+//! receipt.
 
-/// Why a shipment was not sent, not taken, or not answered. The text is shown to operators and never holds a secret.
+/// Why a call between regions, or a shipment in it, failed. The text is shown to operators and never contains
+/// a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicationError {
-    /// A key of this region that seals, opens or signs could not be had.
+    /// One of this region's wrapping, HPKE or signing keys is unavailable.
     #[error("a key of this region is not available: {0}")]
     KeyRing(String),
-    /// There is no channel to the peer region.
+    /// No channel to the peer region could be created.
     #[error("cannot connect: {0}")]
     Dial(String),
-    /// The peer region could not be called, or answered with an error of its own.
+    /// The call to the peer region failed, or the peer returned an error.
     #[error("the peer region did not answer: {0}")]
     Call(String),
-    /// The peer region answered something that is no answer to what was sent.
+    /// The peer region's response does not match the request.
     #[error("invalid response from the peer region: {0}")]
     Answer(&'static str),
-    /// What the peer region acknowledges would be gone when its newest disks are put back.
+    /// The peer region was rolled back. Anything that it acknowledged now would be lost when its newest disks
+    /// are put back.
     #[error("the peer region was rolled back to old copies of its disks, so replication to it is paused")]
     RolledBack,
-    /// This region did not read or write in time.
+    /// A read or a proposal in this region failed or timed out.
     #[error("a read or write in this region failed: {0}")]
     Region(String),
     /// A batch of shipments is malformed or over its limits.
     #[error("malformed batch: {0}")]
     Batch(&'static str),
-    /// A shipment's signature is not the pinned region's over this shipment between these lives of these regions.
+    /// A shipment's signature does not verify for the pinned signing key and the two regions' current
+    /// incarnations.
     #[error("the shipment's signature is not valid for the paired source region and this region")]
     Signature,
-    /// A peer's new HPKE key is malformed, out of its validity, or not signed by the pinned signing key.
+    /// A peer's new HPKE key is malformed, outside its validity period, or not signed by the pinned signing
+    /// key.
     #[error("rejected the peer region's new HPKE key: {0}")]
     HpkeKey(String),
-    /// A shipment does not decode.
+    /// A shipment cannot be decoded.
     #[error("cannot decode the shipment: {0}")]
     Shipment(String),
 }

@@ -1,5 +1,5 @@
-//! Requests of AWS clients that came to one region and are meant for another. Carried as they are: the region that they are
-//! signed for verifies and answers them.
+//! Forwards AWS requests that arrive in one region but are signed for another. They are passed on unchanged,
+//! and the target region authenticates and handles them.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -14,20 +14,22 @@ use crate::frame::Route;
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::reseal::{life_of_peer, life_of_region};
 
-/// The longest that a region may take for an answer: callers are promised one within 5 s.
+/// Time limit for a forwarded request. It keeps the response within the 5 seconds that callers are
+/// guaranteed.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(4_500);
 
-/// Who answers what other regions hand on.
+/// Handles AWS requests that another region has forwarded.
 pub trait AnswerHandedOn: Send + Sync + 'static {
-    /// Answers a request as if its client had sent it here; never hands it on.
+    /// Handles a request as if its client had sent it here. Must not forward it again.
     fn answer(&self, request: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>>;
 }
 
 impl Handle {
-    /// Has another region answer a request. With `repeatable` the region's next endpoint is tried when one does not answer.
+    /// Forwards a request to another region and returns the response. If the request is `repeatable`, a
+    /// failed call is retried at the region's next endpoint.
     ///
     /// # Errors
-    /// When the region is not paired with this one, or does not answer.
+    /// If the region is not paired with this one, or does not respond.
     pub async fn hand_on(
         &self,
         region: &RegionName,
@@ -51,7 +53,7 @@ impl Handle {
             let client = client(peer, endpoint, shared.dial.as_ref())?;
             let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
             let left = deadline.saturating_duration_since(tokio::time::Instant::now());
-            // One that hangs leaves time for the next.
+            // Leave time for another endpoint if this one hangs.
             let left = if repeatable {
                 left.min(ANSWER_TIMEOUT / 2)
             } else {

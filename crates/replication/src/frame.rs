@@ -1,5 +1,7 @@
-//! A batch of signed shipments as bytes. Each shipment is signed by its source region over the lives of both regions,
-//! so that it counts nowhere else and never again after either was restored.
+//! The wire format of a batch of signed shipments, and the addressing of requests between regions.
+//!
+//! Each signature covers the incarnations of both regions. A shipment therefore cannot be replayed to another
+//! region, or after either region has been restored.
 
 use kms_crypto::CryptoError;
 use kms_crypto::fields::Fields;
@@ -13,14 +15,14 @@ const LABEL: &str = "concord.kms/shipment/v1";
 const LENGTH_BYTES: usize = 4;
 const SIGNATURE_BYTES: usize = 64;
 
-/// Between whom shipments travel.
+/// The sender and recipient of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Route {
-    /// The installation.
+    /// The name of the installation.
     pub(crate) cluster: String,
     /// The sender.
     pub(crate) from: RegionLife,
-    /// The addressee.
+    /// The recipient.
     pub(crate) to: RegionLife,
 }
 
@@ -51,7 +53,7 @@ impl Route {
         Ok(())
     }
 
-    /// The request that carries a batch.
+    /// Builds the request that carries a batch.
     pub(crate) fn request(&self, shipments: Vec<u8>) -> pb::ShipRequest {
         pb::ShipRequest {
             cluster: self.cluster.clone(),
@@ -61,7 +63,7 @@ impl Route {
         }
     }
 
-    /// The request that asks for the addressee's sealing key.
+    /// Builds the request for the recipient's HPKE key.
     pub(crate) fn hpke_key_request(&self) -> pb::SealingKeyRequest {
         pb::SealingKeyRequest {
             cluster: self.cluster.clone(),
@@ -70,7 +72,7 @@ impl Route {
         }
     }
 
-    /// A request about the council.
+    /// Builds a council request.
     pub(crate) fn council_request(&self, question: Question) -> pb::CouncilRequest {
         pb::CouncilRequest {
             cluster: self.cluster.clone(),
@@ -80,7 +82,7 @@ impl Route {
         }
     }
 
-    /// The request that reports uses of access keys and roles.
+    /// Builds the request that reports uses of access keys and roles.
     pub(crate) fn last_uses_request(&self, uses: Vec<pb::ReportedUse>) -> pb::ReportLastUsesRequest {
         pb::ReportLastUsesRequest {
             cluster: self.cluster.clone(),
@@ -90,7 +92,7 @@ impl Route {
         }
     }
 
-    /// A request that lists the addressee's copies of the sender's blocks, and changes none.
+    /// Builds a request that lists the recipient's copies of the sender's blocks without changing them.
     pub(crate) fn copy_blocks_request(&self) -> pb::CopyBlocksRequest {
         pb::CopyBlocksRequest {
             cluster: self.cluster.clone(),
@@ -100,14 +102,14 @@ impl Route {
         }
     }
 
-    /// Says in a request that is handed on between whom it travels.
+    /// Sets the cluster, sender and recipient of a forwarded request.
     pub(crate) fn set_route_of(&self, request: &mut pb::HandOnRequest) {
         request.cluster.clone_from(&self.cluster);
         request.from = Some(life_message(&self.from));
         request.to = Some(life_message(&self.to));
     }
 
-    /// Whether a request that names `cluster`, `from` and `to` goes this way.
+    /// Whether a request's `cluster`, `from` and `to` match this route.
     pub(crate) fn matches(
         &self,
         cluster: &str,
@@ -119,7 +121,7 @@ impl Route {
             && to == Some(&life_message(&self.to))
     }
 
-    /// Whether the source region signed this shipment for this route.
+    /// Verifies that the source region signed this shipment for this route.
     pub(crate) fn verify(
         &self,
         signed: &SignedShipment<'_>,
@@ -143,7 +145,7 @@ pub(crate) struct SignedShipment<'a> {
     signature: [u8; SIGNATURE_BYTES],
 }
 
-/// Splits a batch; refuses one with more than `shipments_max` or with bytes left over.
+/// Splits a batch into shipments. Fails if it is truncated or has more than `shipments_max`.
 pub(crate) fn split_batch(
     mut batch: &[u8],
     shipments_max: usize,

@@ -3,7 +3,7 @@
 use kms_domain::key::KeyName;
 use kms_proto::internal::replication::v1 as pb;
 
-/// A key as regions name it to each other.
+/// Converts a key name to its message form.
 pub(crate) fn encode_key_name(key: &KeyName) -> pb::KeyOfAccount {
     pb::KeyOfAccount {
         account: key.account.to_string(),
@@ -11,7 +11,7 @@ pub(crate) fn encode_key_name(key: &KeyName) -> pb::KeyOfAccount {
     }
 }
 
-/// The key that is named, if it is one.
+/// Parses a key name from a message. `None` if it is absent or invalid.
 pub(crate) fn decode_key_name(name: Option<&pb::KeyOfAccount>) -> Option<KeyName> {
     let name = name?;
     Some(KeyName {

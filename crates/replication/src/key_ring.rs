@@ -1,4 +1,5 @@
-//! The door to this region's own keys. The server opens them with the root key; nothing here ever sees that.
+//! The interface to this region's own keys. The server unwraps them with the root key, which this crate never
+//! sees.
 
 use std::sync::Arc;
 
@@ -6,28 +7,28 @@ use kms_crypto::region::{HpkeKeyPair, RegionSigningKey};
 use kms_crypto::wrap::WrappingKey;
 use kms_domain::rows::{HpkeKeyRow, Region, WrappingKeyRow};
 
-/// Why a key could not be opened. Says nothing of the key.
+/// Why a key could not be unwrapped. The text contains no key material.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct KeyRingError(pub String);
 
-/// Opens keys of this region from their rows. Called often: implementations keep what they have opened.
+/// Unwraps this region's keys from their rows. It is called often, so implementations should cache the keys.
 pub trait KeyRing: Send + Sync + 'static {
-    /// A wrapping key.
+    /// Returns the wrapping key in `row`.
     ///
     /// # Errors
-    /// When the row does not open under this node's root key.
+    /// If this node's root key cannot unwrap it.
     fn wrapping_key(&self, region: &Region, row: &WrappingKeyRow) -> Result<Arc<WrappingKey>, KeyRingError>;
 
-    /// The key that signs for this region.
+    /// Returns this region's signing key.
     ///
     /// # Errors
-    /// When the row does not open under this node's root key.
+    /// If this node's root key cannot unwrap it.
     fn signing_key(&self, region: &Region) -> Result<Arc<RegionSigningKey>, KeyRingError>;
 
-    /// An HPKE key pair to which peers seal.
+    /// Returns the HPKE key pair in `row`. Peers encrypt key material to its public key.
     ///
     /// # Errors
-    /// When the row does not open under this node's root key.
+    /// If this node's root key cannot unwrap it.
     fn hpke_key(&self, region: &Region, row: &HpkeKeyRow) -> Result<Arc<HpkeKeyPair>, KeyRingError>;
 }

@@ -15,7 +15,7 @@ use crate::driver::{Handle, call_with_timeout, client};
 use crate::frame::Route;
 use crate::reseal::{life_of_peer, life_of_region};
 
-/// The longest wait for one endpoint of a peer region.
+/// Timeout for one endpoint of a peer region.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Handle {
@@ -62,8 +62,8 @@ fn to_message(used: &LastUse) -> pb::ReportedUse {
     }
 }
 
-/// The proposal that records what `peer` reports. Times are capped at `now`, so that a peer with a fast clock
-/// cannot hide later uses.
+/// Builds the proposal that records what `peer` reports. Times are capped at `now`, so that a peer with a
+/// fast clock cannot hide later uses.
 pub(crate) fn proposal(
     peer: &RegionName,
     reported: Vec<pb::ReportedUse>,

@@ -1,13 +1,14 @@
-//! Driver and transport of the protocol in `kms_domain::multi_region`, between regions.
+//! Replication between regions: the driver and transport for the protocol in `kms_domain::multi_region`.
 //!
-//! Every node receives ([`receiver`]); the leader ships ([`start`]). There are no rules here: what is due, what is
-//! sent, what is accepted and what an answer means is the domain's. This crate adds what is not pure: signed and
-//! sealed bytes, batches, connections, waiting after failures. It must not know certificates or root keys: the server
-//! supplies authenticated channels ([`DialRegion`]), says who calls ([`CallingRegion`]), and opens this
-//! region's keys ([`KeyRing`]).
+//! Every node receives ([`receiver`]), and the leader sends ([`start`]). The protocol's rules are all in
+//! `kms-domain`: what is due, what to send, what to accept, and what a receipt means. This crate adds the I/O
+//! and cryptography: signatures, HPKE, batching, connections and back-off.
+//!
+//! It handles neither certificates nor root keys. The server supplies authenticated channels
+//! ([`DialRegion`]), identifies callers ([`CallingRegion`]), and unwraps this region's keys ([`KeyRing`]).
 
 #![forbid(unsafe_code)]
-// In tests a panic is how an expectation fails.
+// Tests may unwrap, because a panic is how they fail.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block_copy;

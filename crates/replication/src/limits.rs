@@ -1,48 +1,51 @@
-//! Bounds and times of shipping, with their units in their names.
+//! Size limits and timeouts of replication.
 
 use std::time::Duration;
 
-/// The longest request that a receiver reads, in bytes.
+/// Maximum size of a request that a receiver accepts, in bytes.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 
-/// The longest response that a sender reads, in bytes: 256 receipts with up to 64 material ids each.
+/// Maximum size of a response that a sender accepts, in bytes. It fits 256 receipts with 64 material ids
+/// each.
 pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// The longest answer to the question for a sealing key that is read, in bytes; it has 1,308.
+/// Maximum size of an HPKE key response, in bytes. A valid one has 1,308.
 pub(crate) const HPKE_KEY_RESPONSE_BYTES_MAX: usize = 4 << 10;
 
-/// The longest answer to a greeting that is read, in bytes; it has some 100, and one resolution where a life has ended.
+/// Maximum size of a heartbeat response, in bytes. It can include audit trail heads, and the resolution that
+/// replaced the caller's incarnation.
 pub(crate) const HEARTBEAT_RESPONSE_BYTES_MAX: usize = 16 << 10;
 
-/// Shipments in one request that a receiver takes.
+/// Maximum shipments per request that a receiver accepts.
 pub const REQUEST_SHIPMENTS_MAX: usize = 256;
 
-/// Bounds of one node's driver and receiver.
+/// Limits of one node's driver and receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Keys in one request.
+    /// Maximum records per request.
     pub batch_keys_max: usize,
-    /// Requests to one peer region at the same time.
+    /// Maximum concurrent requests to one peer region.
     pub batches_in_flight_max: usize,
-    /// Bytes on their way to one peer region, at most 8 MiB. A request is closed once it holds its share of them;
-    /// the last shipment in it, of at most 1 MiB, may end beyond that.
+    /// Target for the bytes in flight to one peer region, at most 8 MiB. Each request is filled up to an
+    /// equal share, which its last shipment may exceed by up to 1 MiB.
     pub in_flight_bytes_max: usize,
-    /// How long one request may take, the peer's writing included.
+    /// Timeout for one request, including the peer's commit.
     pub call_timeout: Duration,
-    /// How long the receiver and the noting of a receipt wait for this region.
+    /// Timeout for a read or a proposal in this region.
     pub region_timeout: Duration,
-    /// How often a peer's dirty rows are looked for when nobody says that there are any.
+    /// How often a peer's outbox is polled in the absence of a wake-up. Other background tasks poll at this
+    /// rate too.
     pub poll_interval: Duration,
-    /// First and longest wait after a failure.
+    /// The initial and the maximum delay after a failure.
     pub back_off: (Duration, Duration),
-    /// How often a peer is asked whether it has a new HPKE key. Regions renew theirs when half of its validity has
-    /// passed, so this may be long.
+    /// How often to check a peer for a new HPKE key. This can be long, because regions renew their key
+    /// halfway through its validity.
     pub hpke_key_interval: Duration,
-    /// How often a peer is greeted: by a leader, and by other nodes.
+    /// The heartbeat interval on the leader, and on other nodes.
     pub heartbeat_interval: (Duration, Duration),
-    /// How long the answer to a greeting may take.
+    /// Timeout for a heartbeat, and for other short calls such as council requests.
     pub heartbeat_timeout: Duration,
-    /// Requests that a receiver works on at the same time; more are refused at once.
+    /// Maximum concurrent requests in a receiver. Further ones are rejected immediately.
     pub requests_at_once_max: usize,
 }
 
@@ -65,7 +68,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// When a request is closed, in bytes. With one shipment more it still fits [`REQUEST_BYTES_MAX`].
+    /// The size at which a request is full, in bytes. One more shipment still fits in [`REQUEST_BYTES_MAX`].
     pub(crate) fn batch_bytes(&self) -> usize {
         let share = self.in_flight_bytes_max / self.batches_in_flight_max.max(1);
         share.clamp(1, REQUEST_BYTES_MAX / 2)

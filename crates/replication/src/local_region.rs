@@ -1,5 +1,5 @@
-//! What replication asks of its own region: read, propose, who leads. A door, so that the driver can be tested
-//! without a group of nodes.
+//! The interface through which replication reads and writes its own region. It is a trait so that tests can
+//! run without a Raft group.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,50 +12,50 @@ use tokio::time::Instant;
 
 use crate::ReplicationError;
 
-/// An answer that takes time.
+/// A boxed future that a [`LocalRegion`] method returns.
 pub type Later<'a, T> = Pin<Box<dyn Future<Output = Result<T, ReplicationError>> + Send + 'a>>;
 
 /// The outcome of a proposal that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// Its place in the log.
+    /// The entry's log index.
     pub log_index: u64,
-    /// What the state machine answered.
+    /// The state machine's reply.
     pub reply: Result<Reply, KmsError>,
 }
 
-/// This node, as far as replication needs it.
+/// The operations that replication needs from the local node.
 pub trait LocalRegion: Send + Sync + 'static {
-    /// The newest state on this node; it may be behind.
+    /// Returns the newest local state, which may be stale.
     fn state(&self) -> Arc<State>;
 
-    /// The last log entry that [`LocalRegion::state`] holds.
+    /// Returns the index of the last entry in [`LocalRegion::state`].
     fn applied_index(&self) -> u64;
 
-    /// The term of that entry and the first entry of the term; zeros where that is not known.
+    /// Returns that entry's term and the index of the term's first entry. Unknown values are zero.
     fn term(&self) -> (u64, u64) {
         (0, 0)
     }
 
-    /// What this node has noted last of another region, also before it was started.
+    /// Returns the encoded log position that this node last saved for another region. It survives restarts.
     ///
     /// # Errors
-    /// When its disk does not tell.
+    /// If the disk cannot be read.
     fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError>;
 
-    /// Notes something else in its place, on this node's disk.
+    /// Saves another region's encoded log position on this node's disk, replacing the previous one.
     fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> Later<'a, ()>;
 
-    /// Whether this node leads, as far as it knows.
+    /// Whether this node believes that it is the leader.
     fn leads(&self) -> bool;
 
-    /// A state that holds every write acknowledged before the call.
+    /// Performs a linearizable read: the state contains every write acknowledged before the call.
     fn read(&self, deadline: Instant) -> Later<'_, Arc<State>>;
 
-    /// A state in which the log up to `log_index` is applied.
+    /// Waits until the local state has applied `log_index`, and returns it.
     fn state_at(&self, log_index: u64, deadline: Instant) -> Later<'_, Arc<State>>;
 
-    /// Proposes through the leader, wherever it is. Fails when the outcome is not known, too.
+    /// Proposes through the leader. An error does not rule out that the proposal commits.
     fn propose(&self, proposal: Proposal, deadline: Instant) -> Later<'_, Outcome>;
 }
 

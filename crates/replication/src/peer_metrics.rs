@@ -1,10 +1,10 @@
-//! Metrics of replication, by peer region. The names are part of what operators rely on.
+//! Replication metrics, labelled by peer region. Operators depend on the metric names.
 
 use std::time::Duration;
 
 use kms_domain::vocabulary::RegionName;
 
-/// Metrics that concern one peer region.
+/// Records metrics for one peer region.
 pub(crate) struct PeerMetrics<'a> {
     peer: &'a RegionName,
 }
@@ -18,12 +18,12 @@ impl<'a> PeerMetrics<'a> {
         self.peer.to_string()
     }
 
-    /// Keys that the peer has not acknowledged.
+    /// Sets the number of records that the peer has not acknowledged.
     pub(crate) fn outbox_rows(&self, rows: u64) {
         metrics::gauge!("kms_replication_outbox_rows", "peer" => self.peer()).set(rows as f64);
     }
 
-    /// The peer was greeted.
+    /// Sets the time since the peer's last heartbeat response, and its clock offset if known.
     pub(crate) fn heartbeat(&self, silent_for: Duration, clock_offset_ms: Option<i64>) {
         metrics::gauge!("kms_peer_region_silent_seconds", "peer" => self.peer())
             .set(silent_for.as_secs_f64());
@@ -33,23 +33,23 @@ impl<'a> PeerMetrics<'a> {
         }
     }
 
-    /// A request was sent.
+    /// Counts the bytes of a request to the peer.
     pub(crate) fn sent(&self, bytes: usize) {
         metrics::counter!("kms_replication_bytes_total", "peer" => self.peer()).increment(bytes as u64);
     }
 
-    /// A shipment was answered.
+    /// Counts a receipt from the peer.
     pub(crate) fn acknowledged(&self, outcome: &'static str) {
         metrics::counter!("kms_replication_shipments_total", "peer" => self.peer(), "outcome" => outcome)
             .increment(1);
     }
 
-    /// A request failed.
+    /// Counts a failed request.
     pub(crate) fn failed(&self) {
         metrics::counter!("kms_replication_failures_total", "peer" => self.peer()).increment(1);
     }
 
-    /// A shipment from the peer was judged.
+    /// Counts a shipment from the peer.
     pub(crate) fn received(&self, outcome: &'static str) {
         metrics::counter!("kms_replication_received_total", "peer" => self.peer(), "outcome" => outcome)
             .increment(1);

@@ -1,5 +1,6 @@
-//! The receiving side: authenticate, verify, let the protocol judge, propose, answer. Any node of the region takes
-//! the call and proposes through the leader.
+//! The receiving side of replication. It authenticates the caller, verifies each shipment, has `kms-domain`
+//! evaluate it, proposes the resulting command, and returns a receipt. Any node can receive a call, and
+//! proposes through the leader.
 
 mod accept;
 mod block_copies;
@@ -31,21 +32,21 @@ use crate::witness::Witness;
 use accept::Call;
 pub(crate) use council::{consent, has_own_signature, is_signed_by, sign_vote, verify};
 
-/// What a receiver needs.
+/// The receiver's dependencies and settings.
 pub struct ReceiverOptions {
     /// This node.
     pub region: Arc<dyn LocalRegion>,
     /// This region's keys.
     pub key_ring: Arc<dyn KeyRing>,
-    /// The wall clock, for times that are shown.
+    /// The wall clock, for timestamps in proposals and heartbeat responses.
     pub clock: Clock,
-    /// Bounds and times.
+    /// Limits and timeouts.
     pub limits: Limits,
-    /// Answers requests of AWS clients that other regions hand on; without it they are refused.
+    /// Handles AWS requests that other regions forward. If `None`, they are rejected.
     pub handed_on: Option<Arc<dyn AnswerHandedOn>>,
-    /// Tells others how far this region's audit trails are signed, if there are any.
+    /// Supplies this region's signed audit trail heads for heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
-    /// This node's driver, which knows who runs on old copies of its disks.
+    /// This node's driver. It is used to reject calls from regions that were rolled back.
     pub driver: Option<Handle>,
 }
 
@@ -59,12 +60,12 @@ pub struct Receiver {
     witness: Option<Arc<dyn Witness>>,
     driver: Option<Handle>,
     permits: Semaphore,
-    /// Requests of AWS clients take long: they wait in no other's place.
+    /// A separate limit for forwarded AWS requests, which can be slow and must not crowd out replication.
     forwarded_permits: Semaphore,
 }
 
-/// The service for the replication listener. The server's TLS layer must put a [`CallingRegion`] into every
-/// request; a longer request than [`REQUEST_BYTES_MAX`] is refused by its announced length, before it is read.
+/// Creates the service for the replication listener. The server's TLS layer must add a [`CallingRegion`] to
+/// every request. A request that declares more than [`REQUEST_BYTES_MAX`] is rejected before it is read.
 pub fn receiver(options: ReceiverOptions) -> ReplicationInternalServer<Receiver> {
     ReplicationInternalServer::new(Receiver::new(options))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
@@ -97,8 +98,9 @@ impl Receiver {
         }
     }
 
-    /// Who asks, against a state that is not behind. `named` is what the request says of itself: cluster, sender and
-    /// addressee.
+    /// Checks, against a linearizable read, that the caller is a paired region that was not rolled back, and
+    /// that the request is between both regions' current incarnations. `named` extracts the request's
+    /// cluster, sender and recipient.
     async fn admit<T>(
         &self,
         request: &Request<T>,
@@ -159,7 +161,7 @@ fn acquire_permit(permits: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
     permit.map_err(|_| Status::resource_exhausted("too many concurrent replication requests"))
 }
 
-/// A request of an authenticated, pinned region that is meant for this one.
+/// The context of a request that passed [`Receiver::admit`].
 struct Admitted {
     state: Arc<State>,
     peer: Arc<kms_domain::rows::PeerRegion>,

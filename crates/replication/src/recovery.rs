@@ -1,4 +1,5 @@
-//! Drives the recovery protocol: claims after a failover, and detection of rolled-back regions.
+//! Drives the recovery protocol: failover, its preview, the fence of a restored region, and rollback
+//! detection. The rules are in `kms-domain`. See docs/internals/recovery.md.
 
 pub(crate) mod claims;
 mod fence;

@@ -1,6 +1,7 @@
-//! Sealing to, and opening from, other regions with HPKE (docs/reference/formats.md, "Between regions"). The only place of this
-//! crate where key material is open, and only inside `kms-crypto`'s types. Of imported material only the commitment
-//! is ever opened here.
+//! Encrypts key material for other regions, and decrypts theirs, with HPKE. See docs/reference/formats.md.
+//!
+//! This is the only module of the crate that handles plaintext key material, and only inside `kms-crypto`'s
+//! types. For imported material it handles only the commitment.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use rand::rngs::SysRng;
 
 use crate::key_ring::{KeyRing, KeyRingError};
 
-/// HPKE between pinned regions, over one state.
+/// Implements [`Reseal`] with the keys and paired regions in one state.
 pub(crate) struct HpkeReseal<'a> {
     state: &'a State,
     key_ring: &'a dyn KeyRing,
@@ -34,7 +35,7 @@ impl<'a> HpkeReseal<'a> {
         Self { state, key_ring }
     }
 
-    /// This region's signature under a step of a key from one holder of the primary role to the next.
+    /// Signs the move of a key's primary role from epoch `from` to epoch `to`.
     pub(crate) fn sign_handover(
         &self,
         key: &KeyName,
@@ -82,7 +83,7 @@ impl<'a> HpkeReseal<'a> {
             .map_err(from_crypto)
     }
 
-    /// This region's key pair to which `sealed` says it was sealed.
+    /// Returns this region's HPKE key pair that the header of `sealed` names.
     fn own_key_pair(&self, region: &Region, sealed: &[u8]) -> Result<Arc<HpkeKeyPair>, ResealError> {
         let header = ShipmentHeader::parse(sealed).map_err(from_crypto)?;
         let row = self.state.hpke_key(header.hpke_key_id).ok_or_else(|| {
@@ -94,8 +95,8 @@ impl<'a> HpkeReseal<'a> {
         self.key_ring.hpke_key(region, row).map_err(from_key_ring)
     }
 
-    /// The HPKE key that is pinned for `peer`, while it is valid. Log time decides, because one node's clock may be
-    /// wrong.
+    /// Returns `peer`'s pinned HPKE key unless it has expired. Expiry uses log time, because one node's clock
+    /// may be wrong.
     fn recipient(&self, peer: &PeerRegion) -> Result<HpkePublicKey, ResealError> {
         if self.state.log_time() > peer.hpke_valid_until {
             return Err(ResealError(format!(
@@ -250,11 +251,11 @@ impl Reseal for HpkeReseal<'_> {
     }
 }
 
-/// What travels of a material.
+/// What is shipped for a key material.
 enum Kind {
     /// The secret itself.
     Material,
-    /// The commitment to it: what was imported into one region never leaves it.
+    /// Only a commitment to the secret, because imported material never leaves its region.
     Commitment,
 }
 
@@ -298,7 +299,7 @@ fn secret_shipment_place<'a>(
     }
 }
 
-/// This region's present life.
+/// Returns this region's name and current incarnation.
 pub fn life_of_region(region: &Region) -> RegionLife {
     RegionLife {
         region: region.name.clone(),
@@ -306,7 +307,7 @@ pub fn life_of_region(region: &Region) -> RegionLife {
     }
 }
 
-/// The pinned life of a peer.
+/// Returns a peer's name and pinned incarnation.
 pub fn life_of_peer(peer: &PeerRegion) -> RegionLife {
     RegionLife {
         region: peer.name.clone(),

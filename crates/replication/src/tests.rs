@@ -1,5 +1,5 @@
-//! What regions may rely on between each other. Two regions in one process, with real keys and real calls on the
-//! loopback interface, each a `State` instead of a group of nodes.
+//! Tests of replication between regions in a single process, with real keys and real loopback calls. Each
+//! region is a plain `State` instead of a Raft group.
 
 #![allow(clippy::disallowed_methods)]
 

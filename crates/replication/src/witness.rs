@@ -1,12 +1,13 @@
-//! What regions remember of each other's audit trails, so that none can be cut off or rewritten unseen.
+//! Lets regions record each other's audit trail heads, so that truncating or rewriting a trail can be
+//! detected.
 
 use kms_domain::vocabulary::RegionName;
 
-/// Tells other regions how far this region's trails are signed, and remembers what they tell. The bytes are the server's.
+/// Exchanges signed audit trail heads in heartbeat responses. The server defines their encoding.
 pub trait Witness: Send + Sync {
-    /// For another region; at most 8 KiB.
+    /// Returns this region's encoded trail heads, at most 8 KiB.
     fn told(&self) -> Vec<u8>;
 
-    /// What a region has told.
+    /// Records the trail heads that `region` sent.
     fn heard(&self, region: &RegionName, heads: &[u8]);
 }

@@ -1,4 +1,4 @@
-//! What a leader knows of the disks under the others' logs: they tell it with every answer to its heartbeats and entries.
+//! Tracks the followers' disk space on the leader. Followers report it in every AppendEntries response.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,10 +9,10 @@ use kms_storage::{LogStore, Writable};
 
 use crate::type_config::NodeId;
 
-/// The time between two tries to give up the lead.
+/// Minimum time between two attempts to transfer leadership because of a full disk.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What this node's peers have said last of their disks.
+/// The latest disk space report from each peer.
 #[derive(Default)]
 pub(crate) struct PeerDisks {
     reports: Mutex<Reports>,
@@ -29,12 +29,12 @@ impl PeerDisks {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what a peer says; nothing means that it has space.
+    /// Records a peer's report. `None` means that the peer has free space.
     pub(crate) fn record(&self, from: NodeId, disk: Option<pb::FullDisk>) {
         self.lock().disks.insert(from, (Instant::now(), disk));
     }
 
-    /// What was said within this time. A node that is silent is not among them.
+    /// Returns the reports that are newer than `time`, and discards the others.
     pub(crate) fn responded_within(&self, time: Duration) -> BTreeMap<NodeId, Option<pb::FullDisk>> {
         let mut reports = self.lock();
         reports.disks.retain(|_, (at, _)| at.elapsed() < time);
@@ -42,7 +42,7 @@ impl PeerDisks {
         disks.map(|(id, (_, disk))| (*id, disk.clone())).collect()
     }
 
-    /// Whether it is time to try to give up the lead, which counts as tried then.
+    /// Whether a leadership transfer may be attempted now. Returning `true` counts as an attempt.
     pub(crate) fn begin_transfer_attempt(&self) -> bool {
         let mut reports = self.lock();
         let due = reports
@@ -55,7 +55,7 @@ impl PeerDisks {
     }
 }
 
-/// What this node says of its own disk.
+/// Returns this node's disk space report, or `None` if it has free space.
 pub(crate) fn full_disk(log: &LogStore) -> Option<pb::FullDisk> {
     let writable = log.writable();
     (writable < Writable::Everything).then(|| pb::FullDisk {

@@ -1,5 +1,5 @@
-//! Who may call this node. Certificate first, then cluster and region, then current membership with
-//! its store ids, then the life of the disk; only then is the call looked at.
+//! Decides which nodes may call this one. Before a call is handled, these are checked in order: the
+//! certificate, the cluster and region, the membership and store id, and the caller's boot count and nonce.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::unknown_callers::{CallerStatus, CallerVerifier};
 use crate::type_config::{NodeId, StoredMembership};
 use crate::wire::{store_id_from_pb, stored_membership_from_pb};
 
-/// A call that says who makes it.
+/// A request with a header that identifies the caller.
 pub(crate) trait Call {
     fn header(&self) -> Option<&pb::CallHeader>;
 }
@@ -47,16 +47,16 @@ calls!(
     ReachRequest,
 );
 
-/// What a call may ask of a caller.
+/// Which callers may use an RPC.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallerRequirement {
-    /// A member, learners included; or any node of the region while this node has no membership.
+    /// A voter or learner. While this node has no membership yet, any node of the region.
     Member,
     /// Any node of the region.
     RegionNode,
 }
 
-/// The doorkeeper of the raft listener.
+/// Checks the callers on the raft listener.
 pub(crate) struct Admission {
     local: Arc<LocalNode>,
     membership: watch::Receiver<Arc<StoredMembership>>,
@@ -76,7 +76,7 @@ impl Admission {
         }
     }
 
-    /// Lets a call in, or answers why not.
+    /// Checks the caller, and returns its node id and the request's message.
     pub(crate) async fn admit<T: Call>(
         &self,
         request: Request<T>,
@@ -88,7 +88,7 @@ impl Admission {
         Ok((identity.node_id, message))
     }
 
-    /// Lets one message of a stream in, or answers why not.
+    /// Checks the caller of one message, which may be part of a stream.
     pub(crate) async fn admit_message(
         &self,
         identity: &CallingNode,
@@ -106,7 +106,8 @@ impl Admission {
         }
     }
 
-    /// A stranger is told that it is one, whatever it sends.
+    /// Returns the error for a call without a header. A non-member always gets PermissionDenied, even when
+    /// its message is malformed.
     fn refuse_without_header(&self, identity: &CallingNode, caller: CallerRequirement) -> Status {
         let membership = Arc::clone(&self.membership.borrow());
         let knows_members = membership.nodes().next().is_some();
@@ -168,8 +169,10 @@ impl Admission {
         })
     }
 
-    /// The store that the caller must have; none while this node knows no membership at all, as
-    /// before bootstrap and on a new node, where the certificate and the first store met count.
+    /// Returns the store that the caller must have.
+    ///
+    /// Returns `None` while this node has no membership, that is, before bootstrap or before it is added. The
+    /// certificate and the first store seen for the node id then decide.
     async fn expected_store(&self, header: &pb::CallHeader) -> Result<Option<StoreId>, Status> {
         let membership = Arc::clone(&self.membership.borrow());
         if membership.nodes().next().is_none() {
@@ -201,13 +204,14 @@ impl Admission {
         }
     }
 
-    /// Refuses a caller in a way that it understands.
+    /// Builds a rejection whose details carry a machine-readable reason.
     fn refuse(&self, reason: Reason, text: String) -> Status {
         let details = self.local.rejection_details(reason).encode_to_vec();
         Status::with_details(Code::PermissionDenied, text, details.into())
     }
 
-    /// Hears the membership of a caller that this node did not know, and tells whether it is believed.
+    /// Handles an Introduce call, in which an unknown caller presents its membership. Returns whether the
+    /// caller is accepted.
     pub(crate) async fn introduce(&self, request: Request<pb::IntroduceRequest>) -> Result<bool, Status> {
         let (node_id, message) = self.admit(request, CallerRequirement::RegionNode).await?;
         let (Some(header), Some(presented)) = (&message.header, &message.membership) else {
@@ -224,15 +228,16 @@ impl Admission {
         }
     }
 
-    /// Answers another member that asks about a caller it does not know.
+    /// Responds to a member that queries this node about an unknown caller.
     pub(crate) async fn confirm(&self, question: &pb::ConfirmMemberRequest) -> pb::ConfirmMemberResponse {
         let header = Some(self.local.header(0));
         self.verifier.confirm(question, header).await
     }
 
-    /// Refuses what is meant for another disk than this node's: the one that the region knows it with.
+    /// Rejects a call that is addressed to a different store, and records the mismatch. It means that this
+    /// node's disk is not the one in the region's membership.
     pub(crate) fn check_target_store(&self, store_id: &[u8]) -> Result<(), Status> {
-        // Callers of earlier versions do not say.
+        // Older versions do not send the target store.
         if store_id.is_empty() || store_id == self.local.store_id().0 {
             return Ok(());
         }
@@ -250,7 +255,7 @@ fn store_id_of(header: &pb::CallHeader) -> Result<StoreId, Status> {
     store_id_from_pb(&header.store_id).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-/// Who the peer is by its certificate.
+/// Returns the caller's identity from its certificate.
 pub(crate) fn identity_of<T>(request: &Request<T>) -> Result<CallingNode, Status> {
     let identity = request.extensions().get::<CallingNode>().cloned();
     identity.ok_or_else(|| Status::unauthenticated("the caller presented no node certificate"))

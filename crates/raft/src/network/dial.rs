@@ -1,5 +1,5 @@
-//! How connections to peers are made. This crate must not know certificates: the server supplies
-//! channels that authenticate both ends.
+//! Connections to peers. This crate does not handle certificates: the server supplies mutually authenticated
+//! channels.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -14,28 +14,28 @@ use crate::log_store::PeerDisks;
 use crate::settings::{MESSAGE_BYTES_MAX, RaftSettings};
 use crate::type_config::{Member, NodeId, StoredMembership};
 
-/// Why there is no channel to a peer, for example an address that does not parse.
+/// Why a channel to a peer cannot be created, for example an invalid address.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("cannot connect: {0}")]
 pub struct DialError(pub String);
 
-/// Makes channels to the raft listeners of peers.
+/// Creates channels to the raft listeners of peers.
 pub trait Dial: Send + Sync + 'static {
-    /// A channel to `node` at `address` (`host:port`) that connects when first used, reconnects by
-    /// itself, and refuses a peer whose certificate does not name this region and this node.
+    /// Creates a channel to `node` at `address` (`host:port`). The channel must connect on first use,
+    /// reconnect automatically, and reject a peer whose certificate does not name this region and `node`.
     ///
     /// # Errors
-    /// When the address or the local certificate cannot be used.
+    /// If the address or the local certificate cannot be used.
     fn channel(&self, node: NodeId, address: &str) -> Result<Channel, DialError>;
 }
 
-/// Makes [`Peer`]s; keeps one for calls that any task makes (forwarding, reads, clocks).
+/// Creates [`Peer`]s, and caches one per member for short calls such as forwarding, reads and clock readings.
 pub(crate) struct Peers {
     dial: Arc<dyn Dial>,
     local: Arc<LocalNode>,
     settings: RaftSettings,
     shared: Mutex<HashMap<NodeId, Peer>>,
-    /// Set once the group runs.
+    /// Set once the Raft core has started.
     membership: OnceLock<watch::Receiver<Arc<StoredMembership>>>,
     pub(crate) disks: PeerDisks,
 }
@@ -52,20 +52,21 @@ impl Peers {
         }
     }
 
-    /// From now on tells where a member is that has moved.
+    /// Subscribes to membership changes, so that [`Peers::moved`] can detect new addresses.
     pub(crate) fn follow(&self, membership: watch::Receiver<Arc<StoredMembership>>) {
-        // Nobody calls this twice; the first would be as good.
+        // This is called once. A second receiver would be equivalent to the first.
         let _ = self.membership.set(membership);
     }
 
-    /// Where the newest membership says that the peer is, if that is not where it is called.
+    /// Returns the peer's entry in the newest membership, if its address or store differs from the one in
+    /// use.
     pub(super) fn moved(&self, peer: &Peer) -> Option<Member> {
         let membership = self.membership.get()?.borrow();
         let now = membership.get_node(&peer.node_id())?;
         (!now.is_same_as(peer.member())).then(|| now.clone())
     }
 
-    /// A peer with a connection of its own, which is made when it is first used.
+    /// Creates a peer with a dedicated connection, which is opened on first use.
     pub(crate) fn connect(&self, node_id: NodeId, member: &Member) -> Peer {
         let client = self.dial.channel(node_id, &member.address).map(|channel| {
             RaftInternalClient::new(channel)
@@ -81,7 +82,7 @@ impl Peers {
         )
     }
 
-    /// A peer over the connection that all short calls to it share.
+    /// Returns the cached peer, whose connection all short calls share.
     pub(crate) fn shared(&self, node_id: NodeId, member: &Member) -> Peer {
         let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(peer) = shared.get(&node_id)

@@ -1,5 +1,5 @@
-//! What members say of this node's place in the region. A node that is no longer wanted hears of it from nobody else: the
-//! region's log does not reach it any more.
+//! Records what other members report about this node's membership. An excluded node no longer receives the
+//! log, so their rejections are its only way to learn of the exclusion.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,13 +10,13 @@ use tokio::sync::Notify;
 
 use crate::type_config::NodeId;
 
-/// How long a member's word counts. A node that is excluded hears it again all the time.
+/// How long a report stays valid. An excluded node keeps being rejected, which renews the report.
 const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
-/// Why the region does not count this node in. The text says what to do.
+/// Why this node is excluded from its region. The error text says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Exclusion {
-    /// It was removed for good.
+    /// The node was permanently removed.
     #[error(
         "node {node_id} was removed from the region, and neither its id nor its disk can be reused. To \
          reuse the machine, give it a new node id, matching certificates and an empty data folder, then run \
@@ -26,7 +26,7 @@ pub enum Exclusion {
         /// This node.
         node_id: NodeId,
     },
-    /// Its disk was emptied or exchanged.
+    /// The node's disk was emptied or replaced.
     #[error(
         "the region expects node {node_id} to have {}, but its data folder is store {found}: the disk was \
          emptied or replaced. Put the original disk back. If it is lost, remove node {node_id} from the \
@@ -36,9 +36,9 @@ pub enum Exclusion {
     OtherDisk {
         /// This node.
         node_id: NodeId,
-        /// The disk that the region knows it with, if that was told.
+        /// The store that the region expects, if a member reported it.
         expected: Option<StoreId>,
-        /// The disk that it has.
+        /// The store that this node has.
         found: StoreId,
     },
 }
@@ -50,17 +50,17 @@ fn disk(expected: &Option<StoreId>) -> String {
     }
 }
 
-/// What has been heard.
+/// Other members' reports about this node.
 #[derive(Default)]
 pub(crate) struct MembershipReports {
     exclusion: Mutex<Option<(Exclusion, Instant)>>,
-    /// Members whose log does not name this node yet.
+    /// Members whose log does not contain this node yet.
     unknown_to: Mutex<BTreeSet<NodeId>>,
     unknown: Notify,
 }
 
 impl MembershipReports {
-    /// Notes why this node is not wanted; says so in the log when it is news.
+    /// Records why this node is excluded, and logs the reason if it is new.
     pub(crate) fn exclude(&self, reason: Exclusion) {
         let mut known = lock(&self.exclusion);
         let is_new = known.as_ref().is_none_or(|(known, at)| {
@@ -71,7 +71,7 @@ impl MembershipReports {
             tracing::error!("{reason}");
         }
         match &mut *known {
-            // One who does not tell the disk says no more than was known.
+            // Keep the earlier report, which may name the expected store.
             Some((Exclusion::OtherDisk { .. }, at))
                 if matches!(reason, Exclusion::OtherDisk { expected: None, .. }) =>
             {
@@ -81,20 +81,20 @@ impl MembershipReports {
         }
     }
 
-    /// Why this node is not wanted, as somebody has said lately.
+    /// Returns the reason for the exclusion, if one was reported within [`REPORT_LIFETIME`].
     pub(crate) fn exclusion(&self) -> Option<Exclusion> {
         let known = lock(&self.exclusion);
         let recent = known.as_ref().filter(|(_, at)| at.elapsed() < REPORT_LIFETIME);
         recent.map(|(reason, _)| reason.clone())
     }
 
-    /// Notes that a member does not know this node, which has to introduce itself.
+    /// Records that `member` does not know this node, which must then introduce itself.
     pub(crate) fn unknown_to(&self, member: NodeId) {
         lock(&self.unknown_to).insert(member);
         self.unknown.notify_one();
     }
 
-    /// Those who do not know this node, as soon as there are any.
+    /// Waits until some members do not know this node, then removes and returns them.
     pub(crate) async fn unaware_members(&self) -> BTreeSet<NodeId> {
         loop {
             let unaware_members = std::mem::take(&mut *lock(&self.unknown_to));
@@ -107,7 +107,7 @@ impl MembershipReports {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing panics while it is held.
+    // No code panics while holding the lock.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -1,5 +1,7 @@
-//! Who this node is to its peers, and whether a peer is who it must be. What the certificate proves
-//! is checked by the listener's TLS; this is about disks: cluster, store and life.
+//! This node's identity in internal calls, and the checks of a peer's identity.
+//!
+//! TLS verifies the certificate. This module verifies the disk behind it: the cluster, the store id, and the
+//! boot count and nonce. A boot count lower than one seen before reveals an old copy of the disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,8 +16,8 @@ use super::exclusion::{Exclusion, MembershipReports};
 use crate::type_config::NodeId;
 use crate::wire::store_id_from_pb;
 
-/// What the TLS layer of the raft listener found in the peer's certificate. The server puts it into
-/// the extensions of every request; a request without it is refused.
+/// The identity in a peer's certificate. The server's TLS layer adds it to the extensions of every request on
+/// the raft listener. A request without it is rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallingNode {
     /// Region named by the certificate.
@@ -24,14 +26,14 @@ pub struct CallingNode {
     pub node_id: NodeId,
 }
 
-/// Why a peer is not spoken with. The text is safe to send: it names ids and counts only.
+/// Why a peer is rejected. The text is safe to send to the peer: it contains only ids and counts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub(crate) struct PeerRejection {
     pub(crate) text: String,
-    /// The boot count that was seen of the same disk, if it is the life that is refused: the disk is an old copy.
+    /// Set if the peer's disk is an old copy: the highest boot count seen for that store.
     pub(crate) seen_boot_count: Option<u64>,
-    /// Whether the node is known with another disk.
+    /// Whether the node id belongs to a different store.
     pub(crate) other_disk: bool,
 }
 
@@ -50,8 +52,8 @@ impl From<PeerRefused> for PeerRejection {
         let seen_boot_count = match error {
             PeerRefused::OlderBoot { highest, .. } => Some(highest),
             PeerRefused::OtherNonce { count, .. } => Some(count),
-            // Membership names the store, so another one does not become right with time; and a member that lags
-            // behind may still name the one before.
+            // A wrong store does not prove an old copy, and a lagging member may still expect an earlier
+            // store. These peers are rejected without being made to stop.
             PeerRefused::OtherStore { .. } | PeerRefused::Storage { .. } => None,
         };
         Self {
@@ -62,11 +64,11 @@ impl From<PeerRefused> for PeerRejection {
     }
 }
 
-/// How long a life still counts that its successor has overtaken: a call or an answer that was under
-/// way when its node raised the boot count.
+/// How long a peer's previous boot count is still accepted. It covers messages that were in flight when the
+/// peer raised its count.
 const PREVIOUS_BOOT_GRACE: Duration = Duration::from_secs(5);
 
-/// The last two lives of a peer that were accepted since this process started.
+/// A peer's last two accepted boot counts and nonces since this process started.
 struct RecentBoots {
     current: PeerPresence,
     previous: Option<(PeerPresence, Instant)>,
@@ -77,7 +79,7 @@ pub(crate) struct LocalNode {
     disk: Arc<DataFolder>,
     recent_boots: Mutex<BTreeMap<NodeId, RecentBoots>>,
     superseded: watch::Sender<Option<String>>,
-    /// What members say of this node's place in the region.
+    /// What other members report about this node's membership.
     pub(crate) reports: MembershipReports,
 }
 
@@ -103,7 +105,7 @@ impl LocalNode {
         self.disk.store_id()
     }
 
-    /// The header of a call to `target`, or of an answer (`target` 0), in this node's present life.
+    /// Builds the header of a call to `target`, or of a response if `target` is 0.
     pub(crate) fn header(&self, target: NodeId) -> pb::CallHeader {
         let identity = self.disk.identity();
         let boot = self.disk.boot();
@@ -118,7 +120,7 @@ impl LocalNode {
         }
     }
 
-    /// Checks that `header` comes from this cluster and region and is meant for `target`.
+    /// Checks that `header` is from this cluster and region and is addressed to `target`.
     pub(crate) fn check_header_scope(
         &self,
         header: &pb::CallHeader,
@@ -146,8 +148,8 @@ impl LocalNode {
         Ok(())
     }
 
-    /// Checks the disk and the life that speak for a node, against `expected` if membership names a
-    /// store for it. What is learned is durable when this returns.
+    /// Checks the store id, boot count and nonce in `header`, and returns the store id. `expected` is the
+    /// store in the membership, if there is one. A higher boot count is recorded durably before this returns.
     pub(crate) async fn check_boot(
         &self,
         header: &pb::CallHeader,
@@ -163,14 +165,15 @@ impl LocalNode {
         };
         match self.disk.check_peer(header.node_id, presence, expected).await {
             Ok(()) => self.record_boot(header.node_id, presence),
-            // The nonce lives in the peer's memory alone, so an old copy of its disk cannot show it.
+            // The nonce exists only in the peer's memory, so an old copy of its disk cannot present it.
             Err(PeerRefused::OlderBoot { .. }) if self.is_previous_boot(header.node_id, presence) => {}
             Err(error) => return Err(error.into()),
         }
         Ok(store_id)
     }
 
-    /// The details of the status that refuses the life in `header`, for the caller to judge.
+    /// Builds the status details that reject the boot count in `header` as outdated. The caller verifies
+    /// them.
     pub(crate) fn stale_boot_rejection(
         &self,
         header: &pb::CallHeader,
@@ -186,7 +189,7 @@ impl LocalNode {
         }
     }
 
-    /// The details of the status that refuses a caller for another reason than its life.
+    /// Builds the status details for a rejection that is not about the boot count.
     pub(crate) fn rejection_details(&self, reason: pb::caller_refused::Reason) -> pb::CallerRefused {
         pb::CallerRefused {
             header: Some(self.header(0)),
@@ -195,7 +198,7 @@ impl LocalNode {
         }
     }
 
-    /// Notes that the region knows this node with disk `expected`, which is not the one that it has.
+    /// Records that the region expects this node to have a different store, `expected` if it is known.
     pub(crate) fn record_disk_mismatch(&self, expected: Option<StoreId>) {
         self.reports.exclude(Exclusion::OtherDisk {
             node_id: self.node_id(),
@@ -204,8 +207,9 @@ impl LocalNode {
         });
     }
 
-    /// Hears why `member`, which TLS has authenticated, refuses this node. Only its word on this disk's life can stop the
-    /// node; what it says of the node's place in the region is passed on to the operator.
+    /// Handles a rejection by member `from`, which TLS has authenticated and whose store should be
+    /// `store_id`. Only a rejection of the boot count can stop this node. The other reasons trigger an
+    /// introduction or are reported to the operator.
     pub(crate) async fn handle_rejection(
         &self,
         from: NodeId,
@@ -223,16 +227,19 @@ impl LocalNode {
         }
     }
 
-    /// Judges the word of `member`, which TLS has authenticated, that this disk is an old copy. If it counts, the disk
-    /// is marked durably, and the node stops.
+    /// Verifies a member's claim that this disk is an old copy. If the claim holds, marks the disk durably as
+    /// superseded and stops the node.
     ///
-    /// The word of one member is enough. A node that was refused by one member and accepted by another may be exactly
-    /// the old copy whose second vote in a term loses acknowledged changes: the member that refuses it has seen the
-    /// newer life, the other one was away. Asking for a majority would give up what the count is for; and a member
-    /// that lies about this could as well lead the group and rewrite its log. So it matters who says it, and of what:
-    /// - a member, on the disk that this node's membership names, in a life that this node does not know to be old;
-    ///   not a removed node, an emptied disk or an old copy;
-    /// - of the life that this node lives now; a call that an earlier life of the same disk left behind proves nothing.
+    /// One member's claim is enough. A node that one member rejects and another accepts may be exactly the
+    /// old copy that votes twice in a term and loses acknowledged writes: the first member saw the newer boot
+    /// count while the second was down. Requiring a majority would defeat the check. Trusting one member adds
+    /// no risk, because a malicious member could also become the leader and rewrite the log.
+    ///
+    /// The claim must meet two conditions:
+    /// - It comes from a member with the store in this node's membership and a current boot count. This rules
+    ///   out removed nodes, emptied disks and old copies.
+    /// - It is about this node's current boot count and nonce. The rejection of a delayed earlier call proves
+    ///   nothing.
     async fn handle_stale_boot_rejection(
         &self,
         from: NodeId,
@@ -260,7 +267,7 @@ impl LocalNode {
         let reason = format!("it has seen boot count {seen}, this disk is at {}", boot.count);
         tracing::error!(peer = from, %reason, "stopping the node because its data folder is an old copy");
         if let Err(error) = self.disk.mark_superseded(from, reason.clone()).await {
-            // The log is poisoned then, which ends the node by itself.
+            // A failed write poisons the log, which also stops the node.
             tracing::error!(%error, "failed to mark the data folder as an old copy");
         }
         self.superseded.send_replace(Some(format!(
@@ -268,7 +275,8 @@ impl LocalNode {
         )));
     }
 
-    /// Why this node must not speak any more; `None` while its disk is the newest that its peers know.
+    /// Subscribes to the reason why this disk is superseded. It is `None` until a peer proves that the disk
+    /// is an old copy.
     pub(crate) fn watch_superseded(&self) -> watch::Receiver<Option<String>> {
         self.superseded.subscribe()
     }

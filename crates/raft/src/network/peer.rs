@@ -1,4 +1,4 @@
-//! One peer as this node calls it. Every answer is checked for who gave it before it counts.
+//! The client for one peer. It verifies the sender of every response before returning it.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -16,22 +16,22 @@ use super::local_node::LocalNode;
 use crate::settings::RaftSettings;
 use crate::type_config::{Member, NodeId, TypeConfig};
 
-/// Why a call to a peer gave nothing.
+/// Why a call to a peer failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum CallError {
     /// The call was never sent, so it had no effect.
     #[error("node {0} is not reachable: {1}")]
     NotSent(NodeId, String),
-    /// The peer looked at the caller and refused it, so the call had no effect.
+    /// The peer rejected the caller, so the call had no effect.
     #[error("node {0} rejected this node: {1}")]
     RefusedByPeer(NodeId, String),
-    /// It may have been carried out.
+    /// No response arrived. The call may have been executed.
     #[error("no response from node {0}: {1}")]
     NoResponse(NodeId, String),
-    /// The answer came from something that is not the peer.
+    /// The response's header does not match the expected peer.
     #[error("rejected a response that claims to be from node {0}: {1}")]
     ResponseRejected(NodeId, String),
-    /// The peer is of a version that does not know the call.
+    /// The peer runs a version that does not implement the call.
     #[error("node {0} runs a version that does not support this call")]
     Unsupported(NodeId),
 }
@@ -49,7 +49,7 @@ impl From<CallError> for RPCError<TypeConfig> {
     }
 }
 
-/// An answer that says who gave it.
+/// A response with a header that identifies its sender.
 pub(crate) trait PeerResponse {
     fn header(&self) -> Option<&pb::CallHeader>;
 }
@@ -98,8 +98,8 @@ impl Peer {
         client: Result<RaftInternalClient<Channel>, DialError>,
         settings: &RaftSettings,
     ) -> Self {
-        // Longer than an election, so that a slow disk is not taken for a lost message; heartbeats
-        // have a connection and a time limit of their own.
+        // Longer than an election timeout, so that a slow disk is not mistaken for a lost message. Heartbeats
+        // have their own connection and timeout.
         let append_timeout = 2 * settings.lease();
         Self {
             local,
@@ -119,7 +119,7 @@ impl Peer {
         Some(self.local.header(self.node_id))
     }
 
-    /// Calls the peer and checks that the answer is given by the disk that membership names.
+    /// Calls the peer, and checks that the response comes from the store in the membership.
     pub(crate) async fn call<Message, Reply, Calling>(
         &self,
         message: Message,
@@ -137,7 +137,7 @@ impl Peer {
         Ok(reply)
     }
 
-    /// Asks a member what it tells of itself.
+    /// Queries the member's identity, applied index and feature level.
     pub(crate) async fn identify(&self, timeout: Duration) -> Result<pb::IdentifyResponse, CallError> {
         let message = pb::IdentifyRequest {
             header: self.header(),
@@ -148,8 +148,8 @@ impl Peer {
         .await
     }
 
-    /// Calls a peer whose store is not known yet, and checks nothing but cluster, region and node id.
-    /// Also gives the header of the answer, for the caller to judge.
+    /// Calls a peer whose store is not known yet. Checks only the cluster, region and node id, and also
+    /// returns the response's header so that the caller can check the rest.
     pub(crate) async fn exchange<Message, Reply, Calling>(
         &self,
         message: Message,
@@ -180,17 +180,17 @@ impl Peer {
         CallError::NoResponse(self.node_id, format!("timed out after {timeout:?}"))
     }
 
-    /// Whether both mean the same node, disk and address.
+    /// Whether both have the same node id, store and address.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         self.node_id == other.node_id && self.member.is_same_as(&other.member)
     }
 
-    /// The disk and the address that are called.
+    /// The store and address that this client calls.
     pub(super) fn member(&self) -> &Member {
         &self.member
     }
 
-    /// Checks that an answer is given by the disk that membership names.
+    /// Checks that a response comes from the store in the membership.
     pub(super) async fn check(&self, reply: &impl PeerResponse) -> Result<(), CallError> {
         self.check_disk(&self.header_of(reply)?).await
     }
@@ -201,7 +201,7 @@ impl Peer {
         Ok(())
     }
 
-    /// The header of an answer that comes from this peer's cluster, region and node.
+    /// Returns a response's header after checking its cluster, region and node id.
     fn header_of(&self, reply: &impl PeerResponse) -> Result<pb::CallHeader, CallError> {
         let refused = |text: String| CallError::ResponseRejected(self.node_id, text);
         let header = reply
@@ -217,13 +217,13 @@ impl Peer {
         Ok(header)
     }
 
-    /// What a failed call means; a refusal is listened to first.
+    /// Converts the status of a failed call to an error, after handling any rejection details in it.
     pub(super) async fn failed(&self, status: &Status) -> CallError {
         self.handle_rejection(status).await;
         self.error_of(status)
     }
 
-    /// A peer that calls this node's disk an old copy is listened to, before anything else is done.
+    /// Passes rejection details to the local node, which stops if they prove that its disk is an old copy.
     async fn handle_rejection(&self, status: &Status) {
         if status.code() != Code::PermissionDenied || status.details().is_empty() {
             return;
@@ -249,15 +249,15 @@ impl Peer {
     }
 }
 
-/// The reason if the call failed while the connection was being made. Everything else, a connection that
-/// broke in particular, leaves open whether the peer has seen the call.
+/// Returns the cause if the call failed while connecting. After any other failure, such as a broken
+/// connection, the peer may have received the call.
 fn why_not_sent(status: &Status) -> Option<String> {
     let mut source = status.source();
     let mut connecting = false;
     let mut reason = None;
     while let Some(error) = source {
         connecting |= error.is::<ConnectError>();
-        // The innermost is the cause: what lies around it says only that there was one.
+        // Keep the innermost error. The outer ones only wrap it.
         reason = Some(error.to_string());
         source = error.source();
     }

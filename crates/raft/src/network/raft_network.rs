@@ -1,4 +1,4 @@
-//! openraft's messages over the connections to peers.
+//! Implements openraft's network traits over the connections to peers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::wire::{
     Malformed, commit_of_own_term, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
 
-/// Makes the connections on which openraft replicates.
+/// Creates the clients that openraft uses.
 pub(crate) struct NetworkFactory {
     peers: Arc<Peers>,
 }
@@ -35,8 +35,8 @@ impl NetworkFactory {
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = RaftPeer;
 
-    /// Replication, heartbeats and snapshots each get a connection of their own, so that bytes in
-    /// flight never hold up a heartbeat.
+    /// openraft calls this separately for replication, heartbeats and snapshots. Each gets its own
+    /// connection, so that bulk data never delays a heartbeat.
     async fn new_client(&mut self, target: NodeId, node: &Member) -> RaftPeer {
         RaftPeer {
             replication: self.peers.connect(target, node),
@@ -46,8 +46,8 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     }
 }
 
-/// A peer as openraft calls it: entries have a connection of their own, votes go over the shared one, which is there
-/// already when an election is urgent.
+/// openraft's client for one peer. Entries use a dedicated connection. Votes use the shared connection, which
+/// is already open when an election starts.
 pub(crate) struct RaftPeer {
     replication: Peer,
     votes: Peer,
@@ -55,7 +55,8 @@ pub(crate) struct RaftPeer {
 }
 
 impl RaftPeer {
-    /// openraft keeps a peer for as long as this node leads and does not tell it that the member's address has changed.
+    /// Reconnects if the member's address has changed. openraft keeps a client for as long as this node
+    /// leads, and does not update its address.
     fn follow_member(&mut self) {
         if let Some(member) = self.peers.moved(&self.replication) {
             let node_id = self.replication.node_id();
@@ -221,7 +222,7 @@ fn transfer_outcome(
     })
 }
 
-/// What openraft understands as a broken snapshot transfer, to be tried again.
+/// Converts an error to a failed snapshot transfer, which openraft retries.
 pub(super) fn broken_transfer(error: CallError) -> StreamingError<TypeConfig> {
     RPCError::from(error).into()
 }

@@ -1,4 +1,4 @@
-//! The raft listener's service. Every call is admitted first; what it asks is done by openraft or by
+//! The gRPC service on the raft listener. Each handler checks the caller, then delegates to openraft or to
 //! the node.
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::wire::{
     vote_to_pb,
 };
 
-/// The longest that a peer may have this node wait on its behalf.
+/// Upper limit on the timeout that a peer may request.
 const PEER_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// Serves the calls of peers. Add it to a tonic server whose TLS layer puts a
@@ -49,7 +49,7 @@ impl RaftService {
         Some(self.node.core.local.header(0))
     }
 
-    /// When a call that gives itself `timeout_ms` has to be answered.
+    /// Converts a peer's timeout to a local deadline, capped at [`PEER_TIMEOUT_MAX`].
     fn deadline(timeout_ms: u64) -> Instant {
         Instant::now() + Duration::from_millis(timeout_ms).min(PEER_TIMEOUT_MAX)
     }
@@ -107,12 +107,12 @@ fn malformed(error: impl std::fmt::Display) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-/// This node has stopped; its peers treat it as unreachable.
+/// The status for a stopped Raft core. Peers treat this node as unreachable.
 fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
 }
 
-/// What only a leader may ask for, it asks for in its own name.
+/// Checks that `vote` is the caller's own committed vote, so that no member can act as another leader.
 fn require_leader(caller: NodeId, vote: &Vote) -> Result<(), Status> {
     if vote.leader_id.voted_for == caller && vote.committed {
         return Ok(());
@@ -343,7 +343,7 @@ impl RaftInternal for RaftService {
             Err(ProposeError::NotLeader { leader }) => Outcome::NotLeader(leader.unwrap_or(0)),
             Err(ProposeError::Unknown(reason)) => Outcome::Unknown(reason),
             Err(ProposeError::Overloaded(reason) | ProposeError::DiskFull(reason)) => Outcome::Full(reason),
-            // What is too new is refused where it is proposed.
+            // The proposing node checks the feature level, so `TooNew` needs no outcome of its own.
             Err(ProposeError::Unavailable(reason) | ProposeError::TooNew(reason)) => {
                 Outcome::Unavailable(reason)
             }
@@ -385,8 +385,10 @@ impl RaftInternal for RaftService {
 
     type ReadVotesStream = BoxStream<'static, Result<pb::ReadVoteResponse, Status>>;
 
-    /// Ends when the node does, for a stream that stayed open would keep the listener from closing, and after a while, for
-    /// it would keep its connection open beyond the connection's age, when both certificates are checked again.
+    /// Responds to each request on the stream with this node's vote.
+    ///
+    /// The stream ends when the node stops, so that it does not keep the listener open. It also ends after
+    /// `vote_stream_ms`, so that the connection can expire and both certificates are checked again.
     async fn read_votes(
         &self,
         request: Request<Streaming<pb::ReadVoteRequest>>,

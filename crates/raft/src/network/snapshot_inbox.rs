@@ -1,4 +1,4 @@
-//! Receiving a snapshot part by part. One at a time: a leader has one snapshot for this node.
+//! Receives a snapshot in chunks. Only one transfer is kept, because only the leader sends snapshots.
 
 use std::io;
 
@@ -8,14 +8,14 @@ use tokio::sync::Mutex;
 
 use crate::type_config::NodeId;
 
-/// The snapshot that is arriving.
+/// The transfer in progress.
 struct Incoming {
     sender: NodeId,
     name: String,
     receiver: Box<SnapshotReceiver>,
 }
 
-/// Where parts of snapshots arrive. What is incomplete when the node stops is forgotten.
+/// Collects snapshot chunks. An incomplete transfer does not survive a restart.
 pub(crate) struct SnapshotInbox {
     store: SnapshotStore,
     incoming: Mutex<Option<Incoming>>,
@@ -29,8 +29,8 @@ impl SnapshotInbox {
         }
     }
 
-    /// The next part wanted of the snapshot that `sender` calls `name`. Another one that is arriving
-    /// is given up for it.
+    /// Starts or resumes the transfer of `sender`'s snapshot `name`, and returns the number of the next
+    /// chunk. Any other transfer is abandoned.
     pub(crate) async fn offer(&self, sender: NodeId, name: &str) -> u64 {
         let mut incoming = self.incoming.lock().await;
         if let Some(known) = incoming.as_ref()
@@ -49,10 +49,10 @@ impl SnapshotInbox {
         next
     }
 
-    /// Takes a part; answers which one is wanted next.
+    /// Stores a chunk and returns the number of the next one.
     ///
     /// # Errors
-    /// When the part is damaged or does not belong to what is arriving: the sender offers again.
+    /// If the chunk is corrupt or does not belong to the current transfer. The sender then repeats its offer.
     pub(crate) async fn accept(&self, sender: NodeId, part: pb::SnapshotChunk) -> io::Result<u64> {
         let checksum = part.checksum.as_ref().try_into();
         let chunk = SnapshotChunk {
@@ -76,7 +76,7 @@ impl SnapshotInbox {
                 *place = Some(incoming);
                 Ok(next)
             }
-            // Damaged on the way: the same part may come again.
+            // The chunk was corrupted in transit. Keep the transfer, so that it can be sent again.
             Err(error @ StorageError::Tampered(_)) => {
                 *place = Some(incoming);
                 Err(error.into())
@@ -85,7 +85,7 @@ impl SnapshotInbox {
         }
     }
 
-    /// Gives out the snapshot if it is complete.
+    /// Removes and returns the snapshot if it is complete.
     pub(crate) async fn take(&self, sender: NodeId, name: &str) -> Option<Box<SnapshotReceiver>> {
         let mut incoming = self.incoming.lock().await;
         let complete = incoming.as_ref().is_some_and(|known| {

@@ -1,4 +1,4 @@
-//! Sending a snapshot part by part. A transfer that breaks goes on where it broke.
+//! Sends a snapshot in chunks. An interrupted transfer resumes at the first missing chunk.
 
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ use crate::state_machine::{RaftSnapshot, SnapshotData, blocking};
 use crate::type_config::{TypeConfig, Vote};
 use crate::wire::{log_id_to_pb, stored_membership_to_pb, vote_from_pb, vote_to_pb};
 
-/// The longest wait for one part.
+/// Timeout for one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Calls that may fail in a row before the transfer is given up; openraft then starts another, which
+/// Consecutive failed calls after which the transfer is abandoned. openraft then starts another, which
 /// resumes this one.
 const FAILURES_MAX: u32 = 10;
 
-/// The wait after a failed call.
+/// Delay after a failed call.
 const PAUSE: Duration = Duration::from_millis(200);
 
 type Failed = StreamingError<TypeConfig>;
 
-/// Transfers a snapshot and has it installed within `timeout`.
+/// Transfers a snapshot and has the peer install it, within `timeout`.
 pub(super) async fn send(
     peer: &Peer,
     vote: Vote,
@@ -68,7 +68,7 @@ pub(super) async fn send(
                 tracing::debug!(%error, "failed to send a snapshot chunk; retrying");
                 failures += 1;
                 tokio::time::sleep(PAUSE).await;
-                // Ask again what has arrived.
+                // Repeat the offer to learn which chunk the peer needs.
                 next = None;
             }
         }

@@ -1,15 +1,19 @@
-//! Callers that this node's own log does not name. A node that was away while others joined, and a new node whose log
-//! begins with members that are long gone, would otherwise never hear from a leader that joined since.
+//! Verifies callers that are not in this node's membership.
 //!
-//! Such a caller introduces itself: it brings the membership that it has. Those whom that membership names are asked, and
-//! it is believed if nobody knows a later one that leaves the caller out, and a quorum of it has been heard: the caller,
-//! this node if it votes there, and whoever answers. A caller that was removed is found out by that: the change after its
-//! membership was committed by a quorum of it, so that of any other quorum somebody has heard of the change. It has not to
-//! be found out in every case, since Raft itself stands a removed node that votes and campaigns, as long as each disk is
-//! the one that the node always had; which disk a node has is checked at every call.
+//! Two kinds of node must accept a leader that their log does not contain yet: a node that was down while
+//! others joined, and a new node whose log starts with members that have since been removed.
 //!
-//! So no majority of the *old* members has to be left, and one node of three that was away may be the one without which
-//! there is no quorum: it can be won by a leader that it has never met.
+//! Such a caller introduces itself by presenting its membership, and this node queries the voters in it. The
+//! caller is accepted if both of these hold:
+//! - No voter knows a later committed membership without the caller.
+//! - A quorum of the presented membership has responded, counting the caller, and this node if it is a voter.
+//!
+//! This detects a removed caller: a quorum of its membership committed the next change, and that quorum
+//! overlaps the one that responded. The check need not be perfect. Raft tolerates a removed node that votes
+//! and campaigns, provided that every node keeps its original disk, which is checked on every call.
+//!
+//! No majority of the *old* members is needed. A returning node can therefore complete the quorum of a leader
+//! that it has never seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,62 +28,63 @@ use super::local_node::LocalNode;
 use crate::node::{RaftHandle, is_quorum};
 use crate::type_config::{Member, NodeId, StoredMembership, removed_from};
 
-/// How long others are asked about a caller.
+/// Timeout for querying a member about a caller.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long the word of the members in this node's log counts for a caller that does not introduce itself.
+/// How long a caller that did not introduce itself stays accepted after known members confirm it.
 const CONFIRMED_FOR: Duration = Duration::from_secs(10);
 
-/// Callers remembered at once that did not introduce themselves.
+/// Maximum number of such confirmed callers.
 const CONFIRMED_MAX: usize = 16;
 
-/// Members of a membership that is brought: more than any region has.
+/// Maximum size of a presented membership. No real region is this large.
 const MEMBERS_MAX: usize = 64;
 
-/// What a caller is that this node's newest membership does not name.
+/// The status of a caller that is not in this node's newest membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CallerStatus {
-    /// A member all the same, on this disk.
+    /// The caller is a member, with this store.
     Member(StoreId),
-    /// It was removed for good.
+    /// The caller was permanently removed.
     Removed,
-    /// Nobody has vouched for it yet.
+    /// The caller has not been verified yet.
     Unknown,
 }
 
-/// What a member says of a caller.
+/// A member's report about a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum MemberReport {
-    /// It names the caller, in the membership at this index.
+    /// The membership at this log index contains the caller.
     Names(u64),
-    /// The last membership that it knows to be committed is at this index and does not name the caller.
+    /// The member's last committed membership, at this log index, does not contain the caller.
     DoesNotName(u64),
-    /// It was not reached, or is of a version that cannot say more than yes.
+    /// The member was unreachable, or runs an older version that can only confirm a caller and did not.
     Nothing,
 }
 
-/// Finds out about strangers.
+/// Decides whether an unknown caller is a member.
 pub(crate) struct CallerVerifier {
     local: Arc<LocalNode>,
     peers: Arc<Peers>,
     raft: RaftHandle,
-    /// The newest membership that was brought and believed. Of no use once this node's log is as new.
+    /// The newest presented membership that was accepted. Discarded once this node's log catches up with it.
     presented: Mutex<Option<Arc<StoredMembership>>>,
     confirmed: Mutex<BTreeMap<(NodeId, StoreId), Instant>>,
-    /// Who is introducing itself, and about whom this node's own members are being asked. Those may be long gone and take
-    /// all the time there is to say nothing: an introduction does not wait for them.
+    /// Callers whose introduction is being verified. Separate from `queries`, which tracks the queries to
+    /// known members: those members may be gone and time out, and must not delay an introduction.
     introducing: Mutex<BTreeSet<NodeId>>,
     queries: Mutex<BTreeSet<NodeId>>,
 }
 
-/// What this node's log says: the newest membership in it, and the newest that is known to be committed.
+/// The newest membership in this node's log, and the newest that is known to be committed.
 struct LocalMemberships {
     effective: Arc<StoredMembership>,
     committed: Arc<StoredMembership>,
 }
 
 impl LocalMemberships {
-    /// The membership that names the node on this disk. A change that leaves it out counts when it is committed.
+    /// Returns a membership that contains the node with this store. A removal counts only once it is
+    /// committed.
     fn naming(&self, node_id: NodeId, store_id: StoreId) -> Option<&StoredMembership> {
         let both = [&self.effective, &self.committed].into_iter();
         let mut naming = both.filter(|membership| names(membership, node_id, store_id));
@@ -108,7 +113,7 @@ impl CallerVerifier {
         known.await.ok()
     }
 
-    /// What is known of a caller that `membership`, the newest in this node's log, does not name.
+    /// Classifies a caller that is not in `membership`, the newest in this node's log.
     pub(super) async fn classify(
         self: &Arc<Self>,
         membership: &StoredMembership,
@@ -146,7 +151,8 @@ impl CallerVerifier {
         presented.as_ref()?.get_node(&node_id).cloned()
     }
 
-    /// Judges the membership that a caller brings. `CallerStatus::Member` if its members are taken for such from now on.
+    /// Verifies the membership that a caller presents. On success, returns `CallerStatus::Member` and accepts
+    /// all nodes of that membership from then on.
     pub(super) async fn introduce(
         &self,
         node_id: NodeId,
@@ -173,7 +179,7 @@ impl CallerVerifier {
         let voters: Vec<NodeId> = presented.voter_ids().collect();
         let others = voters.iter().filter(|id| **id != own_id && **id != node_id);
         let others = others.filter_map(|id| Some((*id, presented.get_node(id)?.clone())));
-        // Versions that only say yes say so of a membership later than this.
+        // Older versions confirm a caller only for a membership strictly later than the given index.
         let mut reports = self.query_members(others.collect(), node_id, store_id, index.saturating_sub(1));
         let mut responded = BTreeSet::from([own_id, node_id]);
         let mut naming = BTreeSet::from([node_id]);
@@ -189,7 +195,7 @@ impl CallerVerifier {
                 }
                 MemberReport::Nothing => {}
             }
-            // Without this node's own ignorance there is a quorum: nobody has to be waited for.
+            // A quorum confirms the caller even without counting this node, so the rest need not be awaited.
             if is_quorum(presented.membership(), &naming) {
                 break;
             }
@@ -209,8 +215,8 @@ impl CallerVerifier {
         CallerStatus::Member(store_id)
     }
 
-    /// Asks the members that this node's log names about a caller that may be of a version which does not introduce itself.
-    /// The caller does not wait: it comes again.
+    /// Queries the members in this node's log about a caller, which may run a version without introductions.
+    /// The query runs in the background, and its result applies when the caller retries.
     fn query_known_members(
         self: &Arc<Self>,
         membership: &StoredMembership,
@@ -245,7 +251,7 @@ impl CallerVerifier {
         });
     }
 
-    /// Asks each of `members` whether it knows a membership later than at `index` that names the node.
+    /// Queries each of `members` for a membership after `index` that contains the node.
     fn query_members(
         &self,
         members: Vec<(NodeId, Member)>,
@@ -255,7 +261,7 @@ impl CallerVerifier {
     ) -> JoinSet<(NodeId, MemberReport)> {
         let mut queries = JoinSet::new();
         for (member_id, member) in members {
-            // A connection of its own: what somebody else says of a member's address is not for other calls.
+            // Use a dedicated connection: the address is unverified, so it must not replace the cached one.
             let peer = self.peers.connect(member_id, &member);
             let message = pb::ConfirmMemberRequest {
                 header: peer.header(),
@@ -279,7 +285,7 @@ impl CallerVerifier {
         queries
     }
 
-    /// Answers another member that asks about a caller it does not know.
+    /// Responds to a member that queries this node about an unknown caller.
     pub(super) async fn confirm(
         &self,
         request: &pb::ConfirmMemberRequest,
@@ -296,7 +302,7 @@ impl CallerVerifier {
         let newest = naming.unwrap_or(&known.committed);
         response.is_named = naming.is_some();
         response.membership_index = Some(index_of(newest));
-        // An older membership than the asker's may still name a node that has been removed since.
+        // A membership older than the querying node's may still contain a node that was removed since.
         response.is_member = response.is_named && index_of(newest) > request.membership_index;
         response
     }
@@ -311,7 +317,7 @@ fn report_of(response: &pb::ConfirmMemberResponse, queried_index: u64) -> Member
     }
 }
 
-/// One question about a caller at a time: it comes again while the answer is awaited.
+/// Limits queries to one per caller at a time. The caller keeps retrying while a query is running.
 struct QueryGuard<'a> {
     in_progress: &'a Mutex<BTreeSet<NodeId>>,
     node_id: NodeId,
@@ -320,7 +326,7 @@ struct QueryGuard<'a> {
 impl<'a> QueryGuard<'a> {
     fn begin(in_progress: &'a Mutex<BTreeSet<NodeId>>, node_id: NodeId) -> Option<Self> {
         let is_first = lock(in_progress).insert(node_id);
-        // Made only then: one that is dropped ends the question that is under way.
+        // Construct the guard lazily: dropping a second guard would clear the first query's entry.
         is_first.then(|| Self { in_progress, node_id })
     }
 }
@@ -341,7 +347,7 @@ pub(super) fn index_of(membership: &StoredMembership) -> u64 {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing panics while it is held.
+    // No code panics while holding the lock.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

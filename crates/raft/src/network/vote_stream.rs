@@ -1,5 +1,5 @@
-//! A leader's questions for the vote of another node, one after the other on a stream that stays open. As calls of their
-//! own they would cost several times as much, nearly all of it for the beginning and the end of a call.
+//! A long-lived stream on which the leader reads another node's vote to confirm reads. Unary calls would cost
+//! several times as much, nearly all of it in call setup and teardown.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,10 +11,11 @@ use tonic::Streaming;
 
 use super::peer::{CallError, Peer};
 
-/// A stream to whoever was asked last.
+/// Caches the stream to the peer that was queried last.
 #[derive(Default)]
 pub(crate) struct VoteStream {
-    /// Nothing while a question is under way: a stream whose answer nobody waited for must not answer the next.
+    /// The idle stream. A request takes it out, so a cancelled request drops the stream and its late response
+    /// cannot be mistaken for the next one.
     idle: Mutex<Option<OpenStream>>,
 }
 
@@ -25,10 +26,10 @@ struct OpenStream {
 }
 
 impl VoteStream {
-    /// What the peer answers to a question that is sent after this was called.
+    /// Reads the peer's vote, with a request that is sent after this call begins.
     ///
     /// # Errors
-    /// [`CallError`], as a call of its own would give; the next question is asked on a new stream.
+    /// The same [`CallError`]s as a unary call. The next request opens a new stream.
     pub(crate) async fn request_vote(
         &self,
         peer: &Peer,
@@ -41,21 +42,21 @@ impl VoteStream {
             {
                 return Ok(response);
             }
-            // None was kept, or it has ended meanwhile, as it does from time to time.
+            // No stream was cached, or the peer closed it, which it does periodically.
             self.request_on(OpenStream::connect(peer).await?).await
         };
         let response = tokio::time::timeout(timeout, exchange).await;
         response.unwrap_or_else(|_| Err(peer.timeout_error(timeout)))
     }
 
-    /// Asks, and keeps the stream if there was an answer.
+    /// Sends a request, and caches the stream if it succeeds.
     async fn request_on(&self, mut open: OpenStream) -> Result<pb::ReadVoteResponse, CallError> {
         let response = open.request_vote().await?;
         *self.idle() = Some(open);
         Ok(response)
     }
 
-    /// Whether a stream is kept for the next question.
+    /// Whether a stream is cached.
     #[cfg(test)]
     pub(crate) fn is_open_for_test(&self) -> bool {
         self.idle().is_some()
@@ -87,7 +88,7 @@ impl OpenStream {
         let request = pb::ReadVoteRequest {
             header: self.peer.header(),
         };
-        // If the stream has ended, its answers say why.
+        // If the stream is closed, the response side reports why.
         let _ = self.requests.send(request).await;
         match self.responses.message().await {
             Ok(Some(response)) => {

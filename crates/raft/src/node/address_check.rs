@@ -1,5 +1,7 @@
-//! Whether a node is where an operator says that it is. An address that is wrong costs nothing until the node leads or is
-//! to be elected, and then the region: so the node has to name itself there, to everybody who will call it.
+//! Verifies that the expected node responds at the address that an operator supplied.
+//!
+//! A wrong address can go unnoticed until that node leads or is needed for an election, and then cause an
+//! outage. Every member that will call the node therefore checks the address first.
 
 use std::time::Duration;
 
@@ -13,30 +15,30 @@ use super::levels::feature_level_of;
 use crate::network::{CallError, Peer, PeerRejection};
 use crate::type_config::{Member, NodeId};
 
-/// The longest that a node may take to answer at an address, connection and handshake included.
+/// Timeout for a node to respond at an address, including the connection and the TLS handshake.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_500);
 
-/// How long a node that is asked for another may take: that one's time, and its own.
+/// Timeout for a member that checks an address on this node's behalf. It includes [`RESPONSE_TIMEOUT`].
 const INDIRECT_TIMEOUT: Duration = Duration::from_millis(3_500);
 
-/// How long a node that does not listen yet is waited for: it may be starting.
+/// How long to retry a node that is not listening. It may still be starting.
 const STARTUP_WAIT: Duration = Duration::from_secs(3);
 
-/// The wait between two tries.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What a node told of itself.
+/// What a node reported about itself.
 pub(super) struct Identified {
     pub(super) member: Member,
     pub(super) initialized: bool,
-    /// The newest feature level that its program knows.
+    /// The highest feature level that its binary supports.
     pub(super) feature_level: u32,
-    /// Why it cannot be of this region, if it holds another root key.
+    /// An error message, if it holds a different root key than this node.
     pub(super) other_root_key: Option<String>,
 }
 
 impl Core {
-    /// Asks whoever is at the address whether it is the node. Nothing is remembered of it.
+    /// Calls Identify at `address`, and checks that `node_id` responds. Does not record the node's store.
     pub(crate) async fn reach(
         &self,
         node_id: NodeId,
@@ -52,12 +54,12 @@ impl Core {
         .await
     }
 
-    /// Asks a node, at the address that an operator gave, for its store, its root key, and whether it belongs to a group
-    /// already. A node id that was met with another store before is refused. This node may ask itself: the question goes
-    /// through the network.
+    /// Queries the node at an operator-supplied address for its store, its root key, and whether it already
+    /// belongs to a group. Rejects a node id that was seen with a different store. A query of this node
+    /// itself also goes through the network, to verify its own address.
     ///
     /// # Errors
-    /// What is wrong, for the operator.
+    /// A message for the operator.
     pub(super) async fn identify(
         &self,
         node_id: NodeId,
@@ -81,7 +83,7 @@ impl Core {
         } else if other_root_key.is_none() {
             self.local.check_boot(&header, None).await.map_err(refused)?
         } else {
-            // Not remembered: the node is to come again with another disk.
+            // Do not record the store: the node has to come back with an empty data folder.
             Member::unidentified(address).store_id
         };
         Ok(Identified {
@@ -92,8 +94,8 @@ impl Core {
         })
     }
 
-    /// Why a node cannot be of this region, if it holds another root key: it could open nothing of what the region
-    /// keeps, and as the leader would end rotation and shipping.
+    /// Returns an error message if a node holds a different root key. Such a node could not unwrap the
+    /// region's keys, and as the leader it would halt rotation and replication.
     fn other_root_key(&self, node_id: NodeId, found: &[u8]) -> Option<String> {
         let own = &self.root_key_id;
         (found != own).then(|| {
@@ -107,12 +109,12 @@ impl Core {
         })
     }
 
-    /// Has each of `verifiers` call the node at its address: an address may be good for this node and mean nothing, or
-    /// another machine, to others. Those that cannot be asked are passed over, and so are those of a version that does
-    /// not know the question.
+    /// Has each of `verifiers` call the node at its address. An address that works from this node may be
+    /// unreachable, or be a different machine, from another. Verifiers that are unreachable or do not support
+    /// the call are skipped.
     ///
     /// # Errors
-    /// What one of them met instead of the node.
+    /// A message that describes what a verifier found instead of the node.
     pub(super) async fn verify_address_from(
         &self,
         verifiers: impl Iterator<Item = (NodeId, Member)>,

@@ -1,4 +1,4 @@
-//! What a backup of the region is made of.
+//! Reads the contents of a region's backup.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::error::ReadError;
 use crate::state_machine::{View, encode_meta};
 
 impl Node {
-    /// The state with all that was acknowledged before this was called, and who the region's members are and were, as
-    /// [`crate::lay_down`] takes it.
+    /// Returns a linearizable view of the state, and the encoded membership, including removed nodes, for
+    /// [`crate::lay_down`].
     ///
     /// # Errors
     /// As [`Node::read`].

@@ -1,6 +1,8 @@
-//! Showing this node's present life to its peers, and going on to the next one. A peer that knows a newer life of this
-//! disk refuses, which ends the node; the count is raised only when a peer has accepted the present one, so that an old
-//! copy that is left running never counts its way past the disk it was copied from.
+//! Announces this node's boot count and nonce to its peers, and raises the count periodically.
+//!
+//! A peer that has seen a higher count for this disk rejects the announcement, which stops the node. The
+//! count is raised only after a peer has accepted the current one. An old copy that is left running therefore
+//! cannot overtake the disk that it was copied from.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,13 +19,13 @@ use super::quorum::QUORUM_LOSS_LEASES;
 use crate::network::CallError;
 use crate::type_config::NodeId;
 
-/// Pause before members that have not answered are asked again.
+/// Delay before the announcement is repeated to members that have not accepted it.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How long one answer is waited for.
+/// Timeout for one announcement.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts the task, which ends with `cancel` or with the node.
+/// Starts the task, which runs until `cancel` or until the node stops.
 pub(super) fn start(core: &Arc<Core>, disk: Arc<DataFolder>, cancel: CancellationToken) {
     let core = Arc::clone(core);
     tokio::spawn(async move {
@@ -40,7 +42,7 @@ async fn run(core: &Core, disk: &DataFolder) {
         let raise_at = Instant::now() + interval;
         let mut accepted_by = BTreeSet::new();
         while accepted_by.is_empty() || Instant::now() < raise_at {
-            // If nobody speaks with this node any more, somebody may say why.
+            // Without a quorum, announce to every member again: a rejection may explain the silence.
             if core.quorum_contact.silence() > core.settings.lease() * QUORUM_LOSS_LEASES {
                 accepted_by.clear();
             }
@@ -58,13 +60,14 @@ async fn run(core: &Core, disk: &DataFolder) {
             tokio::time::sleep_until(wake_at).await;
         }
         if let Err(error) = disk.raise_boot_count().await {
-            // The log is poisoned then, which ends the node by itself.
+            // A failed write poisons the log, which also stops the node.
             tracing::error!(%error, "failed to raise the boot count");
         }
     }
 }
 
-/// Calls every other member that has not accepted this life yet.
+/// Calls every other member that has not accepted the current boot count. Any members-only call would do,
+/// because the count is in the header.
 async fn announce(core: &Core, accepted_by: &mut BTreeSet<NodeId>) {
     let membership = Arc::clone(&core.observed.membership.borrow());
     let mut calls = JoinSet::new();

@@ -1,4 +1,5 @@
-//! Founding a region: its first membership and its first command. Only an operator asks for it.
+//! Bootstraps a region with its first membership and its first command. This happens only at an operator's
+//! request.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +12,13 @@ use crate::error::{BootstrapError, ProposeError};
 use crate::type_config::{Member, NodeId};
 
 impl Node {
-    /// Founds the region with these voters, this node among them, and proposes the region's first command. Every other
-    /// voter must be running and part of no group, and each must reach every other at its address. On a region that was
-    /// founded before, only the command is proposed, which the state machine refuses if the region exists; so a
-    /// broken-off bootstrap can be repeated.
+    /// Creates the Raft group with `members` as voters, and proposes the region's first command.
+    ///
+    /// `members` must include this node. Every member must be running, belong to no group, and be reachable
+    /// from all the others.
+    ///
+    /// An interrupted bootstrap can be repeated. If the group exists, only the command is proposed, and the
+    /// state machine rejects it if the region exists too.
     ///
     /// # Errors
     /// [`BootstrapError`].
@@ -30,7 +34,7 @@ impl Node {
                 "the member list must include node {own_id}, which received the request"
             )));
         }
-        // An emptied disk of a region's member knows of no region; a second one must not be made of it.
+        // A member whose disk was emptied looks like a new node, but must not start a second group.
         if let Some(why) = self.exclusion() {
             return Err(BootstrapError::Refused(why.to_string()));
         }

@@ -1,5 +1,5 @@
-//! Changes of the membership. Each is given as what it is to lead to, looked at anew before each try: so it can be repeated
-//! after anything that broke it off, and happens once.
+//! Executes membership changes. A change is expressed as a goal and compared with the current membership
+//! before each attempt, so it can be repeated after an interruption and takes effect only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,34 +15,34 @@ use super::Core;
 use crate::error::MembershipError;
 use crate::type_config::{Member, Membership, NodeId, Removed, StoredMembership, TypeConfig, removed_from};
 
-/// The wait between two tries.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How often a leader looks for a change that its predecessor left half done.
+/// How often the leader checks for a joint membership that an earlier leader left behind.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long it may take to finish one.
+/// Time limit for completing such a change.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<NodeId, Member>;
 
-/// What a change is to lead to.
+/// The desired outcome of a membership change.
 #[derive(Debug, Clone)]
 pub(super) enum Goal {
-    /// No change is half done.
+    /// The membership is not joint.
     Settled,
-    /// The node receives the log.
+    /// The node is a member, at least a learner.
     Learner(NodeId, Member),
-    /// The node, a learner, votes.
+    /// The node, which is already a member, is a voter.
     Voter(NodeId),
-    /// The node is where this says.
+    /// The node has this address.
     Address(NodeId, String),
-    /// The node is gone, and remembered as such.
+    /// The node is not a member, and is recorded as removed.
     Removed(NodeId),
 }
 
 impl Goal {
-    /// What has still to be done in a membership with one set of voters.
+    /// Returns the change that reaches this goal from a non-joint `membership`, or `None` if none is needed.
     fn change(&self, membership: &Membership) -> Option<Change> {
         let is_voter = |node_id: &NodeId| membership.voter_ids().any(|id| id == *node_id);
         match self {
@@ -79,7 +79,7 @@ impl Goal {
     }
 }
 
-/// All members, each with the memory that the node was removed; `None` if it is no member.
+/// Returns all members with `node_id` added to their removed lists, or `None` if it is not a member.
 fn members_after_removal(membership: &Membership, node_id: NodeId) -> Option<BTreeMap<NodeId, Member>> {
     let gone = membership.get_node(&node_id)?;
     let mut removed = removed_from(membership);
@@ -95,15 +95,15 @@ fn members_after_removal(membership: &Membership, node_id: NodeId) -> Option<BTr
 }
 
 impl Core {
-    /// Brings the membership to `goal` and gives the log index of the one that has it. Another change under way, or a
-    /// leader that has committed nothing in its term yet, are waited for.
+    /// Changes the membership until it meets `goal`, and returns the log index of that membership. Retries
+    /// while another change is in progress or the leader has not yet committed an entry in its term.
     pub(super) async fn change(&self, goal: &Goal, deadline: Instant) -> Result<u64, MembershipError> {
         let _one_at_a_time = self.changing.lock().await;
         loop {
             let membership = self.effective_membership().await?;
             let is_joint = membership.membership().get_joint_config().len() > 1;
             let change = if is_joint {
-                // What was begun is finished first: nothing more than its second half.
+                // An empty change completes the joint membership first.
                 Some(ChangeMembers::AddVoterIds(BTreeSet::new()))
             } else {
                 goal.change(membership.membership())
@@ -134,7 +134,7 @@ impl Core {
         }
     }
 
-    /// The newest membership, after a change was finished that had been left half done: whoever was leaving is gone.
+    /// Completes any interrupted change, and returns the resulting membership.
     pub(super) async fn settled_membership(
         &self,
         deadline: Instant,
@@ -152,7 +152,7 @@ impl Core {
     }
 }
 
-/// Why a change may go better when it is tried again; the error if it will not.
+/// Returns `Ok` with a description if the error is worth retrying, and the final error otherwise.
 fn reason_to_retry(
     error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
 ) -> Result<String, MembershipError> {
@@ -164,7 +164,7 @@ fn reason_to_retry(
         ClientWriteError::ForwardToLeader(forward) => MembershipError::NotLeader {
             leader: forward.leader_id,
         },
-        // Of this change the first half is committed at most, which the next look at the membership shows.
+        // At most the joint step of this change was committed, and the next attempt will see that.
         error @ ClientWriteError::PreconditionFailed(_) => return Ok(error.to_string()),
         ClientWriteError::ChangeMembershipError(
             error @ (ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)),
@@ -174,8 +174,8 @@ fn reason_to_retry(
     })
 }
 
-/// Starts the task that finishes what a dead leader left half done: two sets of voters, of each of which a majority is
-/// needed for everything, although the region was to have but one.
+/// Starts the task that completes a change interrupted by a leader's crash. Until then the membership is
+/// joint, and every commit needs a majority of both sets of voters.
 pub(super) fn start_joint_change_monitor(core: &Arc<Core>, cancel: CancellationToken) {
     let core = Arc::clone(core);
     tokio::spawn(async move {
@@ -200,7 +200,7 @@ async fn finish_joint_change(core: &Core) {
             > 1
     };
     let leads = core.observed.leadership.borrow().leads;
-    // A change of this node's own is under way if the lock is taken.
+    // If the lock is held, this node is in the middle of a change of its own.
     if !leads || !is_joint() || core.changing.try_lock().is_err() {
         return;
     }
@@ -212,11 +212,11 @@ async fn finish_joint_change(core: &Core) {
 
 #[cfg(test)]
 impl super::Node {
-    /// Puts two sets of voters into force, one without the node, and stops there, as a leader that dies does. Gives how
-    /// many sets there are.
+    /// Commits the joint membership that removes `node_id` and stops there, like a leader that crashes.
+    /// Returns the number of voter sets.
     pub(crate) async fn begin_removing_for_test(&self, node_id: NodeId) -> usize {
         let core = &self.inner.core;
-        // Or this leader would go on with it.
+        // Keep the lock forever, or this leader would complete the change.
         std::mem::forget(core.changing.lock().await);
         let membership = core.effective_membership().await.expect("the node runs");
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();

@@ -1,4 +1,4 @@
-//! Clock readings of a majority of nodes, which a Pulse carries as witnesses of time.
+//! Reads the clocks of a majority of voters. A Pulse command carries the readings to advance log time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use super::Node;
 use crate::error::ReadError;
 use crate::type_config::NodeId;
 
-/// How long the rest is waited for once a majority has answered. With two of three readings the
-/// lower median is the lower one, with three the middle one, which is the better witness.
+/// How long to wait for the remaining voters once a majority has responded. The lower median of two readings
+/// is the earlier one; with all three it is the middle one, which is more reliable.
 const REST_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Node {
-    /// Readings of the clocks of at least a majority of the voters, this node's own included if it
-    /// is one, in node order.
+    /// Reads the clocks of at least a majority of the voters, including this node's if it is a voter. The
+    /// readings are sorted by node id.
     ///
     /// # Errors
-    /// [`ReadError::Unavailable`] if fewer answer by `deadline`.
+    /// [`ReadError::Unavailable`] if fewer respond by `deadline`.
     pub async fn clocks(&self, deadline: Instant) -> Result<Vec<(NodeId, Timestamp)>, ReadError> {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());

@@ -1,10 +1,10 @@
-//! Whether a leader still leads, from its own vote and that of one more node. In a group of three the two are a quorum,
-//! so that one message confirms what heartbeats to everybody would.
+//! Confirms leadership for a read from the leader's vote and one other node's vote. In a group of three these
+//! two are a quorum, so one message replaces a round of heartbeats.
 //!
-//! This is ReadIndex (Ongaro's dissertation, 6.4) with votes for heartbeats. A node's vote only grows, and a leader of a
-//! later term needs the votes of a quorum, one of which would be the leader's or the other node's. Neither had let anybody
-//! count a vote for a later term when its vote was looked up, which was after the reader came: so nothing of a later term
-//! had been acknowledged when it came, and what this leader has committed holds all that was.
+//! This is ReadIndex (Ongaro's dissertation, section 6.4) with votes in place of heartbeats. A leader of a
+//! later term needs the vote of at least one of the two nodes, and a node's vote never decreases. Both votes
+//! are read after the read request arrives. If neither is for a later term, no later leader had acknowledged
+//! a write by then, so this leader's commit index covers every acknowledged write.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use super::quorum::is_quorum;
 use crate::type_config::{LogId, Membership, NodeId, Vote, term_of};
 use crate::wire::{decode_vote, vote_from_pb};
 
-/// The longest wait for one node's vote. After that everybody is asked.
+/// Timeout for reading one node's vote. After it, the leader falls back to a round of heartbeats.
 const VOTE_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// What the Raft core of a node that may lead holds at one moment.
+/// A consistent snapshot of the Raft core's vote and commit position.
 struct LeaderState {
     node_id: NodeId,
     vote: Vote,
@@ -27,22 +27,25 @@ struct LeaderState {
 }
 
 impl LeaderState {
-    /// The read index, if this node leads and `voter`, whose vote is `vote`, makes a quorum with it.
+    /// Returns the read index if this node is the leader, `voter` has the same vote, and the two form a
+    /// quorum.
     fn index_confirmed_by(&self, membership: &Membership, voter: NodeId, vote: &Vote) -> Option<u64> {
         let leads = self.vote.committed && self.vote.leader_id.voted_for == self.node_id;
         if !leads || *vote != self.vote || !is_quorum(membership, &[self.node_id, voter].into()) {
             return None;
         }
-        // Until an entry of its own term is committed, a leader does not know how much was committed before.
+        // A leader does not know the true commit index until it has committed an entry of its own term.
         let committed = self.committed.as_ref()?;
         (term_of(committed) == self.vote.leader_id.term).then_some(committed.index)
     }
 }
 
 impl Core {
-    /// This node's durable vote; none if it has never voted. A later one that is not durable yet counts for nobody: before
-    /// openraft answers a vote or an append, or counts its own vote, it waits for `RaftLogStorage::save_vote`, and the
-    /// store shows a vote before it says that it is saved.
+    /// Returns this node's durable vote, or `None` if it has never voted.
+    ///
+    /// A later vote that is not durable yet can be ignored, because no node has counted it. openraft waits
+    /// for `RaftLogStorage::save_vote` before it responds to a vote or an append, and before it counts its
+    /// own vote. The store exposes a vote before it reports the save as complete.
     pub(crate) fn durable_vote(&self) -> Option<Vote> {
         match decode_vote(&self.log.vote()?) {
             Ok(vote) => Some(vote),
@@ -53,8 +56,8 @@ impl Core {
         }
     }
 
-    /// The read index, if this node leads and the voter makes a quorum with it. `vote` is the voter's, looked up after
-    /// the reader came.
+    /// Returns the read index if this node is the leader and forms a quorum with `voter`. `vote` is the
+    /// voter's vote, and must have been read after the read request arrived.
     pub(crate) async fn index_confirmed_by(&self, voter: NodeId, vote: Vote) -> Option<u64> {
         let node_id = self.local.node_id();
         let confirmed = self.raft.with_raft_state(move |state| {
@@ -68,8 +71,10 @@ impl Core {
         confirmed.await.ok().flatten()
     }
 
-    /// As leader of a group in which one more node makes a quorum: asks that node, or nobody. A node that does not
-    /// answer in time, or no longer votes for this one, is not the one asked next.
+    /// Confirms leadership with one other voter's vote, and returns the read index.
+    ///
+    /// Returns `None` if two nodes are not a quorum, or if the voter times out or has a different vote. In
+    /// the latter cases the next call queries a different voter.
     pub(crate) async fn confirm_with_one_voter(&self, deadline: Instant) -> Option<u64> {
         let own_id = self.local.node_id();
         let others: Vec<NodeId> = {
@@ -92,7 +97,7 @@ impl Core {
             }
             None => None,
         };
-        // Who had less time than it may take is not to blame.
+        // Keep the same voter if the caller's deadline shortened its timeout.
         if index.is_none() && timeout == VOTE_TIMEOUT {
             self.confirming_voter_turn.fetch_add(1, Ordering::Relaxed);
         }

@@ -1,4 +1,4 @@
-//! Introducing this node to members that do not know it, because it joined while they were away.
+//! Introduces this node to members that do not know it, because it joined while they were down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::network::CallError;
 use crate::type_config::NodeId;
 use crate::wire::stored_membership_to_pb;
 
-/// The time for one answer: the other asks those whom the membership names.
+/// Timeout for an introduction. It includes the time that the member needs to query the other voters.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The wait before somebody who did not believe this node is told again.
+/// Delay before introductions are repeated after one was not accepted.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Starts the task, which ends with `cancel`.
+/// Starts the introduction task, which runs until `cancel`.
 pub(super) fn start(core: &Arc<Core>, cancel: CancellationToken) {
     let core = Arc::clone(core);
     tokio::spawn(async move {
@@ -40,7 +40,8 @@ pub(super) fn start(core: &Arc<Core>, cancel: CancellationToken) {
     });
 }
 
-/// Brings a member the membership that this node has, and tells whether it is believed.
+/// Presents this node's membership to a member. Returns `false` if the introduction failed or was not
+/// accepted.
 async fn introduce(core: &Core, node_id: NodeId) -> bool {
     let Some(peer) = core.peer(node_id) else {
         return true;

@@ -1,4 +1,4 @@
-//! Watching a node that joins: until it has the log, and until it is what the region takes it for.
+//! Waits for a joining node: first to catch up as a learner, then to apply its promotion to voter.
 
 use std::time::Duration;
 
@@ -11,29 +11,31 @@ use crate::error::MembershipError;
 use crate::network::CallError;
 use crate::type_config::NodeId;
 
-/// Entries that a learner may lack of those that came while it caught up. It has all that were there before.
+/// Maximum lag of a caught-up learner, in entries. It must also have every entry from before the wait began.
 const LAG_ENTRIES_MAX: u64 = 100;
 
-/// How often its progress is looked at.
+/// Interval between progress checks.
 const POLL: Duration = Duration::from_millis(20);
 
-/// After this long without progress the node is asked what is wrong. A snapshot that is on its way is no progress either.
+/// Time without progress after which the leader probes the node. A snapshot transfer shows no progress until
+/// it completes.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
-/// How long a node may refuse, or not answer, before it is given up: it may be restarting, or have to hear of this leader.
+/// How long a node may reject calls or be unreachable before the wait fails. It may be restarting, or may
+/// still have to verify this leader.
 const FAILING_MAX: Duration = Duration::from_secs(5);
 
-/// The time for one answer.
+/// Timeout for one probe.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Since when a node that joins has been asked in vain.
+/// Tolerates failed calls to a joining node for up to [`FAILING_MAX`].
 #[derive(Default)]
 struct FailureTolerance {
     failing_since: Option<Instant>,
 }
 
 impl FailureTolerance {
-    /// Passes an answer on; an error only when there has been no answer for too long.
+    /// Passes a response through. Turns an error into `Ok(None)` unless calls have been failing for too long.
     fn filter<T>(&mut self, response: Result<T, CallError>) -> Result<Option<T>, CallError> {
         match response {
             Ok(response) => {
@@ -53,7 +55,7 @@ impl FailureTolerance {
 }
 
 impl Node {
-    /// Waits until a learner has all of the log that there was when this was called, and nearly all that came since.
+    /// Waits until a learner has every entry from before this call, and lags by at most [`LAG_ENTRIES_MAX`].
     pub(super) async fn wait_until_caught_up(
         &self,
         node_id: NodeId,
@@ -84,7 +86,7 @@ impl Node {
         }
     }
 
-    /// The last entry of this leader's log, and the last that the other node is known to have.
+    /// Returns the leader's last log index and the node's match index.
     fn progress_of(&self, node_id: NodeId) -> (u64, Option<u64>) {
         let receiver = self.inner.core.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -95,7 +97,7 @@ impl Node {
         (metrics.last_log_index.unwrap_or(0), matched.map(|id| id.index))
     }
 
-    /// Asks what only a member may ask: whether the node counts this one in.
+    /// Makes a members-only call, to check that the node is reachable and accepts this leader.
     async fn probe_as_member(&self, node_id: NodeId) -> Result<(), CallError> {
         let Some(peer) = self.inner.core.peer(node_id) else {
             return Ok(());
@@ -112,7 +114,7 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until a new voter has applied the entry that made it one: from then on it counts in full.
+    /// Waits until a new voter has applied entry `index`, which promoted it.
     pub(super) async fn wait_until_applied(
         &self,
         node_id: NodeId,
@@ -127,7 +129,7 @@ impl Node {
                     "node {node_id} is now a voter, but its progress cannot be queried: {error}"
                 ))
             })?;
-            // A version that does not tell has at least received it.
+            // Older versions do not report their applied index, so use the match index instead.
             let applied = reported.map(|applied| applied.or(self.progress_of(node_id).1).unwrap_or(0));
             if applied.is_some_and(|applied| applied >= index) {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! Who leads: whether this node still does, who is to be next, and moving the lead.
+//! Confirms that this node is the leader, chooses a successor, and transfers leadership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use super::Node;
 use crate::error::MembershipError;
 use crate::type_config::NodeId;
 
-/// Leases that a leader may take to be confirmed by a majority: one that was just elected has to commit an entry first.
+/// How many leases to wait for a quorum's confirmation. A new leader must first commit an entry.
 const LEASES_TO_BE_CONFIRMED: u32 = 3;
 
-/// The wait between two questions.
+/// Delay between confirmation attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
 impl Node {
-    /// The other voter that holds most of the log among those that answer: who is to lead next. `None` on a node that
-    /// does not lead, and if no other voter answers.
+    /// Returns the best next leader: the responding voter with the longest log. `None` if this node is not
+    /// the leader or no other voter responds.
     pub fn successor(&self) -> Option<NodeId> {
         let metrics = self.inner.core.raft.metrics().borrow_watched().clone();
         let (voters, alive) = (self.voters(), self.alive());
@@ -29,10 +29,11 @@ impl Node {
         best.map(|(id, _)| id)
     }
 
-    /// Moves the lead to another voter and returns when it leads.
+    /// Transfers leadership to voter `to`, and waits until it is the leader.
     ///
     /// # Errors
-    /// [`MembershipError::Unreachable`] if it does not lead by `deadline`; it may do so later.
+    /// [`MembershipError::Unreachable`] if it is not the leader by `deadline`. It may still become the leader
+    /// later.
     pub async fn transfer_leader(&self, to: NodeId, deadline: Instant) -> Result<(), MembershipError> {
         self.require_leader(deadline).await?;
         if !self.voters().contains(&to) {
@@ -60,7 +61,7 @@ impl Node {
             })
     }
 
-    /// Gives the lead to the voter that is most up to date among those that answer.
+    /// Transfers leadership to [`Node::successor`], if there is one. A failure is only logged.
     pub(super) async fn transfer_to_successor(&self, deadline: Instant) {
         if let Some(to) = self.successor()
             && let Err(error) = self.transfer_leader(to, deadline).await
@@ -69,8 +70,8 @@ impl Node {
         }
     }
 
-    /// Refuses unless a majority confirms that this node leads: what any other node believes of the members is out of
-    /// date, and would be bad advice.
+    /// Fails unless a quorum confirms that this node is the leader. A deposed leader has outdated information
+    /// about the members, and its error messages would mislead the operator.
     pub(super) async fn require_leader(&self, deadline: Instant) -> Result<(), MembershipError> {
         let until = deadline.min(Instant::now() + self.lease() * LEASES_TO_BE_CONFIRMED);
         loop {
@@ -86,7 +87,7 @@ impl Node {
         }
     }
 
-    /// The same without asking anybody.
+    /// Fails unless this node believes that it is the leader. Contacts no other node.
     pub(super) fn require_leader_role(&self) -> Result<(), MembershipError> {
         let leadership = *self.inner.core.observed.leadership.borrow();
         if leadership.leads {
@@ -110,7 +111,7 @@ impl Node {
         )
     }
 
-    /// The nodes that this leader has heard within its lease, itself included.
+    /// The nodes that responded to this leader within its lease, including itself.
     pub(super) fn alive(&self) -> BTreeSet<NodeId> {
         self.responded_within(self.lease())
     }
@@ -120,7 +121,7 @@ impl Node {
     }
 }
 
-/// Node ids as they are read aloud.
+/// Formats node ids as a comma-separated list.
 pub(super) fn listed(nodes: &BTreeSet<NodeId>) -> String {
     let ids: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
     ids.join(", ")

@@ -1,5 +1,5 @@
-//! Feature levels: nothing new enters the log before every member reads it, and a program that is too old for its region
-//! says so instead of stopping at an entry that it does not know.
+//! Enforces feature levels. A new kind of command enters the log only when every member can decode it, and a
+//! binary that is too old for its region stops with a clear message instead of a decoding error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,20 +14,22 @@ use super::{Core, Node};
 use crate::error::ProposeError;
 use crate::type_config::NodeId;
 
-/// The longest that a member may take to say what it knows.
+/// Timeout for a member to report its feature level.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a member's program knows.
+/// The feature level support of a member's binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberLevel {
-    /// The newest feature level that it knows.
+    /// The highest feature level that the binary supports.
     pub feature_level: u32,
-    /// Whether it would have the region take that level now, without an operator.
+    /// Whether the member agrees to raise the region to that level now, without an operator.
     pub raises: bool,
 }
 
+/// Checks that a binary that supports `feature_level` can read the region's log.
+///
 /// # Errors
-/// When the region writes what this program does not read.
+/// A message for the operator, if the region is at a higher level.
 pub(crate) fn check_level_supported(state: &State, feature_level: u32) -> Result<(), String> {
     match state.region() {
         Some(region) if region.feature_level > feature_level => Err(format!(
@@ -40,7 +42,8 @@ pub(crate) fn check_level_supported(state: &State, feature_level: u32) -> Result
 }
 
 impl Core {
-    /// Refuses what a member of the region might not read. A level never falls, so that a view that is behind does.
+    /// Rejects a proposal that needs a higher feature level than the region has. A stale view is safe to use
+    /// here, because the level never decreases.
     pub(super) fn check_proposal_level(&self, proposal: &Proposal) -> Result<(), ProposeError> {
         let needed = kms_encoding::feature_level_of(proposal);
         let view = Arc::clone(&self.views.borrow());
@@ -55,7 +58,7 @@ impl Core {
         }
     }
 
-    /// Whether this node would have its region take the newest level.
+    /// Whether this node has run long enough to agree to an automatic raise of the feature level.
     pub(crate) fn raises_feature_level(&self) -> bool {
         let after = Duration::from_secs(self.settings.raise_feature_level_after_s);
         !after.is_zero() && self.started_at.elapsed() >= after
@@ -63,20 +66,20 @@ impl Core {
 }
 
 impl Node {
-    /// The newest feature level that this program knows.
+    /// The highest feature level that this binary supports.
     pub fn feature_level(&self) -> u32 {
         self.inner.core.feature_level
     }
 
-    /// Whether this node would have its region take the newest level that it knows, now.
+    /// Whether this node has run long enough to agree to an automatic raise of the region's feature level.
     pub fn raises_feature_level(&self) -> bool {
         self.inner.core.raises_feature_level()
     }
 
-    /// What the program of each member knows, learners and this node included.
+    /// Queries the feature level support of every member, including learners and this node.
     ///
     /// # Errors
-    /// When a member does not say: it may run any version.
+    /// A message for the operator if a member does not respond, since it could be running any version.
     pub async fn feature_levels(&self) -> Result<BTreeMap<NodeId, MemberLevel>, String> {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());
@@ -113,7 +116,7 @@ impl MemberLevel {
     }
 }
 
-/// The level that the program knows which gave this answer: one that does not tell knows the first.
+/// Returns the feature level in a response. A version that reports none supports only the first level.
 pub(super) fn feature_level_of(response: &pb::IdentifyResponse) -> u32 {
     response.feature_level.max(FIRST_LEVEL)
 }

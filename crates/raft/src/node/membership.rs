@@ -1,4 +1,4 @@
-//! Who belongs to the group: adding and removing nodes, and saying where one is that has moved.
+//! Adds nodes, removes nodes and changes their addresses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,26 +13,25 @@ use super::levels;
 use crate::error::MembershipError;
 use crate::type_config::{Member, NodeId, StoredMembership, removed_from};
 
-/// How often a condition that openraft does not announce is looked at.
+/// Polling interval for conditions that openraft has no notification for.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Leases that a change of the voters waits to hear of a majority.
+/// How many leases a change of voters waits for a majority to respond.
 const QUORUM_WAIT_LEASES: u32 = 3;
 
-/// A node to found a region with, to add to one, or to find at another address.
+/// A node as an operator specifies it for a bootstrap, an addition or an address change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewNode {
-    /// An id that was never used with another disk.
+    /// The node's id. It must never have been used with a different disk.
     pub node_id: NodeId,
     /// `host:port` of its raft listener.
     pub address: String,
-    /// The store id that the operator expects; none to accept the one the node tells.
+    /// The store id that the operator expects. `None` accepts the one that the node reports.
     pub store_id: Option<StoreId>,
 }
 
 impl NewNode {
-    /// # Errors
-    /// If the node has another disk than the operator expects.
+    /// Fails if the operator expects a different store.
     pub(super) fn check_store_id(&self, store_id: StoreId) -> Result<(), String> {
         match self.store_id {
             Some(expected) if expected != store_id => Err(format!(
@@ -45,9 +44,11 @@ impl NewNode {
 }
 
 impl Node {
-    /// Adds a running node: first as a learner, then, once it has caught up, as a voter. Returns when the node has applied
-    /// the change that made it one. Only the leader does this. A change that broke off can be repeated, also if the node that
-    /// was added leads by now.
+    /// Adds a running node as a learner, and promotes it to voter once it has caught up. Returns when the
+    /// node has applied its promotion.
+    ///
+    /// Must be called on the leader. An interrupted call can be repeated, even if the added node has become
+    /// the leader.
     ///
     /// # Errors
     /// [`MembershipError`].
@@ -112,7 +113,7 @@ impl Node {
         Ok(Member { removed, ..member })
     }
 
-    /// A member that is added again must be the same one in the same place.
+    /// Checks that a member that is added again has the same store and address.
     fn known_member(
         &self,
         node_id: NodeId,
@@ -137,8 +138,8 @@ impl Node {
         Ok(known.clone())
     }
 
-    /// Removes a node for good: neither its id nor its disk can join again. Only the leader
-    /// does this; one that removes itself hands over.
+    /// Permanently removes a node: neither its id nor its disk can rejoin. Must be called on the leader. A
+    /// leader that removes itself steps down.
     ///
     /// # Errors
     /// [`MembershipError`].
@@ -160,9 +161,10 @@ impl Node {
         core.change(&Goal::Removed(node_id), deadline).await.map(drop)
     }
 
-    /// Tells the region that a member is at another address from now on. The member must answer there, on the disk that
-    /// the region knows it with, to this node and to every other member that can be asked. Only the leader does this; it
-    /// may be the one that has moved. Repeating it changes nothing.
+    /// Changes a member's address. The member must respond there, with its existing store, to this node and
+    /// to every other responding member.
+    ///
+    /// Must be called on the leader, which may be the node that moved. Repeating the call changes nothing.
     ///
     /// # Errors
     /// [`MembershipError`].
@@ -188,7 +190,7 @@ impl Node {
         core.change(&goal, deadline).await.map(drop)
     }
 
-    /// Has the other members call the node where it is to be.
+    /// Checks that every responding member reaches the node at `member.address`.
     async fn verify_address_from_members(
         &self,
         node_id: NodeId,
@@ -206,9 +208,11 @@ impl Node {
         reached.map_err(MembershipError::Refused)
     }
 
-    /// Refuses a change of the voters that could not commit: openraft puts the joint membership into force when it is
-    /// appended, so that a change towards voters of which no majority is there would end the region. A leader that was
-    /// just elected has not heard everybody yet, so some leases are waited for.
+    /// Fails unless a majority of each set of voters is responding.
+    ///
+    /// A joint membership takes effect as soon as it is appended, so a change without a live majority would
+    /// leave the region without a quorum. Waits a few leases, because a new leader has not had a response
+    /// from every member yet.
     async fn require_quorum_of(
         &self,
         voter_sets: &[BTreeSet<NodeId>],
@@ -224,7 +228,7 @@ impl Node {
                 return Ok(());
             };
             if Instant::now() >= until {
-                // Its advice is good only while it is the leader.
+                // The advice in the message is only correct if this node is still the leader.
                 self.require_leader(deadline).await?;
                 return Err(MembershipError::Refused(problem));
             }
@@ -241,7 +245,7 @@ fn member_of(membership: &StoredMembership, node_id: NodeId) -> Result<&Member, 
     })
 }
 
-/// What is to be said if `alive` holds no majority of `voters`.
+/// Returns an error message if `alive` contains no majority of `voters`.
 fn lacks_majority(voters: &BTreeSet<NodeId>, alive: &BTreeSet<NodeId>) -> Option<String> {
     let unresponsive: BTreeSet<NodeId> = voters.difference(alive).copied().collect();
     let responding = voters.len() - unresponsive.len();

@@ -1,4 +1,4 @@
-//! What openraft's metrics say, as channels that the rest of this crate and the server can wait on.
+//! Turns openraft's metrics into watch channels for this crate and the server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,18 +11,18 @@ use tokio_util::sync::CancellationToken;
 use super::RaftHandle;
 use crate::type_config::{NodeId, StoredMembership, TypeConfig};
 
-/// Who leads, as this node knows it. A leader that died is still named until another is elected.
+/// The current leader, as this node knows it. A dead leader is reported until another is elected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
     /// The newest term this node has seen.
     pub term: u64,
     /// The leader of the term, if known.
     pub leader: Option<NodeId>,
-    /// Whether this node leads.
+    /// Whether this node is the leader.
     pub leads: bool,
 }
 
-/// The receiving ends.
+/// Receivers for the values that [`observe`] publishes.
 #[derive(Clone)]
 pub(crate) struct Observed {
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -31,8 +31,10 @@ pub(crate) struct Observed {
     pub(crate) stopped: watch::Receiver<Option<String>>,
 }
 
-/// Starts to follow the metrics of `raft` until `cancel` or until the core stops, which `superseded` makes it do.
-/// `leads` is for the state machine, which emits the leader's effects.
+/// Spawns the task that republishes the metrics of `raft` until `cancel` or until the core stops.
+///
+/// The task shuts the core down when `superseded` is set. It also updates `leads`, which the state machine
+/// reads to decide whether to emit the leader's effects.
 pub(crate) fn observe(
     raft: &RaftHandle,
     leads: Arc<AtomicBool>,

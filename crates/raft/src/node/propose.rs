@@ -1,4 +1,4 @@
-//! Writes: through the leader, wherever the caller is, and never more than one hop.
+//! The write path. A follower forwards each proposal to the leader, which never forwards it again.
 
 mod disk_space;
 
@@ -18,36 +18,36 @@ use crate::error::ProposeError;
 use crate::network::CallError;
 use crate::type_config::{NodeId, ProposalBytes};
 
-/// How long a proposal is waited for after the node that took it has lost the lead: it may still be applied, but a leader
-/// that was removed never hears of it.
+/// How long to keep waiting for a proposal after its leader has lost leadership. The proposal may still be
+/// applied, but a removed leader would never learn of that, so the wait must be bounded.
 const GRACE_AFTER_LEADER_CHANGE: Duration = Duration::from_millis(500);
 
 /// The outcome of a proposal that was committed and applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// Its place in the log. A view at or past it shows the change.
+    /// The entry's log index. Any view at or past it contains the change.
     pub log_index: u64,
-    /// What the state machine answered.
+    /// The state machine's reply.
     pub reply: Result<Reply, KmsError>,
 }
 
-/// What one try came to when it did not come to an end.
+/// Why one attempt to propose failed.
 enum Attempt {
-    /// Nothing was appended: another try is safe.
+    /// Nothing was appended, so a retry is safe.
     NotSent(String),
-    /// Nothing was appended, and the leader has more than it can do: another try would make it worse.
+    /// Nothing was appended, because the leader is overloaded. A retry would add to the load.
     Full(String),
-    /// Nothing was appended, because no majority has disk space for it. Another try would fail too.
+    /// Nothing was appended, because no majority has disk space for it. A retry would fail too.
     DiskFull(String),
-    /// Nothing was appended, because the leader's disk is full. Another try may reach a new leader.
+    /// Nothing was appended, because the leader's disk is full. A retry may reach a new leader.
     LeaderDiskFull(String),
-    /// It may commit.
+    /// The proposal may still commit.
     Unknown(String),
     Fatal(String),
 }
 
 impl Core {
-    /// Proposes through whoever leads, until `deadline`.
+    /// Proposes through the current leader, and retries until `deadline` while that is safe.
     pub(super) async fn propose(
         &self,
         proposal: &Proposal,
@@ -116,8 +116,8 @@ impl Core {
             })
     }
 
-    /// Takes a place among the waiting proposals, or refuses at once: a queue that only grows would
-    /// answer nobody in time.
+    /// Reserves capacity in the proposal queue, or fails immediately. With an unbounded queue, every caller
+    /// would eventually time out.
     fn admit_proposal(
         &self,
         bytes: usize,
@@ -147,7 +147,8 @@ impl Core {
         let written = tokio::select! {
             written = writing => written,
             () = self.leadership_lost(|seen| !seen.leads) => {
-                return Err(Attempt::Unknown("this node lost leadership before the change was applied".to_owned()));
+                let reason = "this node lost leadership before the change was applied";
+                return Err(Attempt::Unknown(reason.to_owned()));
             }
         };
         let Ok(written) = written else {
@@ -165,12 +166,12 @@ impl Core {
                 format!("this node is not the leader: {:?}", forward.reason),
             )),
             Err(RaftError::APIError(error)) => Err(Attempt::Unknown(error.to_string())),
-            // The core stopped while the entry was on its way.
+            // The core stopped, possibly after appending the entry.
             Err(RaftError::Fatal(error)) => Err(Attempt::Unknown(error.to_string())),
         }
     }
 
-    /// Hands the proposal to the leader, one hop.
+    /// Forwards the proposal to the leader.
     async fn forward(&self, leader: NodeId, bytes: Bytes, deadline: Instant) -> Result<Applied, Attempt> {
         let Some(peer) = self.peer(leader) else {
             return Err(Attempt::NotSent(format!("node {leader} is not a member")));
@@ -199,7 +200,7 @@ impl Core {
         }
     }
 
-    /// Returns some time after it was seen that the node which took a proposal leads no more.
+    /// Completes [`GRACE_AFTER_LEADER_CHANGE`] after `is_lost` becomes true.
     async fn leadership_lost(&self, is_lost: impl Fn(&Leadership) -> bool) {
         let mut leadership = self.observed.leadership.clone();
         if leadership.wait_for(|seen| is_lost(seen)).await.is_err() {

@@ -1,5 +1,5 @@
-//! Whether the region can answer through this node: a leader that hears no majority, and a follower that hears no leader,
-//! know of each other's end only by silence.
+//! Detects the loss of quorum. The only sign of it is silence: a leader gets no responses from a majority, or
+//! a follower gets no messages from a leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,20 +13,21 @@ use tokio::time::Instant;
 use super::Node;
 use crate::type_config::{Membership, NodeId};
 
-/// Leases of silence after which there is no quorum for this node. Longer than a fail-over takes.
+/// Leases of silence after which this node reports the quorum as lost. Longer than a leader election takes.
 pub(super) const QUORUM_LOSS_LEASES: u32 = 4;
 
-/// Whether `nodes` hold a majority of the voters; during a joint change, of both sets of voters.
+/// Whether `nodes` contain a majority of the voters. A joint membership needs a majority of both sets.
 pub(crate) fn is_quorum(membership: &Membership, nodes: &BTreeSet<NodeId>) -> bool {
     let majority = |voters: &BTreeSet<NodeId>| voters.intersection(nodes).count() > voters.len() / 2;
     membership.get_joint_config().iter().all(majority)
 }
 
-/// The last sign of a quorum: a follower heard its leader, or a leader was seen to hear a majority.
+/// The time of the last evidence of a quorum: a message from the leader or, on the leader, responses from a
+/// majority.
 #[derive(Debug)]
 pub(crate) struct QuorumContact {
     begin: Instant,
-    /// Milliseconds after `begin`.
+    /// Milliseconds since `begin`.
     last: AtomicU64,
 }
 
@@ -40,7 +41,7 @@ impl Default for QuorumContact {
 }
 
 impl QuorumContact {
-    /// Notes that there is a quorum now.
+    /// Records that there is a quorum now.
     pub(crate) fn now(&self) {
         self.last.fetch_max(self.elapsed_ms(), Ordering::Relaxed);
     }
@@ -49,7 +50,7 @@ impl QuorumContact {
         u64::try_from(self.begin.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Time since there was a quorum, or since the start.
+    /// Time since the last evidence of a quorum, or since startup if there was none.
     pub(super) fn silence(&self) -> Duration {
         let last = self.last.load(Ordering::Relaxed);
         Duration::from_millis(self.elapsed_ms().saturating_sub(last))
@@ -57,9 +58,11 @@ impl QuorumContact {
 }
 
 impl Node {
-    /// Whether this node has had a sign of a quorum within the last few leases: as a leader, answers of a majority of
-    /// the voters; as any other node, a message of the leader. To be called at least once a lease, since a leader's
-    /// answers are looked at here. Reads memory only.
+    /// Whether this node has had evidence of a quorum within the last few leases. On the leader, the evidence
+    /// is responses from a majority of voters. On other nodes, it is a message from the leader.
+    ///
+    /// Call this at least once per lease, because the leader's evidence is only sampled here. Performs no
+    /// I/O.
     pub fn hears_quorum(&self) -> bool {
         let core = &self.inner.core;
         let lease = self.lease();
@@ -73,12 +76,12 @@ impl Node {
         core.quorum_contact.silence() < lease * QUORUM_LOSS_LEASES
     }
 
-    /// After this long without a quorum's answer a leader has lost its lease.
+    /// The leader's lease: how long it remains valid without a response from a quorum.
     pub fn lease(&self) -> Duration {
         self.inner.core.settings.lease()
     }
 
-    /// The nodes that this leader has heard lately, itself included.
+    /// The nodes that responded to this leader `within` the given time, including itself.
     pub(super) fn responded_within(&self, within: Duration) -> BTreeSet<NodeId> {
         let metrics = self.inner.core.raft.metrics().borrow_watched().clone();
         let heartbeats = metrics.heartbeat.unwrap_or_default().into_iter();

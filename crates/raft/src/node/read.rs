@@ -1,7 +1,8 @@
-//! Linearizable reads by ReadIndex, on every node. One question is under way at a time; it serves all who arrived before
-//! it was sent, and whoever comes later is served by the next one: a caller must see every write that was acknowledged
-//! before it came, which an answer on its way may have missed. So a busy node asks with many callers at a time, and a
-//! lone caller does not wait for others.
+//! Linearizable reads on every node, using ReadIndex.
+//!
+//! Reads are batched, with one read index request in flight at a time. A request serves only the callers that
+//! arrived before it was sent, because its result may miss writes that were acknowledged later. A busy node
+//! therefore serves many callers per request, while a single caller never waits for a batch to fill.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +20,13 @@ use crate::state_machine::View;
 use crate::type_config::{NodeId, Vote};
 use crate::wire::vote_to_pb;
 
-/// The longest that one question is asked again and again, whatever its callers wait for.
+/// Upper limit on the retries for one batch, regardless of its callers' deadlines.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest wait for one answer, after which the leader is looked up anew.
+/// Timeout for one request to the leader, after which the leader is looked up again.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts the task that asks for those who wait in the queue.
+/// Starts the task that serves the read queue.
 pub(super) fn start_read_loop(core: &Arc<Core>, cancel: CancellationToken) {
     let asking = serve_batches(Arc::clone(core));
     let core = Arc::clone(core);
@@ -39,14 +40,14 @@ async fn serve_batches(core: Arc<Core>) {
     loop {
         let batch = core.readers.take().await;
         let core = Arc::clone(&core);
-        // In a task of its own, so that a panic would cost this batch alone.
+        // Use a separate task, so that a panic fails only this batch.
         let answering = tokio::spawn(async move { core.serve_batch(batch).await });
         let _ = answering.await;
     }
 }
 
 impl Core {
-    /// Asks one question for all of a batch who still wait.
+    /// Obtains one read index and sends it to every caller in the batch that is still waiting.
     async fn serve_batch(&self, mut batch: Vec<Waiter>) {
         batch.retain(|waiter| !waiter.answer.is_closed());
         let Some(latest) = batch.iter().map(|waiter| waiter.deadline).max() else {
@@ -57,12 +58,12 @@ impl Core {
             .read_index_with_retries(latest.min(now + BATCH_TIMEOUT))
             .await;
         for waiter in batch {
-            // A caller whose own deadline has passed is gone.
+            // Sending fails if the caller has already timed out.
             let _ = waiter.answer.send(answer.clone());
         }
     }
 
-    /// A view that holds every write acknowledged, on any node, before this was called.
+    /// Returns a view with every write that any node acknowledged before this call.
     pub(super) async fn read(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let index = self.read_index(deadline).await?;
         let mut views = self.views.clone();
@@ -76,7 +77,7 @@ impl Core {
         }
     }
 
-    /// An index such that a state that has applied it holds every write acknowledged before now.
+    /// Returns a log index that covers every write acknowledged before this call.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64, ReadError> {
         let (answer, receiver) = oneshot::channel();
         self.readers
@@ -97,7 +98,7 @@ impl Core {
         ReadError::Fatal(reason.unwrap_or_else(|| "the node is shutting down".to_owned()))
     }
 
-    /// Asks whoever leads. A question can be asked again, since the answer is only ever newer.
+    /// Obtains a read index from the current leader. Retrying is safe, because a later index is also valid.
     async fn read_index_with_retries(&self, deadline: Instant) -> Result<u64, ReadError> {
         loop {
             if let Some(reason) = self.observed.stopped.borrow().clone() {
@@ -129,7 +130,8 @@ impl Core {
         self.confirm_with_quorum(deadline).await.is_ok()
     }
 
-    /// As leader: a quorum confirms that no other has been elected.
+    /// On the leader: confirms with a quorum that no other leader has been elected, and returns the read
+    /// index.
     async fn confirm_with_quorum(&self, deadline: Instant) -> Result<u64, AttemptError> {
         if let Some(index) = self.confirm_with_one_voter(deadline).await {
             return Ok(index);
@@ -160,9 +162,10 @@ impl Core {
         let mut leadership = self.observed.leadership.clone();
         let answer: pb::ReadIndexResponse = tokio::select! {
             answer = calling => answer.map_err(|error| AttemptError::Retryable(error.to_string()))?,
-            // Whoever leads now can be asked at once.
+            // Retry immediately with the new leader.
             _ = leadership.wait_for(|seen| seen.leader.is_some_and(|now| now != leader)) => {
-                return Err(AttemptError::Retryable(format!("node {leader} lost leadership before it responded")));
+                let reason = format!("node {leader} lost leadership before it responded");
+                return Err(AttemptError::Retryable(reason));
             }
         };
         match answer.outcome {
@@ -180,8 +183,8 @@ impl Core {
         }
     }
 
-    /// For a follower that asks. Its vote confirms that this node leads, if the two are a quorum; otherwise others are
-    /// asked too.
+    /// Serves a follower's ReadIndex request. If the follower and this leader form a quorum, the follower's
+    /// vote confirms leadership without further messages. Otherwise the request joins the local read queue.
     pub(crate) async fn read_index_for(
         &self,
         follower: NodeId,
@@ -205,17 +208,17 @@ impl Core {
     }
 }
 
-/// Why a follower got no read index here.
+/// Why a follower's ReadIndex request failed on this node.
 pub(crate) enum ReadIndexError {
     NotLeader(Option<NodeId>),
     Full(String),
     Unavailable(String),
 }
 
-/// Why one try gave no read index.
+/// Why one attempt to obtain a read index failed.
 enum AttemptError {
-    /// Another try may.
+    /// A retry may succeed.
     Retryable(String),
-    /// The leader has more than it can do: another try would make it worse.
+    /// The leader is overloaded. A retry would add to the load.
     Full(String),
 }

@@ -1,4 +1,4 @@
-//! Callers who wait for a read index. One question serves all who wait when it is asked.
+//! The queue of callers that wait for a read index. They are taken out and served in batches.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,19 +13,19 @@ pub(super) struct Waiter {
     pub(super) answer: oneshot::Sender<Result<u64, ReadError>>,
 }
 
-/// Why a caller got no place.
+/// Why a caller could not join the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum JoinError {
-    /// As many wait as may.
+    /// The queue is at its limit.
     Full,
-    /// Nobody will be asked any more.
+    /// The node is shutting down.
     Closed,
 }
 
 /// The waiting callers.
 pub(super) struct ReadQueue {
     waiting: Mutex<Waiting>,
-    /// Told when the first of a batch comes.
+    /// Notified when the first caller of a batch arrives.
     arrived: Notify,
 }
 
@@ -36,7 +36,7 @@ struct Waiting {
 }
 
 impl ReadQueue {
-    /// A queue for at most so many callers.
+    /// Creates a queue for at most `waiting_max` callers.
     pub(super) fn new(waiting_max: usize) -> Self {
         Self {
             waiting: Mutex::new(Waiting {
@@ -48,7 +48,7 @@ impl ReadQueue {
         }
     }
 
-    /// Takes a place.
+    /// Adds a caller to the next batch.
     pub(super) fn join(&self, waiter: Waiter) -> Result<(), JoinError> {
         let mut waiting = self.lock();
         if waiting.closed {
@@ -66,7 +66,7 @@ impl ReadQueue {
         Ok(())
     }
 
-    /// Everybody who waits, as soon as somebody does. Whoever comes after this has returned is not among them.
+    /// Waits until the queue is not empty, then removes and returns all its callers.
     pub(super) async fn take(&self) -> Vec<Waiter> {
         loop {
             let waiters = std::mem::take(&mut self.lock().waiters);
@@ -77,21 +77,21 @@ impl ReadQueue {
         }
     }
 
-    /// Sends everybody away, now and later.
+    /// Drops all waiting callers and rejects future ones.
     pub(super) fn close(&self) {
         let mut waiting = self.lock();
         waiting.closed = true;
         waiting.waiters.clear();
     }
 
-    /// Changes for how many callers there are places.
+    /// Changes the queue's limit.
     #[cfg(test)]
     pub(super) fn set_waiting_max_for_test(&self, waiting_max: usize) {
         self.lock().waiting_max = waiting_max;
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        // Nothing panics while it is held.
+        // No code panics while holding the lock.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

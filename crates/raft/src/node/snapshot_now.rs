@@ -7,19 +7,20 @@ use tokio::time::Instant;
 use super::Node;
 use crate::error::MembershipError;
 
-/// How often a condition that openraft does not announce is looked at.
+/// Polling interval for conditions that openraft has no notification for.
 const POLL: Duration = Duration::from_millis(20);
 
-/// How long a snapshot on demand waits for the log behind it to go.
+/// How long a requested snapshot waits for the log to be purged.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Builds a snapshot of what is applied now and purges the log behind it, whatever the policy says, and returns
-    /// when both are durable. The log stays if a follower is being fed from it for longer than a few seconds.
+    /// Builds a snapshot of the applied state, regardless of the snapshot policy, and purges the log that it
+    /// covers. Returns when both are durable. The log is kept if it is still being replicated to a follower
+    /// after a few seconds.
     ///
     /// # Errors
-    /// [`MembershipError::Refused`] if cannot take a snapshot: no log entry has been applied yet; [`MembershipError::Unreachable`] if it
-    /// is not done by `deadline`.
+    /// [`MembershipError::Refused`] if no entry has been applied yet, and [`MembershipError::Unreachable`] if
+    /// the snapshot is not finished by `deadline`.
     pub async fn trigger_snapshot(&self, deadline: Instant) -> Result<(), MembershipError> {
         let applied = self.view().applied_index();
         let applied = applied.ok_or_else(|| {
@@ -43,7 +44,7 @@ impl Node {
                     "the snapshot did not finish in time".to_owned(),
                 ));
             }
-            // One that was being built when this was called may lack the newest entries.
+            // Trigger repeatedly: a snapshot that was already being built may lack the newest entries.
             if triggered_at.is_none_or(|at| at.elapsed() > 50 * POLL) {
                 let triggered = raft.trigger().snapshot().await;
                 triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
@@ -53,12 +54,13 @@ impl Node {
         }
     }
 
-    /// Purges the log up to `upto`, which a durable snapshot covers, as far as that can be done by `deadline`.
+    /// Purges the log up to `upto`, which a durable snapshot must cover. Gives up without an error at
+    /// `deadline`.
     async fn purge(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
         let raft = &self.inner.core.raft;
         let mut triggered_at: Option<Instant> = None;
         while self.status().purged_index < Some(upto) && Instant::now() < deadline {
-            // openraft puts a purge off while a follower is fed from those entries, and does not come back to it.
+            // openraft postpones a purge while it replicates those entries, and does not retry it.
             if triggered_at.is_none_or(|at| at.elapsed() > 10 * POLL) {
                 let triggered = raft.trigger().purge_log(upto).await;
                 triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Starting a node: disk, state, group, tasks.
+//! Starts a node: loads the state from disk, then starts the Raft core and the background tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -26,40 +26,42 @@ use crate::state_machine::{
 pub struct NodeOptions {
     /// The open data folder of this node.
     pub disk: Arc<DataFolder>,
-    /// Makes connections to peers.
+    /// Creates connections to peers.
     pub dial: Arc<dyn Dial>,
-    /// Times and limits.
+    /// Timeouts and limits.
     pub settings: RaftSettings,
     /// Limits of snapshot files.
     pub snapshots: SnapshotOptions,
     /// Limits of the image of the applied state.
     pub image: ImageOptions,
-    /// Which root key the node holds; not secret. Only nodes that hold the same are bootstrapped and added.
+    /// The id of the node's root key. Not secret. Only nodes with the same root key can be bootstrapped
+    /// together or added.
     pub root_key_id: [u8; 16],
-    /// The wall clock, for [`Node::clocks`] and for peers that ask.
+    /// The wall clock, for [`Node::clocks`] on this node and on its peers.
     pub clock: Clock,
-    /// The newest feature level that this program knows: [`kms_encoding::FEATURE_LEVEL`], but in tests.
+    /// The highest feature level that this binary supports: [`kms_encoding::FEATURE_LEVEL`], except in tests.
     pub feature_level: u32,
 }
 
-/// A started node, and what it gives out.
+/// A started node and its stream of effects.
 pub struct Started {
-    /// The handle.
+    /// The node's handle.
     pub node: Node,
-    /// Effects of committed entries. Those for every node always come; those for the leader only
-    /// while this node leads. Effects are hints and are dropped when nobody takes them.
+    /// Effects of committed entries. Leader-only effects are emitted only while this node leads. Effects are
+    /// dropped if the receiver falls too far behind.
     pub effects: mpsc::Receiver<EmittedEffect>,
 }
 
 impl Node {
-    /// Starts the node from its disk. It is part of no group until it is bootstrapped or added to
-    /// one, and serves nothing before [`Node::wait_for_recovery`].
+    /// Starts the node from its data folder. A new node belongs to no group until it is bootstrapped or
+    /// added. Call [`Node::wait_for_recovery`] before serving requests.
     ///
     /// # Errors
-    /// [`StartError`] if the settings contradict each other, the disk cannot serve this node, or
-    /// what is on it cannot be read by this version.
+    /// [`StartError`] if the settings contradict each other, the data folder cannot be used, or this version
+    /// cannot read its contents.
     pub fn start(options: NodeOptions) -> BoxFuture<'static, Result<Started, StartError>> {
-        // Boxed, so that openraft is instantiated in this crate and not again in each crate that starts a node.
+        // Boxed, so that openraft is instantiated in this crate and not again in each crate that starts a
+        // node.
         Box::pin(Self::start_from_disk(options))
     }
 

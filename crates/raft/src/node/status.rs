@@ -1,4 +1,4 @@
-//! What an operator sees of a node and, on the leader, of its followers.
+//! The status that operators see for a node and, on the leader, for its followers.
 
 use kms_storage::{StateHash, StoreId};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -8,48 +8,48 @@ use super::Node;
 use crate::state_machine::AppliedId;
 use crate::type_config::NodeId;
 
-/// What a node is in its group.
+/// A node's role in its Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It receives the log and does not vote.
+    /// Receives the log but does not vote.
     Learner,
-    /// It votes and follows.
+    /// A voter that follows the leader.
     Follower,
-    /// It asks to be elected.
+    /// A voter that is running for election.
     Candidate,
-    /// It leads.
+    /// The leader.
     Leader,
-    /// It has stopped.
+    /// The Raft core has stopped.
     Stopped,
 }
 
 /// A member as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its id.
+    /// The member's node id.
     pub node_id: NodeId,
-    /// Its disk.
+    /// The id of the member's data folder.
     pub store_id: StoreId,
     /// `host:port` of its raft listener.
     pub address: String,
-    /// Whether it votes.
+    /// Whether the member is a voter rather than a learner.
     pub voter: bool,
     /// On the leader: the last entry known to be on the member's disk.
     pub matched_index: Option<u64>,
-    /// On the leader: milliseconds since the member last answered.
+    /// On the leader: milliseconds since the member last responded.
     pub last_heard_ms: Option<u64>,
 }
 
-/// A node's own account of itself.
+/// A node's report of its own status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Its id.
+    /// The node's id.
     pub node_id: NodeId,
-    /// Its disk.
+    /// The id of the node's data folder.
     pub store_id: StoreId,
-    /// How often the disk has been started or has lived on for a minute.
+    /// The disk's boot count. It rises at every start, and by default once a minute while the node runs.
     pub boot_count: u64,
-    /// What it is.
+    /// The node's Raft role.
     pub role: Role,
     /// The newest term it has seen.
     pub term: u64,
@@ -59,7 +59,7 @@ pub struct NodeStatus {
     pub last_log_index: Option<u64>,
     /// The last entry it knows to be committed.
     pub committed_index: Option<u64>,
-    /// The last entry in its state.
+    /// The last applied entry.
     pub applied: Option<AppliedId>,
     /// The hash of its state at that entry.
     pub state_hash: StateHash,
@@ -76,7 +76,7 @@ pub struct NodeStatus {
 }
 
 impl Node {
-    /// How this node stands. Reads memory only.
+    /// Returns this node's status. Performs no I/O.
     pub fn status(&self) -> NodeStatus {
         let core = &self.inner.core;
         let metrics = core.raft.metrics().borrow_watched().clone();

@@ -1,4 +1,5 @@
-//! What apply tells the disposable image, without ever waiting for it.
+//! Sends applied changes to the image, the rebuildable on-disk copy of the state. Applying never waits for
+//! it.
 
 use bytes::Bytes;
 use kms_domain::{Row, State};
@@ -8,7 +9,7 @@ use super::snapshot::{encode_meta, encoded_row};
 use crate::log_store::mark_of;
 use crate::type_config::{LogId, StoredMembership};
 
-/// The image of this node, fed entry by entry.
+/// Updates this node's image after each entry.
 pub(crate) struct ImageFeed {
     image: ImageStore,
     membership: Bytes,
@@ -22,12 +23,12 @@ impl ImageFeed {
         }
     }
 
-    /// Notes another membership; it goes with every later batch.
+    /// Records a new membership, which is stored with every later batch.
     pub(super) fn membership_changed(&mut self, membership: &StoredMembership) {
         self.membership = encode_meta(membership);
     }
 
-    /// Passes on what an entry changed, or the whole state if the image has lost track.
+    /// Queues an entry's changes, or the whole state if the image needs a rebuild.
     pub(super) fn applied(
         &self,
         applied: LogId,
@@ -45,7 +46,7 @@ impl ImageFeed {
         }
     }
 
-    /// A snapshot has taken the place of the state.
+    /// Rebuilds the image after a snapshot has replaced the state.
     pub(super) fn replaced(&self, applied: Option<LogId>, state: &State, hash: StateHash) {
         self.image.mark_for_rebuild("a snapshot was installed");
         if let Some(applied) = applied {
@@ -62,8 +63,8 @@ impl ImageFeed {
     }
 }
 
-/// The rows of a copy of the state. They are counted out when the image's thread asks for the first
-/// one, and encoded one by one.
+/// Returns the encoded rows of a copy of the state. They are collected and encoded lazily, on the image's
+/// thread.
 fn all_rows(state: &State) -> ImageRows {
     let state = state.clone();
     let rows = std::iter::once_with(move || state.rows().collect::<Vec<Row>>()).flatten();

@@ -1,5 +1,5 @@
-//! What a node knows when it starts: the image if it fits, otherwise the snapshot; the log does the
-//! rest. ARCHITECTURE.md, "Durability", has the table.
+//! Loads the state at startup, from the image if it is usable and otherwise from the snapshot. openraft then
+//! replays the rest of the log. See docs/internals/durability.md.
 
 use kms_domain::State;
 use kms_storage::{DataFolder, ImageOptions, ImageOutcome, ImageStore, SnapshotStore, StorageError};
@@ -8,10 +8,10 @@ use super::Recovered;
 use super::snapshot::{decode_membership, decode_row, meta_of, read_state};
 use crate::type_config::{StoredMembership, log_id};
 
-/// Reads image or snapshot. Blocks on the disk.
+/// Loads the image or the snapshot. Blocks on disk I/O.
 ///
 /// # Errors
-/// When the snapshot holds what this version cannot read. An image never is an error.
+/// If this version cannot read the snapshot or the stored membership. An unusable image is not an error.
 pub(crate) fn recover(
     disk: &DataFolder,
     snapshots: &SnapshotStore,

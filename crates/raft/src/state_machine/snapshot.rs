@@ -1,4 +1,4 @@
-//! Snapshots as openraft handles them: a file of this disk that is read, or one on its way in.
+//! Builds, opens and installs snapshots for openraft.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -15,30 +15,30 @@ use crate::type_config::{
 };
 use crate::wire;
 
-/// The wait before a snapshot that found no room is tried again.
+/// Delay before retrying a snapshot that could not be written, for example on a full disk.
 const WRITE_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-/// The wait before a later state is tried, when this one is too large for a snapshot.
+/// Delay before the next snapshot attempt when the state is too large for one.
 const TOO_LARGE_PAUSE: Duration = Duration::from_secs(600);
 
-/// How long a snapshot is tried to be opened while the process has no file to spare, and the wait between two tries.
+/// How long to retry opening a snapshot after a transient error, such as too many open files.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The bytes of a snapshot.
+/// The contents of a snapshot.
 pub(crate) enum SnapshotData {
-    /// Of a state machine that has applied nothing: there is nothing to keep or to send. openraft
-    /// asks for it where a log was purged without a snapshot, which storage refuses to open.
+    /// The snapshot of a state machine that has applied nothing. openraft requests it when a log was purged
+    /// without a snapshot, a combination that `kms-storage` refuses to open.
     Nothing,
-    /// On this disk, durable.
+    /// A durable snapshot on disk.
     Stored(Box<SnapshotReader>),
-    /// Complete, but counts only when it is installed.
+    /// A completely received snapshot that has not been installed yet.
     Received(Box<SnapshotReceiver>),
 }
 
 pub(crate) type RaftSnapshot = Snapshot<CommittedLeaderId, NodeId, Member, SnapshotData>;
 
-/// What a snapshot says beside its rows.
+/// Encodes a snapshot's metadata, which is the membership.
 pub(crate) fn encode_meta(membership: &StoredMembership) -> Bytes {
     wire::stored_membership_to_pb(membership).encode_to_vec().into()
 }
@@ -55,7 +55,7 @@ pub(crate) fn meta_of(info: &SnapshotInfo) -> Result<SnapshotMeta, wire::Malform
     })
 }
 
-/// The row as storage keeps it: (key, value).
+/// Encodes a row as its stored key and value.
 pub(crate) fn encoded_row(row: &Row) -> (Vec<u8>, Vec<u8>) {
     (
         kms_encoding::encode_row_key(&row.key()),
@@ -63,7 +63,7 @@ pub(crate) fn encoded_row(row: &Row) -> (Vec<u8>, Vec<u8>) {
     )
 }
 
-/// Runs what blocks on the disk outside the async workers.
+/// Runs blocking disk work outside the async worker threads.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
 ) -> io::Result<T> {
@@ -72,8 +72,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
         .map_err(io::Error::other)??)
 }
 
-/// Opens the current snapshot. openraft takes every error of it for the end of the node, so that one that passes, too many
-/// open files or no memory, is waited out. Blocks on the disk.
+/// Opens the current snapshot. Retries transient errors, such as too many open files or lack of memory,
+/// because openraft treats any error as fatal. Blocks on disk I/O.
 pub(crate) fn open_current(store: &SnapshotStore) -> Result<Option<SnapshotReader>, StorageError> {
     let deadline = Instant::now() + OPEN_TIMEOUT;
     loop {
@@ -100,7 +100,7 @@ pub(crate) async fn current(store: &SnapshotStore) -> io::Result<Option<RaftSnap
     }))
 }
 
-/// Makes a snapshot that is being installed the durable one of this disk. Blocks on the disk.
+/// Makes `snapshot` the current durable snapshot of this disk. Blocks on disk I/O.
 pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(), StorageError> {
     match snapshot {
         SnapshotData::Nothing => Err(StorageError::Corrupt(
@@ -108,7 +108,7 @@ pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(
         )),
         SnapshotData::Received(receiver) => receiver.finish().map(drop),
         SnapshotData::Stored(reader) if store.current().as_ref() == Some(reader.info()) => Ok(()),
-        // Of another disk: it comes in as if it had been received.
+        // The snapshot belongs to another store. Copy it as if it had been received.
         SnapshotData::Stored(mut reader) => {
             let mut receiver = store.receive();
             for number in 0..reader.chunks() {
@@ -119,7 +119,7 @@ pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(
     }
 }
 
-/// The state that a snapshot holds. Blocks on the disk.
+/// Reads the state from a snapshot. Blocks on disk I/O.
 pub(crate) fn read_state(reader: SnapshotReader) -> Result<(State, StateHash), StorageError> {
     let hash = reader.info().state_hash;
     let mut rows = Vec::new();
@@ -130,7 +130,7 @@ pub(crate) fn read_state(reader: SnapshotReader) -> Result<(State, StateHash), S
     Ok((State::from_rows(rows), hash))
 }
 
-/// A row that this version cannot read stops the node: a state without it would be another state.
+/// Decodes a row. A failure stops the node, because skipping the row would make its state diverge.
 pub(crate) fn decode_row(value: &[u8]) -> Result<Row, StorageError> {
     kms_encoding::decode_row(value)
         .map_err(|error| StorageError::Corrupt(format!("cannot decode a row: {error}")))
@@ -159,7 +159,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         loop {
             match self.build(applied).await? {
                 Ok(()) => break,
-                // A snapshot that is put off costs log space and nothing else.
+                // Postponing a snapshot only costs log space.
                 Err(error @ StorageError::Io { .. }) => {
                     if !has_warned {
                         tracing::warn!(%error, "cannot write the snapshot; retrying until it succeeds");
@@ -168,7 +168,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                     tokio::time::sleep(WRITE_RETRY_PAUSE).await;
                 }
                 Err(error @ StorageError::TooLarge { .. }) => {
-                    tracing::error!(%error, "the state is too large for a snapshot, so the log cannot be purged");
+                    tracing::error!(%error, "the state is too large to snapshot, so the log keeps growing");
                     tokio::time::sleep(TOO_LARGE_PAUSE).await;
                     break;
                 }
@@ -184,7 +184,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 }
 
 impl Builder {
-    /// One try. The outer error is the end of the node.
+    /// Makes one attempt to write the snapshot. The outer error is fatal to the node.
     async fn build(&self, applied: LogId) -> io::Result<Result<(), StorageError>> {
         let (store, state, hash) = (self.store.clone(), self.state.clone(), self.hash);
         let meta = encode_meta(&self.membership);

@@ -1,23 +1,23 @@
-//! What readers see: one consistent copy of the state and where in the log it stands.
+//! The consistent copy of the state that readers see, with its log position.
 
 use kms_domain::State;
 use kms_storage::StateHash;
 use std::sync::Arc;
 
-/// The state after some entry. Immutable; holding one keeps nobody waiting.
+/// The state after one log entry. It is immutable, and holding it blocks neither readers nor the writer.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     /// The state itself.
     pub state: Arc<State>,
     /// Term and index of the last entry in it; `None` before the first.
     pub applied: Option<AppliedId>,
-    /// The first entry of that term, if this node has applied it since it was started.
+    /// The index of that term's first entry, if this node has applied it since startup.
     pub term_began_at: Option<u64>,
     /// The hash over all rows. Equal on all nodes that have applied the same entry.
     pub hash: StateHash,
 }
 
-/// The place of an applied entry.
+/// The log position of an applied entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppliedId {
     /// Term of the leader that appended it.

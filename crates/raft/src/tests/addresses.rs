@@ -1,4 +1,4 @@
-//! Where nodes are said to be is tried before it is believed, and can be changed.
+//! Node addresses are verified before they enter the membership, and can be changed.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, until, write};
 use crate::{BootstrapError, MembershipError, NewNode};
 
-/// Where nobody is: the address of a node that has ended.
+/// Returns an address with no listener, by starting and killing a node.
 async fn dead_address(region: &mut TestRegion) -> String {
     region.start(9).await;
     let address = region.address(9);
@@ -52,7 +52,7 @@ async fn bootstrap_rejects_address_that_a_member_cannot_reach() {
     for node_id in 1..=3 {
         region.start(node_id).await;
     }
-    // Node 3 cannot call node 1, as if the address meant something else where it stands.
+    // Node 3 cannot call node 1, as if the address were only valid on node 1's network.
     region.cut_from_to(3, 1);
     let members = [1, 2, 3].map(|id| region.new_node(id));
     let refused = region
@@ -92,7 +92,7 @@ async fn moved_follower_catches_up_after_set_address() {
     region.kill(moved).await;
     region.start_elsewhere(moved).await;
     let node = region.node(leader);
-    // Not where it was, and not where another node is.
+    // The old address and another node's address are both rejected.
     for wrong in [old_address, region.address(leader)] {
         let wrong = NewNode {
             address: wrong,
@@ -106,7 +106,7 @@ async fn moved_follower_catches_up_after_set_address() {
         .unwrap();
     let applied = write(&node, &create_key(1)).await;
     region.converge(applied.log_index).await;
-    // Told again, nothing is changed.
+    // Repeating the call appends nothing.
     let before = node.status().last_log_index;
     node.set_address(&region.new_node(moved), in_seconds(20))
         .await
@@ -120,7 +120,8 @@ async fn moved_leader_can_set_its_own_address() {
     let moved = region.follower().await;
     region.kill(moved).await;
     let node = region.start_elsewhere(moved).await;
-    // It can call the others, who do not find it: it is elected when the leader has gone.
+    // The moved node can call the others, but they cannot call it. It wins the election once the leader is
+    // dead.
     let leader = region.leader().await;
     region.kill(leader).await;
     until("the node that has moved leads", || node.is_leader().then_some(())).await;

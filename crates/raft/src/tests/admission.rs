@@ -1,4 +1,5 @@
-//! Who is refused: no certificate, another region, a stranger, another disk, an older life.
+//! Callers are rejected for a missing certificate, another region, no membership, another store, or an old
+//! boot count.
 
 use futures_util::stream;
 use kms_proto::internal::raft::v1 as pb;
@@ -8,7 +9,7 @@ use tonic::{Code, Status};
 use super::region::{PlainDial, TestRegion, create_key, write};
 use crate::{Dial, Node};
 
-/// A falsification of a header.
+/// Corrupts one field of a header.
 type Edit = fn(&mut pb::CallHeader);
 
 /// The header that `node` would send to `target`.
@@ -25,7 +26,7 @@ async fn read_clock(address: &str, caller: u64, header: pb::CallHeader) -> Resul
         .map(|_| ())
 }
 
-/// Asks once as it should be and once with this header, both on one stream.
+/// Sends both headers on one stream. The first must be accepted. Returns the outcome of the second.
 async fn read_votes(address: &str, caller: u64, headers: [pb::CallHeader; 2]) -> Result<(), Status> {
     let channel = PlainDial(caller).channel(0, address).unwrap();
     let questions = headers.map(|header| pb::ReadVoteRequest { header: Some(header) });
@@ -77,7 +78,7 @@ async fn call_with_wrong_identity_or_header_is_rejected() {
     let refused = read_clock(&address, 9, stranger).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
 
-    // Node id u64::MAX + 1 does not parse, so the listener finds no identity.
+    // This channel names no node in its user agent, so the listener finds no identity.
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}"))
         .unwrap()
         .connect_lazy();
@@ -150,7 +151,7 @@ async fn node_with_emptied_disk_is_rejected() {
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
-    // The two others go on, and nothing is sent to the impostor.
+    // The other two nodes keep working, and replicate nothing to the emptied one.
     write(&region.node(other), &create_key(1)).await;
     assert_eq!(region.node(emptied).view().applied, None);
 }

@@ -1,9 +1,9 @@
-//! Nodes that the region does not count in: what they are told, and that they never come back.
+//! Excluded nodes learn why they are excluded, and can never rejoin.
 
 use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, until, write};
 use crate::{BootstrapError, Exclusion, MembershipError, Node, ReadError};
 
-/// Waits until the node has heard why it is not wanted, and has callers told the same.
+/// Waits until the node knows why it is excluded, and checks that a read fails with that reason.
 async fn wait_for_exclusion(node: &Node) -> Exclusion {
     let why = until("the node learns why it is excluded", || node.exclusion()).await;
     let read = node.read(in_seconds(5)).await;
@@ -64,7 +64,7 @@ async fn removed_node_cannot_rejoin_after_all_members_change() {
         region.add(new).await.unwrap();
         region.retire(old).await;
     }
-    // Nobody is left who knew node 1, and all have been started again, one from its snapshot alone.
+    // All original members are gone. Restart their replacements, one from its snapshot alone.
     region.node(4).trigger_snapshot(in_seconds(10)).await.unwrap();
     for node_id in 4..=6 {
         region.restart(node_id).await;
@@ -81,7 +81,7 @@ async fn removed_node_cannot_rejoin_after_all_members_change() {
             "{refused:?}"
         );
     }
-    // One that joins later has it from the others.
+    // A node that joins later receives the list of removed nodes too.
     region.start(7).await;
     region.add(7).await.unwrap();
     let leader = region.leader().await;

@@ -1,4 +1,4 @@
-//! Another leader within two seconds, and nothing acknowledged is lost.
+//! A new leader is elected within two seconds, and no acknowledged write is lost.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ async fn leader_transfers_leadership_before_shutdown() {
     region.node(leader).shutdown().await;
     let begun = Instant::now();
     write(&region.node(survivor), &pulse(1)).await;
-    // Without the hand-over the others would have to wait for the lease.
+    // Without the leadership transfer, the others would have to wait for the lease to expire.
     assert!(
         begun.elapsed() < Duration::from_millis(500),
         "took {:?}",
@@ -68,7 +68,7 @@ async fn returning_partitioned_node_does_not_depose_the_leader() {
     let away = region.follower().await;
     let term = region.node(leader).status().term;
     region.cut_off(away);
-    // Long enough for several elections, were they not held back by pre-votes.
+    // Long enough for several elections, which pre-vote must prevent.
     let end = Instant::now() + Duration::from_secs(3);
     let mut time = 0;
     while Instant::now() < end {
@@ -96,7 +96,7 @@ async fn node_detects_loss_and_return_of_quorum() {
         };
         let node = region.node(stays);
         assert!(node.hears_quorum());
-        // With one node down there is a quorum, and stays one for longer than silence is borne.
+        // With one node down, the quorum must hold for longer than the detection timeout.
         region.kill(third).await;
         let longer_than_detection = Duration::from_millis(region.settings.election_ms_max) * 6;
         let until_then = Instant::now() + longer_than_detection;

@@ -1,4 +1,4 @@
-//! Feature levels: what is new waits until every member reads it, and programs that are too old stay out.
+//! New commands wait for the region's feature level, and binaries that are too old cannot join.
 
 use kms_domain::Command;
 use kms_domain::command::RaiseFeatureLevel;
@@ -51,7 +51,7 @@ async fn binary_below_the_regions_level_cannot_join_or_start() {
     );
     region.bootstrap_alone(1, &bootstrap_proposal()).await;
 
-    // While the region has the level that both know, both are members.
+    // The older node can join while the region is at a level that both support.
     region.add(2).await.unwrap();
     let levels = region.node(1).feature_levels().await.unwrap();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Learner first, then voter; removed is removed.
+//! Adding nodes as learners and then voters, and removing them permanently.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn added_node_catches_up_and_votes() {
     region.converge(applied.log_index).await;
     let status = region.node(1).status();
     assert!(status.members.iter().all(|member| member.voter), "{status:?}");
-    // Two of three are a quorum only if the new ones vote.
+    // Nodes 2 and 3 are a quorum only if both are voters.
     region.kill(1).await;
     write(&region.node(2), &pulse(1)).await;
 }
@@ -194,7 +194,7 @@ async fn returning_node_follows_a_leader_that_joined_meanwhile() {
     assert!(region.node(4).is_leader());
 }
 
-/// Waits until the leader has not heard `dead` for longer than its lease.
+/// Waits until `dead` has not responded to the leader for longer than the lease.
 async fn until_unresponsive(region: &TestRegion, leader: u64, dead: u64) {
     let lease_ms = region.settings.election_ms_max;
     until("the leader notices the dead node", || {
@@ -219,13 +219,13 @@ async fn removal_that_would_lose_quorum_is_rejected() {
         panic!("{refused:?}");
     };
     assert!(text.contains(&format!("not responding: {dead}")), "{text}");
-    // Nothing was changed, and the region goes on; the dead node itself can be removed.
+    // Nothing was changed, so the region keeps working, and the dead node can be removed.
     write(&node, &create_key(1)).await;
     node.remove_node(dead, in_seconds(10)).await.unwrap();
     let voters = |node: &crate::Node| node.status().members.iter().filter(|m| m.voter).count();
     assert_eq!(voters(&node), 2);
     write(&node, &create_key(2)).await;
-    // Of two voters, the other one dead: nobody confirms the leader, whose advice would be worth nothing.
+    // One of the two voters is dead, so no quorum confirms the leader, and it must not advise a removal.
     region.kill(healthy).await;
     until_unresponsive(&region, leader, healthy).await;
     let refused = node.remove_node(healthy, in_seconds(5)).await;
@@ -239,7 +239,7 @@ async fn removal_that_would_lose_quorum_is_rejected() {
 async fn successor_is_a_responding_voter() {
     let mut region = TestRegion::of(3).await;
     let leader = region.leader().await;
-    // The one with the highest id would be taken if nobody asked who is alive: all have the same log.
+    // All logs are equal, so the highest id would win if liveness were ignored.
     let dead = (1..=3).rev().find(|id| *id != leader).unwrap();
     let alive = (1..=3).find(|id| *id != leader && *id != dead).unwrap();
     let applied = write(&region.node(leader), &create_key(1)).await;
@@ -272,7 +272,7 @@ async fn node_with_another_root_key_cannot_bootstrap_or_join() {
         "{refused:?}"
     );
     assert_eq!(node.status().members.len(), 1);
-    // Mended as the refusal says.
+    // Fix the node as the error message advises.
     region.root_key_id = own;
     region.kill(2).await;
     std::fs::remove_dir_all(region.path(2)).unwrap();

@@ -1,4 +1,5 @@
-//! Old copies of disks: found out, stopped and never started again; and what must never be taken for one.
+//! A node on an old copy of its disk is detected, stopped and never restarted. A current disk is never
+//! mistaken for a copy.
 
 use std::path::Path;
 
@@ -8,7 +9,7 @@ use tokio::time::Duration;
 use super::region::{TestRegion, create_key, in_seconds, open_disk, try_open_disk, until, write};
 use crate::{RaftSettings, Role};
 
-/// The boot count rises so fast that a test sees it.
+/// Settings that raise the boot count every 50 ms.
 fn fast() -> RaftSettings {
     RaftSettings {
         boot_count_interval_ms: 50,
@@ -30,8 +31,8 @@ fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// A region of three in which the copy of a follower's disk lies in the place of the disk, which lived on for some
-/// counts more. Gives the follower and the count that the disk had reached.
+/// Builds a region of three in which a stopped follower's disk has been replaced by an older copy. The
+/// original is moved to the folder `true`. Returns the region, the follower, and the original's boot count.
 async fn region_with_an_old_copy() -> (TestRegion, u64, u64) {
     let mut region = TestRegion::of_with(3, fast()).await;
     let copied = region.follower().await;
@@ -70,12 +71,12 @@ async fn node_on_old_disk_copy_stops_and_cannot_restart() {
     assert!(node.propose(&create_key(2), in_seconds(1)).await.is_err());
     drop(node);
     region.kill(copied).await;
-    // As often as its count would have needed to pass the true disk's.
+    // Try often enough that the copy's boot count would have overtaken the original's.
     for _ in 0..=reached {
         let opened = try_open_disk(&region.path(copied), copied).await;
         assert!(matches!(opened, Err(StorageError::Superseded { .. })));
     }
-    // The true disk is put back and is welcome, although its copy was here meanwhile.
+    // The original disk is accepted again, although its copy ran in between.
     std::fs::remove_dir_all(region.path(copied)).unwrap();
     std::fs::rename(region.folder.path().join("true"), region.path(copied)).unwrap();
     let node = region.start(copied).await;
@@ -108,29 +109,29 @@ async fn outdated_or_unauthentic_rejection_does_not_stop_a_node() {
     let earlier = local.header(2);
     node.inner_for_test().raise_boot_count_for_test().await;
     let present = local.header(2);
-    // What an earlier life of the same disk left behind comes back late.
+    // A delayed rejection of this disk's previous boot count.
     let late = refuser.stale_boot_rejection(&earlier, present.boot_count);
     local.handle_rejection(2, refuser.store_id(), &late).await;
-    // Said by a disk that membership does not name for the node.
+    // A rejection from a store that is not the member's.
     let seen = present.boot_count + 5;
     let rejection = refuser.stale_boot_rejection(&present, seen);
     local
         .handle_rejection(2, kms_storage::StoreId([9; 16]), &rejection)
         .await;
-    // Said in the name of another node.
+    // A rejection in the name of another node.
     local.handle_rejection(3, refuser.store_id(), &rejection).await;
-    // Said by a disk that is itself an old copy.
+    // A rejection from a disk that is itself an old copy.
     let mut old = rejection.clone();
     if let Some(header) = &mut old.header {
         header.boot_count = 0;
     }
     local.handle_rejection(2, refuser.store_id(), &old).await;
-    // It proves nothing: the count is lower than this node's own.
+    // A rejection that cites a count lower than this node's own.
     let lower = refuser.stale_boot_rejection(&present, present.boot_count - 1);
     local.handle_rejection(2, refuser.store_id(), &lower).await;
     assert!(!local.is_superseded());
     write(&node, &create_key(1)).await;
-    // The same word, by the right member, of the present life, counts.
+    // The same rejection stops the node when it comes from the right member and store.
     local.handle_rejection(2, refuser.store_id(), &rejection).await;
     assert!(local.is_superseded());
     assert!(node.stopped().await.contains("node 2"));

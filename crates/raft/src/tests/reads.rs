@@ -1,4 +1,4 @@
-//! ReadIndex: whatever was acknowledged anywhere before a read began is in what it reads.
+//! ReadIndex: a read contains every write that any node acknowledged before the read began.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn batched_reads_see_all_acknowledged_writes() {
 async fn partitioned_leader_serves_no_reads() {
     let region = TestRegion::of(3).await;
     let old = region.leader().await;
-    // From here on the leader has a stream on which it asks.
+    // This read opens the leader's vote stream, which the partition must cut too.
     region.node(old).read(in_seconds(10)).await.unwrap();
     region.cut_off(old);
     let begun = Instant::now();
@@ -61,7 +61,7 @@ async fn partitioned_leader_serves_no_reads() {
     region.node(old).read(in_seconds(10)).await.unwrap();
 }
 
-/// Waits until the votes of all nodes for the leader are durable.
+/// Waits until every node has a durable vote for the leader.
 async fn votes_for(region: &TestRegion, leader: u64) {
     until("all vote for the leader", || {
         let votes = region
@@ -94,7 +94,7 @@ async fn leader_confirms_with_one_vote_and_skips_a_dead_voter() {
     assert!(unanswered <= 1, "the dead node was asked {unanswered} times");
 }
 
-/// On one thread nobody can answer between the two halves of a single poll.
+/// The single-threaded runtime ensures that no response can arrive within one poll.
 #[tokio::test(flavor = "current_thread")]
 async fn cancelled_vote_request_discards_its_stream() {
     let region = TestRegion::of(3).await;
@@ -117,7 +117,7 @@ async fn cancelled_vote_request_discards_its_stream() {
     }
 }
 
-/// A stream on which node 1 has asked node 2 for its vote, and been answered.
+/// Opens a vote stream from node 1 to node 2, and completes one request on it.
 async fn open_vote_stream(region: &TestRegion) -> Streaming<pb::ReadVoteResponse> {
     let header = region.node(1).inner_for_test().core.local.header(2);
     let question = pb::ReadVoteRequest { header: Some(header) };
@@ -160,7 +160,7 @@ async fn expired_vote_stream_is_reopened() {
         .request_vote(&peer, Duration::from_secs(5))
         .await
         .unwrap();
-    // Begun later, so that the one above has ended when this one has.
+    // This stream is opened later, so the one above has expired by the time it ends.
     assert_ends(open_vote_stream(&region).await).await;
     assert!(
         core.vote_stream.is_open_for_test(),

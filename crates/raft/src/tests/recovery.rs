@@ -1,4 +1,4 @@
-//! Starting again: from image, snapshot and log, always with the same state hash.
+//! A restart from the image, the snapshot or the log always yields the same state hash.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The harness: a region of nodes that can be killed, cut off and started again.
+//! The test harness: a region whose nodes can be killed, partitioned and restarted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -36,7 +36,7 @@ use crate::{
 
 pub(super) const REGION: &str = "us-east-1";
 
-/// A root key that hides nothing; what is tested here is not sealing.
+/// A root key that does not encrypt.
 pub(super) struct PlainRootKey;
 
 impl RootKey for PlainRootKey {
@@ -52,7 +52,7 @@ impl RootKey for PlainRootKey {
 /// Pairs of nodes (from, to) between which calls fail and open streams end.
 pub(super) type Cuts = Arc<Mutex<BTreeSet<(u64, u64)>>>;
 
-/// Names the caller in the user agent, which the listener takes for its certificate.
+/// Puts the caller's node id in the user agent, which the test listener uses in place of a certificate.
 pub(super) struct PlainDial(pub(super) u64);
 
 impl Dial for PlainDial {
@@ -68,7 +68,7 @@ impl Dial for PlainDial {
     }
 }
 
-/// What a node's listener sees of a request.
+/// The sender and receiver of an incoming request.
 struct Arriving {
     at: u64,
     from: Option<u64>,
@@ -86,7 +86,7 @@ impl Arriving {
         }
     }
 
-    /// An error if the network is cut between the two.
+    /// Fails if the link from the sender to the receiver is cut.
     fn passes(&self) -> Result<(), Status> {
         let cuts = self.cuts.lock().unwrap();
         match self.from {
@@ -96,7 +96,7 @@ impl Arriving {
     }
 }
 
-/// A request's body, which does not arrive while the network is cut: open streams are cut as well.
+/// A request body that fails while the link is cut, so that a partition also breaks open streams.
 struct CutBody {
     arriving: Arriving,
     body: Body,
@@ -130,7 +130,7 @@ pub(super) async fn open_disk(path: &Path, node_id: u64) -> Arc<DataFolder> {
     opened.unwrap_or_else(|error| panic!("cannot open the data folder: {error}"))
 }
 
-/// Opens a node's disk, once the node that had it open has ended.
+/// Opens a node's data folder, and retries for up to 10 seconds while it is locked.
 pub(super) async fn try_open_disk(path: &Path, node_id: u64) -> Result<Arc<DataFolder>, StorageError> {
     let identity = FolderOwner {
         cluster: "test".to_owned(),
@@ -146,7 +146,7 @@ pub(super) async fn try_open_disk(path: &Path, node_id: u64) -> Result<Arc<DataF
         match opening.await.unwrap() {
             Ok(disk) => return Ok(Arc::new(disk)),
             Err(error @ StorageError::Superseded { .. }) => return Err(error),
-            // The tasks of the node that had it open are ending.
+            // The previous owner of the folder may still be shutting down.
             Err(error) if Instant::now() >= deadline => return Err(error),
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
@@ -161,14 +161,14 @@ pub(super) struct Running {
     serving: JoinHandle<()>,
 }
 
-/// A loopback address that no other region of this or another test process listens at, nor any connection goes out
-/// from: nobody can take a node's port while the node is down.
+/// Returns a loopback address that only this region uses, even across test processes. No other listener or
+/// outgoing connection can then take a node's port while the node is down.
 fn unique_loopback_host() -> Ipv4Addr {
     static REGIONS: AtomicU8 = AtomicU8::new(1);
     let [_, high, middle, low] = std::process::id().to_be_bytes();
     let process = u16::from_be_bytes([middle, low]) ^ u16::from(high);
     let [second, third] = process.to_be_bytes();
-    // 127.0.0.0/16 is what all others use.
+    // Avoid 127.0.0.0/16, which the other tests use.
     Ipv4Addr::new(127, second | 0x80, third, REGIONS.fetch_add(1, Ordering::Relaxed))
 }
 
@@ -188,9 +188,9 @@ pub(super) struct TestRegion {
     pub(super) folder: tempfile::TempDir,
     pub(super) settings: RaftSettings,
     pub(super) cuts: Cuts,
-    /// Which root key the nodes hold that are started from now on.
+    /// The root key id for nodes that are started from now on.
     pub(super) root_key_id: [u8; 16],
-    /// The newest feature level that the programs know which are started from now on.
+    /// The highest supported feature level for nodes that are started from now on.
     pub(super) feature_level: u32,
     host: Ipv4Addr,
     addresses: BTreeMap<u64, SocketAddr>,
@@ -241,7 +241,7 @@ impl TestRegion {
         self.addresses[&node_id].to_string()
     }
 
-    /// A node as an operator names it.
+    /// Describes a node as an operator would.
     pub(super) fn new_node(&self, node_id: u64) -> NewNode {
         NewNode {
             node_id,
@@ -256,7 +256,7 @@ impl TestRegion {
         leader.add_node(&self.new_node(node_id), in_seconds(20)).await
     }
 
-    /// Has the leader remove a node, and ends it.
+    /// Has the leader remove a node, and kills that node.
     pub(super) async fn retire(&mut self, node_id: u64) {
         let leader = self.node(self.leader().await);
         leader.remove_node(node_id, in_seconds(20)).await.unwrap();
@@ -265,18 +265,18 @@ impl TestRegion {
         self.kill(node_id).await;
     }
 
-    /// Starts a node from what is in its folder, at another address than it had.
+    /// Starts a node from its folder at a new address.
     pub(super) async fn start_elsewhere(&mut self, node_id: u64) -> Node {
         self.addresses.remove(&node_id);
         self.start(node_id).await
     }
 
-    /// Starts a node from what is in its folder, at the address it had.
+    /// Starts a node from its folder, at its previous address if it had one.
     pub(super) async fn start(&mut self, node_id: u64) -> Node {
         self.try_start(node_id).await.unwrap()
     }
 
-    /// [`TestRegion::start`] of a node that may refuse.
+    /// Like [`TestRegion::start`], but returns a startup error.
     pub(super) async fn try_start(&mut self, node_id: u64) -> Result<Node, StartError> {
         let known = self.addresses.get(&node_id).copied();
         let address = known.unwrap_or_else(|| SocketAddr::from((self.host, 0)));
@@ -356,7 +356,7 @@ impl TestRegion {
             .await
             .is_err()
         {
-            // It waits for a connection that does not close: its listener has to go, for the node may come back.
+            // The server is waiting for a connection to close. Abort it to free the port for a restart.
             serving.abort();
             let _ = serving.await;
         }
@@ -367,7 +367,7 @@ impl TestRegion {
         self.start(node_id).await
     }
 
-    /// Founds the region on all running nodes.
+    /// Bootstraps the region with all running nodes, by a request to node `on`.
     pub(super) async fn bootstrap(&self, on: u64) {
         let members: Vec<_> = self.running.keys().map(|id| self.new_node(*id)).collect();
         let applied = self
@@ -378,7 +378,7 @@ impl TestRegion {
         applied.reply.unwrap();
     }
 
-    /// Founds the region with one of its running nodes, and with this first command.
+    /// Bootstraps the region with a single node and the given first command.
     pub(super) async fn bootstrap_alone(&self, node_id: u64, first: &Proposal) {
         let (node, members) = (self.node(node_id), [self.new_node(node_id)]);
         let founded = node.bootstrap(&members, first, in_seconds(10)).await;
@@ -393,7 +393,7 @@ impl TestRegion {
         }
     }
 
-    /// Lets no call of `from` reach `to`; the other way is open.
+    /// Blocks calls from `from` to `to`, but not in the other direction.
     pub(super) fn cut_from_to(&self, from: u64, to: u64) {
         self.cuts.lock().unwrap().insert((from, to));
     }
@@ -402,7 +402,7 @@ impl TestRegion {
         self.cuts.lock().unwrap().clear();
     }
 
-    /// Waits until a running node leads and gives its id.
+    /// Waits until a running node is the leader, and returns its id.
     pub(super) async fn leader(&self) -> u64 {
         until("a node leads", || {
             self.running
@@ -488,7 +488,7 @@ pub(super) fn bootstrap_proposal() -> Proposal {
     }))
 }
 
-/// Sets log time, if it is later than before: a write whose effect is easy to see.
+/// A command that advances log time to `time`. It is a write whose effect is easy to check.
 pub(super) fn pulse(time: u64) -> Proposal {
     proposal(Command::Pulse(Pulse {
         readings: vec![(1, Timestamp(time))],
@@ -526,7 +526,7 @@ pub(super) fn create_key(number: u64) -> Proposal {
     })))
 }
 
-/// Proposes and expects that the state machine agrees.
+/// Proposes a command and asserts that the state machine accepts it.
 pub(super) async fn write(node: &Node, proposal: &Proposal) -> Applied {
     let applied = node.propose(proposal, in_seconds(10)).await.unwrap();
     applied.reply.clone().unwrap();

@@ -1,11 +1,11 @@
-//! Nodes that come after the first ones are gone, and nodes that were away meanwhile.
+//! Nodes that join, or return from downtime, after the original members have been replaced.
 
 use std::time::Duration;
 
 use super::region::{TestRegion, create_key, in_seconds, pulse, until, write};
 use crate::{Node, ProposeError, RaftSettings};
 
-/// Purges so much of its log that a newcomer gets a snapshot.
+/// Settings that purge the log so early that a new node needs a snapshot.
 fn aggressive_purging() -> RaftSettings {
     RaftSettings {
         snapshot_every_entries: 20,
@@ -14,7 +14,7 @@ fn aggressive_purging() -> RaftSettings {
     }
 }
 
-/// Feeds a newcomer a few entries at a time, so that it learns of each membership before it has the next.
+/// Settings that replicate two entries at a time, so that a new node passes through every old membership.
 fn in_small_steps() -> RaftSettings {
     RaftSettings {
         append_entries_max: 2,
@@ -22,7 +22,7 @@ fn in_small_steps() -> RaftSettings {
     }
 }
 
-/// Whether the node votes, as it knows itself, and nothing is half done.
+/// Whether the node is a voter according to its own membership.
 fn is_full_member(node: &Node) -> bool {
     let members = node.status().members;
     members
@@ -47,14 +47,14 @@ async fn node_joins_by_log_after_all_founders_are_replaced() {
     let applied = write(&region.node(1), &create_key(1)).await;
     region.converge(applied.log_index).await;
     replace_all(&mut region).await;
-    // Its log begins with members that are gone, and it is fed entry by entry.
+    // The new node's log will start with removed members, and is replicated without a snapshot.
     assert_eq!(region.node(region.leader().await).status().purged_index, None);
     region.start(7).await;
     region.add(7).await.unwrap();
     assert!(is_full_member(&region.node(7)));
     let view = region.node(7).read(in_seconds(10)).await.unwrap();
     assert_eq!(view.state.key_count(), 1);
-    // It counts: with it, two of four may be gone one after the other.
+    // Node 7 counts as a voter: after one removal and one crash, the quorum depends on it.
     region.retire(4).await;
     region.kill(5).await;
     write(&region.node(7), &create_key(2)).await;
@@ -79,7 +79,7 @@ async fn returning_voter_forms_quorum_with_an_unknown_member() {
     let mut region = TestRegion::of(3).await;
     let applied = write(&region.node(1), &create_key(1)).await;
     region.converge(applied.log_index).await;
-    // Node 3 sleeps while both others are replaced.
+    // Node 3 is down while both others are replaced.
     region.kill(3).await;
     for (old, new) in [(1, 4), (2, 5)] {
         region.start(new).await;
@@ -90,7 +90,7 @@ async fn returning_voter_forms_quorum_with_an_unknown_member() {
     let other = 9 - leader;
     write(&region.node(leader), &create_key(2)).await;
     region.kill(other).await;
-    // Without node 3 there is no majority of 3, 4 and 5 now, and it knows nobody but 1 and 2.
+    // The quorum of 3, 4 and 5 now depends on node 3, which knows only nodes 1 and 2.
     region.start(3).await;
     write(&region.node(3), &create_key(3)).await;
     let view = region.node(3).read(in_seconds(10)).await.unwrap();
@@ -106,7 +106,7 @@ async fn removed_founders_do_not_disrupt_their_replacements() {
     for old in 1..=3 {
         region.start(old).await;
     }
-    // As long as several elections of theirs would take.
+    // Long enough for the removed nodes to attempt several elections.
     tokio::time::sleep(Duration::from_secs(3)).await;
     for node_id in 4..=6 {
         let status = region.node(node_id).status();
@@ -131,7 +131,7 @@ async fn new_leader_completes_an_interrupted_membership_change() {
     let leader = region.leader().await;
     let gone = region.follower().await;
     let node = region.node(leader);
-    // The first half alone: openraft puts two sets of voters into force, and one of them is to go.
+    // Commit only the joint membership.
     let half = node.begin_removing_for_test(gone).await;
     assert_eq!(half, 2, "sets of voters");
     drop(node);
@@ -142,7 +142,7 @@ async fn new_leader_completes_an_interrupted_membership_change() {
         members.iter().all(|member| member.node_id != gone).then_some(())
     })
     .await;
-    // The lead may move once more; the same proposal happens once, however often it is repeated.
+    // Leadership may move once more, so retry the proposal.
     let proposal = create_key(1);
     let mut written = Err(ProposeError::Unavailable("not tried".to_owned()));
     for _ in 0..5 {

@@ -1,4 +1,4 @@
-//! A node that fell behind the purged log is brought back by a snapshot.
+//! A node that is behind the purged log catches up through a snapshot.
 
 use super::region::{TestRegion, create_key, in_seconds, pulse, until, write};
 use crate::RaftSettings;
@@ -27,7 +27,7 @@ async fn node_behind_the_purged_log_receives_a_snapshot() {
     region.converge(applied.log_index).await;
     let status = region.node(away).status();
     assert!(status.snapshot_index >= Some(missed), "{status:?}");
-    // What was installed is what a restart finds.
+    // The installed snapshot survives a restart.
     region.restart(away).await;
     let view = region.node(away).read(in_seconds(10)).await.unwrap();
     assert_eq!(view.state.key_count(), 150);

@@ -1,4 +1,4 @@
-//! A deposed leader's request can carry the commit position of its successor; see `wire::commit_of_own_term`.
+//! A deposed leader's request can carry the commit position of its successor. See `wire::commit_of_own_term`.
 
 use kms_proto::internal::raft::v1 as pb;
 use kms_proto::internal::raft::v1::append_entries_response::Outcome;
@@ -9,7 +9,8 @@ use crate::Dial;
 use crate::type_config::{Entry, Payload, ProposalBytes, log_id};
 use crate::wire::{entry_to_pb, log_id_to_pb};
 
-/// The test plays a leader whose entry has reached one follower. Only that leader's own commit position applies it.
+/// The test acts as a leader whose entry has reached one follower. Only a commit position in that leader's
+/// own term may commit the entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_ignores_commit_position_of_another_term() {
     let mut region = TestRegion::of(3).await;

@@ -1,4 +1,4 @@
-//! openraft's own conformance suite, over the real log and the real state machine.
+//! Runs openraft's conformance suite against the real log and state machine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! What is left of a region on one disk.
+//! Recovering a region's state from a single disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::type_config::{Payload, ProposalBytes};
 use crate::wire::encode_payload;
 use crate::{RaftSettings, first_free_node_id, state_hash, surviving_state};
 
-/// Every file in a folder, with what is in it.
+/// Reads every file under a folder, by path.
 fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -49,7 +49,7 @@ async fn surviving_disk_yields_its_whole_log_and_is_not_modified() {
         region.kill(node_id).await;
     }
 
-    // An entry that reached this node and no other one.
+    // Append an entry that reached only this node.
     let disk = open_disk(&folder, 2).await;
     let end = disk.log().last().unwrap();
     let bytes = kms_encoding::encode_proposal(&create_key(52));
@@ -72,7 +72,7 @@ async fn surviving_disk_yields_its_whole_log_and_is_not_modified() {
         loop {
             match DataFolder::open_copy(&folder, &copy, &PlainRootKey, log_options()) {
                 Ok(disk) => return (surviving_state(&disk).unwrap(), folder),
-                // The threads of the disk that was open are ending.
+                // The folder's previous owner is still closing it.
                 Err(StorageError::Locked(_)) => std::thread::sleep(Duration::from_millis(10)),
                 Err(error) => panic!("{error}"),
             }
@@ -82,7 +82,7 @@ async fn surviving_disk_yields_its_whole_log_and_is_not_modified() {
     assert!(before == files(&folder), "the disk was changed");
     assert_eq!((state.key_count(), index), (52, end.index + 1));
     assert_eq!(first_free_node_id(&members).unwrap(), 4);
-    // What was known is what all nodes had.
+    // The recovered state is the committed state plus that entry.
     let mut without = known.state.as_ref().clone();
     assert_eq!(state_hash(&without).to_bytes(), known.hash.to_bytes());
     without.apply(index, &create_key(52));

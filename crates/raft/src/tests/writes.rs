@@ -1,4 +1,4 @@
-//! Proposals: forwarded one hop, answered once applied, honest about what is not known.
+//! Proposals are forwarded at most once and return when applied. An unknown outcome is reported as such.
 
 use std::time::Duration;
 
@@ -66,7 +66,8 @@ async fn leader_without_quorum_reports_unknown_then_unavailable() {
     let outcome = node.propose(&pulse(7), begun + Duration::from_millis(300)).await;
     assert!(matches!(outcome, Err(ProposeError::Unknown(_))), "{outcome:?}");
     assert!(begun.elapsed() < Duration::from_secs(2));
-    // Once the lease is over nothing is appended any more, and that is certain unless the node was too slow to say so.
+    // After the lease expires, nothing is appended and the error is definite, unless the node responds too
+    // slowly.
     let give_up = in_seconds(60);
     loop {
         let appended = node.status().last_log_index;
@@ -136,7 +137,7 @@ async fn evict_effect_is_emitted_on_every_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_queue_on_the_leader_fails_fast_without_retries() {
-    // In a group of three a follower's read takes no place on the leader.
+    // Use five nodes: in a group of three, a follower's read bypasses the leader's queue.
     let region = TestRegion::of(5).await;
     let leader = region.leader().await;
     let follower = region.node(region.follower().await);

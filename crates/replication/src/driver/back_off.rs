@@ -1,9 +1,9 @@
-//! Waiting after failures: longer each time, with jitter so that nodes do not return in step. In memory only: another
-//! leader starts afresh.
+//! Exponential back-off, with jitter so that nodes do not retry in step. It is kept in memory, so a new
+//! leader starts from the initial delay.
 
 use std::time::Duration;
 
-/// The wait after failures in a row.
+/// Computes the delay after consecutive failures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BackOff {
     first: Duration,
@@ -20,12 +20,13 @@ impl BackOff {
         }
     }
 
-    /// Starts again at the first wait.
+    /// Returns to the initial delay.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
 
-    /// The wait after one more failure: between half of it and all of it, where `fraction` says, from 0 to 1.
+    /// Counts a failure and returns the delay. `fraction`, from 0 to 1, is the jitter: it scales the delay to
+    /// between 50% and 100%.
     pub(crate) fn next(&mut self, fraction: f64) -> Duration {
         let doublings = self.failures.min(16);
         self.failures = self.failures.saturating_add(1);

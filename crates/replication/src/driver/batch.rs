@@ -1,4 +1,4 @@
-//! One request's worth of shipments, made from the state at this moment.
+//! Builds one request's shipments from the current state.
 
 use std::sync::Arc;
 
@@ -17,35 +17,38 @@ use crate::frame::Route;
 use crate::key_ring::KeyRing;
 use crate::reseal::{HpkeReseal, life_of_peer, life_of_region};
 
-/// How often a user may be refused before its access keys go without it. The first time may have been just before the peer took its level.
+/// Refusals of a user after which its access keys are shipped without it. One refusal is not enough, because
+/// the peer may have raised its feature level just afterwards.
 const USER_REFUSALS_MAX: u32 = 4;
 
-/// A request to send, and what became of the records that are not in it.
+/// A request to send, and the outcome for the records that are not in it.
 pub(crate) struct Batch {
     pub(crate) request: pb::ShipRequest,
-    /// What the request says, in its order.
+    /// The shipments in the request, in order.
     pub(crate) shipped: Vec<Shipped>,
-    /// Records with nothing to send, or that could not be sealed.
+    /// Records that have nothing to send yet, or that could not be encrypted.
     pub(crate) results: Vec<(RecordId, RecordResult)>,
-    /// Records for which there was no room.
+    /// Records that did not fit in the request.
     pub(crate) left_over: Vec<RecordId>,
 }
 
-/// What a receipt for a shipment may acknowledge.
+/// A summary of one shipment, against which its receipt is checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Shipped {
     pub(crate) record: RecordId,
-    /// None for news that are no record.
+    /// `None` for a notice that carries no version of the record, such as a replica's deletion.
     pub(crate) version: Option<Version>,
-    /// The peer is too old for all of it: it is to hear the rest later.
+    /// Whether parts were omitted because of the peer's feature level. The record must then be shipped again
+    /// later.
     pub(crate) is_partial: bool,
-    /// The life that may answer; of an identity, the region's.
+    /// The incarnation that the receipt must name: the replica's for a key, and the peer region's for an
+    /// identity.
     incarnation: Incarnation,
     materials: Vec<MaterialId>,
 }
 
 impl Shipped {
-    /// `peer` is the addressee.
+    /// Summarizes a shipment to `peer`.
     pub(crate) fn of(shipment: &AnyShipment<Arc<[u8]>>, peer: &PeerRegion) -> Self {
         let record = shipment.record();
         let (version, incarnation, materials) = match shipment {
@@ -85,8 +88,8 @@ impl Shipped {
         }
     }
 
-    /// Whether `receipt` answers this shipment: a receipt counts for what was shipped to that region and nothing
-    /// more.
+    /// Whether `receipt` is from `peer` and acknowledges exactly this shipment. A peer must not be able to
+    /// acknowledge anything that it was not sent.
     pub(crate) fn matches_receipt(&self, receipt: &AnyReceipt, peer: &PeerRegion) -> bool {
         match receipt {
             AnyReceipt::Key(receipt) => {
@@ -109,12 +112,11 @@ impl Shipped {
     }
 }
 
-/// Makes and signs shipments about records, until the request holds `bytes` bytes. The peer's feature level is known once it has
-/// been greeted. Blocks: sealing takes some 0.1 ms
-/// a material.
+/// Builds and signs shipments for `records` until the request has at least `bytes` bytes. `peer_level` is the
+/// peer's feature level, if a heartbeat has reported it. Blocks for about 0.1 ms per key material.
 ///
 /// # Errors
-/// When the region's signing key is not available, which concerns all of them alike.
+/// If the region's signing key is unavailable, which affects all records.
 pub(crate) fn build_batch(
     state: &State,
     (peer, peer_level): (&PeerRegion, Option<u32>),
@@ -149,7 +151,7 @@ pub(crate) fn build_batch(
             Ok(Some(shipment)) if peer_level.is_some_and(|level| !shipment.can_be_told(state, level)) => {
                 results.push((record, RecordResult::Stuck(None)));
             }
-            // One that does not know it would refuse all that comes with it.
+            // A peer that cannot decode this shipment would reject the others in the batch too.
             Ok(Some(shipment)) if peer_level.is_some_and(|level| level < shipment.least_level()) => {
                 let reason = format!("{} needs feature level {}", peer.name, shipment.least_level());
                 results.push((record, RecordResult::Failed(reason)));
@@ -177,7 +179,10 @@ pub(crate) fn build_batch(
     })
 }
 
-/// An active access key follows its user, without whom it proves nobody: one from before there were users would cease to work meanwhile.
+/// Whether `record` is an active access key whose user the peer has not acknowledged yet.
+///
+/// An access key authenticates no caller without its user. If the key arrived first, a key that predates IAM
+/// users would stop working in the peer until the user followed.
 fn waits_for_user(state: &State, peer: &PeerRegion, record: &RecordId) -> bool {
     let RecordId::Identity(IdentityId::AccessKey(id)) = record else {
         return false;

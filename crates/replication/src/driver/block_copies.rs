@@ -1,5 +1,5 @@
-//! Keeps a copy of this region's blocks in every peer, and fetches those of earlier incarnations after a
-//! restore. See [`kms_domain::peer_blocks`].
+//! Keeps a copy of this region's blocks (deny list entries) in every peer, and fetches those of earlier
+//! incarnations after a restore. See [`kms_domain::peer_blocks`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,10 +30,10 @@ use crate::frame::Route;
 use crate::recovery::rollback_detection::LogPosition;
 use crate::reseal::{life_of_peer, life_of_region};
 
-/// How often a copy is compared although nothing has changed here.
+/// How often a peer's copy is compared even if the blocks have not changed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The wait after a failure.
+/// Delay after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Requests in one synchronization: enough to fetch a full list and to store it again.
@@ -41,7 +41,7 @@ const REQUESTS_MAX: usize = 2 * PEER_BLOCKS_MAX / BLOCKS_PER_COMMAND_MAX + 2;
 
 impl Handle {
     /// Updates the copy of this region's blocks in every peer. Returns the peers that were not updated within
-    /// `wait_max`; the leader retries those.
+    /// `wait_max`, which the leader retries.
     pub async fn copy_blocks_to_peers(&self, wait_max: Duration) -> Vec<RegionName> {
         let peers = self.shared.region.state().peers().cloned().collect();
         let outcomes = synchronize_all(&self.shared, peers, wait_max).await;
@@ -125,7 +125,7 @@ async fn synchronize_all(
         tasks.spawn(async move {
             let outcome = tokio::time::timeout(wait_max, synchronize(&shared, &peer)).await;
             if let Ok(Err(error)) = &outcome {
-                tracing::debug!(peer = %peer.name, %error, "failed to update the peer's copy of the deny list");
+                tracing::debug!(peer = %peer.name, %error, "failed to copy the deny list to the peer");
             }
             (peer, matches!(outcome, Ok(Ok(()))))
         });
@@ -133,8 +133,8 @@ async fn synchronize_all(
     tasks.join_all().await
 }
 
-/// Enforces the blocks that the peer holds from earlier incarnations, and makes its copy equal this region's
-/// list.
+/// Enforces the blocks that the peer holds from earlier incarnations, then makes its copy equal to this
+/// region's list.
 async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), ReplicationError> {
     let (own, key) = own_key(shared)?;
     let route = Route {
@@ -146,8 +146,8 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
     let (mut client, mut held) = list_copies(shared, peer, &request).await?;
     for _ in 0..REQUESTS_MAX {
         restore(shared, &own, &key, &held.former).await?;
-        // Read after the listing, so that a block which another node has just copied is not taken for
-        // removed.
+        // Read after the listing, so that a block that another node has just copied is not mistaken for a
+        // removed one.
         let state = shared
             .region
             .read(Instant::now() + shared.limits.region_timeout)
@@ -168,7 +168,8 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
     ))
 }
 
-/// This region and its key for tags. A region that was rolled back has none, because its list is out of date.
+/// Returns this region's row and the key that authenticates copies. Fails if the region was rolled back,
+/// because its list is then out of date.
 fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationError> {
     let state = shared.region.state();
     let own = state.region().filter(|_| state.awaits() != Some(Awaits::NewLife));
@@ -183,8 +184,8 @@ fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationEr
     Ok((Arc::clone(own), key))
 }
 
-/// Tries the connection of the last heartbeat, then each endpoint. Returns the one that answers, with its
-/// listing.
+/// Lists the peer's copies. Tries the last heartbeat's connection and then each endpoint, and also returns
+/// the client that worked.
 async fn list_copies(
     shared: &Shared,
     peer: &PeerRegion,
@@ -210,7 +211,7 @@ async fn list_copies(
     }
 }
 
-/// Enforces the authentic ones among the copies from earlier incarnations.
+/// Enforces the copies from earlier incarnations whose tags verify.
 async fn restore(
     shared: &Shared,
     own: &Region,
@@ -249,7 +250,7 @@ async fn restore(
     Ok(())
 }
 
-/// The next copies that the peer must store, and the next tags that it must discard.
+/// Returns the next copies that the peer must store, and the next tags that it must discard.
 fn difference(
     state: &State,
     owner: &RegionLife,

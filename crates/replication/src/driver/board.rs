@@ -1,4 +1,4 @@
-//! What the driver last knew of each peer region, for operators.
+//! The driver's latest replication status for each peer region, for operators.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,38 +6,38 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use kms_domain::multi_region::RecordId;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 
-/// Failures of single records that are remembered for one peer; more are counted by the metrics only.
+/// Maximum per-record failures reported for one peer.
 pub(super) const RECORD_FAILURES_MAX: usize = 1_000;
 
-/// A failure, as shown.
+/// A replication failure, as shown to operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// When, by this node's clock.
+    /// When it happened, by this node's clock.
     pub at: Timestamp,
-    /// What failed; never a secret.
+    /// What failed. Never contains a secret.
     pub reason: String,
 }
 
-/// How shipping to one peer region goes.
+/// The status of replication to one peer region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerStatus {
     /// The peer region.
     pub region: RegionName,
     /// The endpoint in use.
     pub endpoint: Option<String>,
-    /// Records that it has not acknowledged as they are now.
+    /// The number of records whose current version the peer has not acknowledged.
     pub outbox_rows: u64,
-    /// Log time since which the oldest of them waits.
+    /// The log time at which the oldest of those records entered the outbox.
     pub oldest_dirty: Option<Timestamp>,
-    /// Records on their way.
+    /// The number of records in flight.
     pub in_flight_keys: u64,
-    /// The last answer, by this node's clock.
+    /// When the last call succeeded, by this node's clock.
     pub last_success: Option<Timestamp>,
-    /// The last call that failed; `None` since the peer has answered again.
+    /// The last failed call. A successful call clears it.
     pub last_failure: Option<Failure>,
 }
 
-/// One peer's part of the board.
+/// Everything that one peer's task publishes.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) status: PeerStatus,
@@ -63,14 +63,14 @@ impl Entry {
     }
 }
 
-/// All peers to which this node ships now.
+/// The status of every peer that this node is shipping to.
 #[derive(Debug, Default)]
 pub(crate) struct StatusBoard {
     entries: Mutex<BTreeMap<RegionName, Entry>>,
 }
 
 impl StatusBoard {
-    /// Every critical section only assigns, so a poisoned lock holds nothing half done.
+    /// Ignores poisoning: no critical section can leave the map partly updated.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RegionName, Entry>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -15,7 +15,7 @@ use tonic::Code;
 use super::connection::client;
 use super::{Handle, Shared};
 
-/// The longest wait for peers, from the moment the region has a quorum.
+/// Time limit for waiting for peers, from the moment this region has a quorum.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -75,7 +75,8 @@ async fn wait_for_peer(shared: Arc<Shared>, peer: Arc<PeerRegion>) {
     }
 }
 
-/// Polls one node until its region has nothing left to send. `None` if the node is unreachable or refuses.
+/// Polls one node until its region has nothing left to send. `None` if the node is unreachable or rejects the
+/// call.
 async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Option<()> {
     let mut client = client(peer, endpoint, shared.dial.as_ref()).ok()?;
     let own = shared.region.state().region()?.incarnation.0.to_vec();

@@ -1,4 +1,4 @@
-//! Calls to one peer region: which of its endpoints is in use, and how long an answer may take.
+//! Connections to one peer region: endpoint rotation and call timeouts.
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,14 +12,15 @@ use crate::ReplicationError;
 use crate::dial::DialRegion;
 use crate::limits::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
 
-/// A connection to one endpoint. The number tells late failures of an earlier one apart.
+/// A connection to one endpoint. `number` distinguishes it from earlier connections, whose failures may
+/// arrive late.
 pub(super) struct Connection {
     pub(super) number: u64,
     pub(super) endpoint: String,
     pub(super) client: ReplicationInternalClient<Channel>,
 }
 
-/// The connection in use to one region, and after it was given up the next endpoint in turn.
+/// The current connection to one region. After it is discarded, the next endpoint is used.
 #[derive(Default)]
 pub(super) struct Connections {
     current: Option<Connection>,
@@ -31,7 +32,7 @@ impl Connections {
         self.current.as_ref()
     }
 
-    /// The connection in use, if its endpoint is still pinned, or a new one.
+    /// Returns the current connection if its endpoint is still configured, and otherwise creates one.
     pub(super) fn connect(
         &mut self,
         peer: &PeerRegion,
@@ -45,7 +46,7 @@ impl Connections {
         Ok(self.current.insert(connection))
     }
 
-    /// It has failed: the next endpoint is to be tried.
+    /// Discards a failed connection, so that the next endpoint is tried.
     pub(super) fn discard(&mut self) {
         self.current = None;
     }
@@ -70,7 +71,7 @@ impl Connections {
     }
 }
 
-/// A client of one endpoint, which connects when it is first used.
+/// Creates a client for one endpoint. It connects on first use.
 pub(crate) fn client(
     peer: &PeerRegion,
     endpoint: &str,
@@ -83,7 +84,7 @@ pub(crate) fn client(
         .max_encoding_message_size(REQUEST_BYTES_MAX))
 }
 
-/// The answer to a call, if it comes in time.
+/// Awaits a call, and converts a timeout or an error status to a [`ReplicationError`].
 pub(crate) async fn call_with_timeout<T>(
     timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,

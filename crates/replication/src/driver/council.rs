@@ -1,4 +1,5 @@
-//! Gets resolutions of the council: those that this region wants, and those that others have decided.
+//! The proposer and learner roles of the council's Paxos protocol: proposes this region's resolutions, and
+//! fetches those that other regions have decided.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,34 +26,38 @@ use crate::frame::Route;
 use crate::receiver::{consent, has_own_signature, is_signed_by, sign_vote, verify};
 use crate::reseal::{life_of_peer, life_of_region};
 
-/// Resolutions that a region without any takes over at once: it keeps them until it has found its own consent among them. One a
-/// day is more than ten years of them.
+/// Maximum resolutions fetched in one pass. A region without any holds them in memory until it finds its own
+/// signature. At one resolution a day, this covers more than ten years.
 const FIRST_RESOLUTIONS_MAX: usize = 4_096;
 
-/// The longest that two regions that want something at once leave each other alone.
+/// Delays before retrying a preempted ballot, used in rotation, so that competing proposers let each other
+/// finish.
 const RETRY_DELAYS_MS: [u64; 4] = [20, 70, 150, 300];
 
-/// Why there is no resolution. What was voted for may still be decided later, by whoever stands next.
+/// Why a resolution was not decided. A proposal that received votes may still be completed by the next
+/// proposer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CouncilError {
-    /// Somebody has refused, or what was wanted cannot be.
+    /// A region rejected the proposal, or it is invalid.
     #[error("{0}")]
     Refused(String),
-    /// Too few regions answered in time.
+    /// Too few regions voted before the deadline.
     #[error("{0}")]
     TooFewVotes(String),
 }
 
-/// What came of asking.
+/// The outcome of one ballot.
 enum Attempt {
     Decided(Box<Resolution>),
-    /// Another region stands, or has decided meanwhile: to be tried again, in this round at least.
+    /// Another region has a higher ballot or has decided this number. Retry with at least this round.
     Preempted(u64),
 }
 
 impl Handle {
-    /// Has the council decide the motion that `build_motion` makes of the newest state, or nothing when it makes none. A motion that
-    /// may have been decided before is finished first.
+    /// Has the council decide the proposal that `build_motion` derives from the newest state.
+    ///
+    /// Repeats until `build_motion` returns `None`. As Paxos requires, an earlier proposal that may already
+    /// have been chosen is completed first.
     ///
     /// # Errors
     /// See [`CouncilError`].
@@ -95,7 +100,8 @@ impl Handle {
         }
     }
 
-    /// Takes over what another region has decided, instead of what this one has: an operator here has chosen that side.
+    /// Resolves a split brain by replacing this region's conflicting resolutions with those of `keep`, the
+    /// side that an operator chose.
     ///
     /// # Errors
     /// See [`CouncilError`].
@@ -114,7 +120,8 @@ impl Handle {
         propose(shared, command, deadline).await.map(drop)
     }
 
-    /// Tells the other members what has been decided, so that they need not find out by themselves.
+    /// Sends the newest resolution to the members that it does not exclude, so that they need not wait for a
+    /// heartbeat to learn of it.
     pub async fn spread_newest_resolution(&self) {
         let state = self.shared.region.state();
         let Some(newest) = state.newest_resolution() else {
@@ -138,7 +145,7 @@ async fn send_resolution(shared: &Shared, state: &State, member: &CouncilMember,
     }
 }
 
-/// All resolutions that a region holds, with their signatures verified.
+/// Fetches all of a region's resolutions and verifies their signatures.
 async fn chain_of(shared: &Shared, state: &State, from: &RegionName) -> Result<Vec<Resolution>, String> {
     let region = state.region().ok_or("the region is not bootstrapped")?;
     let peer = pinned_member(state, from)?;
@@ -173,8 +180,8 @@ fn too_few(error: impl std::fmt::Display) -> CouncilError {
     CouncilError::TooFewVotes(format!("the council vote did not complete: {error}"))
 }
 
-/// The signatures of those whom a motion admits to a council that exists. They are asked before anybody votes, so that a
-/// motion never waits for somebody who is no member.
+/// Collects the signed consent of each region that `motion` admits to an existing council. This happens
+/// before the vote, so that a proposal in progress never depends on a non-member.
 async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec<Vote>, CouncilError> {
     let before = state.council();
     let (Some(newest), Some(region)) = (state.newest_resolution(), state.region()) else {
@@ -220,7 +227,7 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
     Ok(consents)
 }
 
-/// One candidacy.
+/// Runs one Paxos ballot: collects promises, then votes.
 async fn run_ballot(
     shared: &Arc<Shared>,
     state: &Arc<State>,
@@ -242,7 +249,8 @@ async fn run_ballot(
                 return Ok(Attempt::Decided(Box::new(decided)));
             }
         };
-        // Its own region first: two leaders of one region cannot ask for different motions in one ballot.
+        // Query this region first. Its log then prevents two of its leaders from proposing different values
+        // in one ballot.
         let recipients = match missing.contains(&region.name) {
             true => vec![region.name.clone()],
             false => missing,
@@ -262,7 +270,7 @@ async fn run_ballot(
                 Ok((CouncilAnswer::Outbid(ballot), _)) => {
                     preempted = preempted.max(Some(ballot.round.saturating_add(1)));
                 }
-                // One that is ahead has something to tell; one that is behind has no voice yet.
+                // A region that is ahead has resolutions to fetch. One that is behind cannot vote yet.
                 Ok((CouncilAnswer::Newest(newest), _)) if newest >= candidacy.number() => {
                     preempted = preempted.max(Some(round));
                 }
@@ -277,7 +285,7 @@ async fn run_ballot(
                 }
                 Err(problem) => problems.push(format!("{from}: {problem}")),
             }
-            // Nobody is waited for who is not needed.
+            // Stop waiting once this phase has enough responses.
             let phase_is_complete = match candidacy.clone().step() {
                 Step::Poll(_) => votes,
                 Step::Ask(_) => !votes,
@@ -319,7 +327,7 @@ fn resolution(
     }
 }
 
-/// Asks one region for its pledge, or its vote, of which the signature is right.
+/// Requests one region's promise or, if `votes` is set, its vote. Verifies a vote's signature.
 async fn request_promise_or_vote(
     shared: &Shared,
     state: &Arc<State>,
@@ -404,8 +412,8 @@ async fn request_from_peer(
     Ok((response, answer.signature))
 }
 
-/// Asks the pinned endpoints of a member in turn until one answers. A region that was made anew is none: it remembers nothing
-/// of what it has promised.
+/// Sends a council request to a member, trying its endpoints in turn. Fails if the paired incarnation is not
+/// the member's: a re-created region has lost its promises and must not vote.
 pub(crate) async fn call(
     shared: &Shared,
     state: &State,
@@ -434,7 +442,8 @@ pub(crate) async fn call(
     Err(last)
 }
 
-/// What the state machine answers to one of this region's own commands.
+/// Proposes a command in this region and returns the council's reply. Any other successful reply is returned
+/// as `Voted`.
 pub(crate) async fn propose(
     shared: &Shared,
     command: Command,
@@ -455,7 +464,7 @@ pub(crate) async fn propose(
     }
 }
 
-/// While this node leads, takes over the resolutions that other regions greet with.
+/// While this node leads, fetches the newer resolutions that peers report in heartbeats.
 pub(super) async fn follow(shared: Arc<Shared>, cancel: CancellationToken) {
     loop {
         tokio::select! {
@@ -468,13 +477,14 @@ pub(super) async fn follow(shared: Arc<Shared>, cancel: CancellationToken) {
     }
 }
 
-/// Asks the regions that have shown newer resolutions than this one holds, until one has told them.
+/// Fetches resolutions from the peers that report newer ones, until one fetch makes progress.
 async fn fetch_newer_resolutions(shared: &Shared) {
     let state = shared.region.state();
     let held = newest(&state);
     for peer in state.peers() {
         let heartbeat = shared.heartbeats.of(&peer.name);
-        // What a silent region has told may be long ago; another one knows it, too.
+        // Skip peers whose last heartbeat failed. Their report may be stale, and another peer has the
+        // resolution too.
         let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());
         let response = response.and_then(|heartbeat| heartbeat.answer);
         if response.is_none_or(|response| response.newest_resolution <= held) {
@@ -494,7 +504,8 @@ fn newest(state: &State) -> u64 {
     state.newest_resolution().map_or(0, |newest| newest.number)
 }
 
-/// Takes over one page of resolutions; a region without any, all up to the one that it has consented to.
+/// Fetches, verifies and adopts one page of resolutions. A region without any keeps fetching until it finds
+/// one with its own signature, and adopts nothing otherwise.
 async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), String> {
     let region = state.region().ok_or("the region is not bootstrapped")?;
     let peer = pinned_member(state, from)?;
@@ -521,8 +532,8 @@ async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), 
             if let Some(reason) = state.disbelieves(&resolution) {
                 return Err(reason);
             }
-            // One that founds the council anew tells by itself whose signatures it has: only those believe it who have signed it, or are
-            // admitted later.
+            // A resolution that re-forms the council defines its own voters, so its signatures prove nothing
+            // to others. Trust it only if this region signed it or a later resolution.
             concerned = (concerned && !resolution.motion.founds_anew())
                 || has_own_signature(region, &before, &resolution);
             before.clone_from(&resolution.motion.members);

@@ -1,5 +1,7 @@
-//! Greets the other regions, so that somebody can say since when one is silent. Every node does, because the leader of today
-//! may be gone tomorrow; the leader does it most often.
+//! Sends heartbeats to the paired regions, to track their reachability, feature level and log position.
+//!
+//! Every node sends them, so that the history survives the loss of the leader. The leader sends them most
+//! often.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,24 +26,24 @@ use crate::peer_metrics::PeerMetrics;
 use crate::recovery::peer_log_positions::PeerLogPosition;
 use crate::recovery::rollback_detection::{record_rollback_report, replacement_reporters};
 
-/// After this long without an answer a region is called silent in the log.
+/// Time without a response after which the leader logs a region as unreachable.
 const SILENT_AFTER: Duration = Duration::from_secs(10);
 
-/// How a pinned region has answered this node's greetings.
+/// The outcome of this node's heartbeats to one paired region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Greeting {
-    /// When it last answered, by this node's clock.
+    /// When the region last responded, by this node's clock.
     pub heard_at: Option<Timestamp>,
-    /// How long ago that was; if it never did, how long it has been greeted in vain.
+    /// Time since the last response, or since the first heartbeat if there was no response.
     pub silent_for: Duration,
-    /// Why the last greeting failed, or what is wrong with what the region told.
+    /// Why the last heartbeat failed, or what was wrong with its response.
     pub problem: Option<String>,
-    /// What it told last; nothing if its version does not tell.
+    /// The last valid response. `None` if there was none, or if the region's version predates heartbeats.
     pub answer: Option<HeartbeatResponse>,
 }
 
 impl Greeting {
-    /// The region's, if it is known. A version that knows no greetings has the first.
+    /// The region's feature level, if known. A version that predates heartbeats is at level 1.
     pub(super) fn feature_level(&self) -> Option<u32> {
         let predates_heartbeats = self.heard_at.is_some() && self.problem.is_none();
         self.answer
@@ -50,54 +52,55 @@ impl Greeting {
     }
 }
 
-/// What a region tells of itself.
+/// What a region reports about itself in a heartbeat response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeartbeatResponse {
-    /// The semantics that it has agreed on.
+    /// The region's feature level.
     pub feature_level: u32,
-    /// The last entry of its log that its answer rests on.
+    /// The region's last applied log index.
     pub log_index: u64,
-    /// By how much its time is ahead of this region's.
+    /// How far the region's clock is ahead of this node's, in milliseconds.
     pub clock_offset_ms: i64,
-    /// The newest resolution of the council that it holds; 0 if none.
+    /// The number of the region's newest council resolution, or 0 if it has none.
     pub newest_resolution: u64,
-    /// Its digest, if the region's version tells.
+    /// That resolution's digest, if the region's version reports it.
     pub newest_digest: Option<[u8; 32]>,
-    /// The newest resolution on a loss under which it looks for no primary role any more.
+    /// The newest failover resolution for which the region has finished claiming primary roles, or 0.
     pub settled_resolution: u64,
-    /// Records that it has yet to tell this region, if its version says so.
+    /// How many records the region still has to send to this one, if its version reports that.
     pub untold: Option<u64>,
     /// Whether it stores blocks of an earlier incarnation of this region.
     pub has_former_blocks: bool,
 }
 
 impl HeartbeatResponse {
-    /// Whether it has decided otherwise than this region: one of both did so without a majority.
+    /// Whether the region holds a different resolution under the same number as this region. This is a split
+    /// brain: one of the two decided without a majority.
     pub fn disagrees(&self, state: &State) -> bool {
         let same = state.resolution(self.newest_resolution);
         same.is_some_and(|same| self.newest_digest.is_some_and(|digest| digest != same.digest))
     }
 }
 
-/// What is known of one region.
+/// The heartbeat state for one region.
 #[derive(Debug, Clone)]
 struct Contact {
-    /// The last answer, or the first greeting.
+    /// The time of the last response, or of the first heartbeat.
     since: Instant,
     heard_at: Option<Timestamp>,
     problem: Option<String>,
     response: Option<HeartbeatResponse>,
-    /// Whether the log says that it is silent.
+    /// Whether the region has been logged as unreachable.
     silent: bool,
-    /// The life of which it was an old copy when it last answered.
+    /// The region's incarnation, if its last response showed a rollback.
     rolled_back_incarnation: Option<Incarnation>,
-    /// By which it has answered its last greeting, if nothing was wrong with that.
+    /// The client of the last heartbeat, if that succeeded without a problem.
     client: Option<ReplicationInternalClient<Channel>>,
-    /// How often it has answered again after a failure.
+    /// How many times the region has recovered from a failed heartbeat.
     recoveries: u64,
 }
 
-/// What is known of all regions that this node greets.
+/// The heartbeat state for all paired regions.
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeats {
     regions: Mutex<BTreeMap<RegionName, Contact>>,
@@ -126,7 +129,7 @@ impl Heartbeats {
         regions.get(region)?.client.clone()
     }
 
-    /// How often the region has answered again after a failure.
+    /// How many times the region has recovered from a failed heartbeat.
     pub(super) fn recoveries_of(&self, region: &RegionName) -> u64 {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         regions.get(region).map_or(0, |known| known.recoveries)
@@ -143,7 +146,7 @@ impl Heartbeats {
     }
 }
 
-/// Greets every pinned region until cancelled.
+/// Runs a heartbeat task for every paired region until cancelled.
 pub(super) async fn run_all(shared: Arc<Shared>, cancel: CancellationToken) {
     let mut tasks = JoinSet::new();
     let mut running = BTreeMap::new();
@@ -163,13 +166,13 @@ pub(super) async fn run_all(shared: Arc<Shared>, cancel: CancellationToken) {
     }
 }
 
-/// Greets one region.
+/// Sends heartbeats to one region.
 struct HeartbeatTask {
     shared: Arc<Shared>,
     region: RegionName,
     connections: Connections,
     known: Contact,
-    /// The life of the region that is pinned, of which `known` speaks.
+    /// The pinned incarnation that `known` refers to.
     life: Option<Incarnation>,
     log_position: PeerLogPosition,
 }
@@ -196,7 +199,7 @@ impl HeartbeatTask {
         }
     }
 
-    /// Greets for as long as the region is pinned.
+    /// Sends heartbeats until the region is unpaired.
     async fn run(mut self) {
         let (leading, following) = self.shared.limits.heartbeat_interval;
         let mut last: Option<Instant> = None;
@@ -223,11 +226,11 @@ impl HeartbeatTask {
             tokio::time::sleep(leading).await;
         }
         self.shared.heartbeats.forget(&self.region);
-        // A gauge keeps its last value, and nobody waits for this region any more.
+        // Reset the gauge, which would otherwise keep reporting the unpaired region as unreachable.
         PeerMetrics::of(&self.region).heartbeat(Duration::ZERO, None);
     }
 
-    /// The region's answer; none from a version that has none.
+    /// Sends one heartbeat. Returns `None` if the region's version predates heartbeats.
     async fn greet(
         &mut self,
         peer: &PeerRegion,
@@ -335,7 +338,7 @@ fn decode_response(answer: &pb::GreetResponse, now: Timestamp) -> HeartbeatRespo
     }
 }
 
-/// What an operator has to know of a region that answers: it, or this region, is not what the other takes it for.
+/// Returns a message for operators if either region has pinned an outdated incarnation of the other.
 fn problem_with(answer: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
     let incarnation = answer.life.as_ref().map(|life| life.incarnation.as_slice());
     if incarnation != Some(&peer.incarnation.0) {

@@ -1,8 +1,8 @@
-//! Asks a peer region for the HPKE key to which its material is sealed. Regions renew theirs well before it expires; a
-//! region that nobody asked would one day be sealed to no more.
+//! Refreshes a peer region's HPKE key, to which key material is encrypted. Regions renew their key well
+//! before it expires. Without the refresh, replication would stop at expiry.
 //!
-//! Only what the pinned signing key vouches for is taken, and only forward, so that whoever answers can at worst say
-//! nothing.
+//! A key is accepted only if it is newer than the pinned one and signed by the pinned signing key. A
+//! malicious responder can therefore only withhold a key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +24,10 @@ use crate::frame::Route;
 use crate::limits::HPKE_KEY_RESPONSE_BYTES_MAX;
 use crate::reseal::{life_of_peer, life_of_region};
 
-/// The wait after a failure: the peer may be down for a while, and nothing is urgent.
+/// Delay after a failure. It is long because the refresh is not urgent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Asks again and again, for ever.
+/// Refreshes the key periodically. Never returns.
 pub(super) async fn keep_fresh(shared: Arc<Shared>, region: RegionName) {
     let interval = shared.limits.hpke_key_interval;
     loop {
@@ -42,7 +42,7 @@ pub(super) async fn keep_fresh(shared: Arc<Shared>, region: RegionName) {
     }
 }
 
-/// Asks the pinned endpoints in turn until one answers, and pins a newer key.
+/// Tries the peer's endpoints in turn until one responds, and pins its key if it is newer.
 async fn refresh(shared: &Shared, region: &RegionName) -> Result<(), ReplicationError> {
     let state = shared.region.state();
     let Some(peer) = state.peer(region) else {
@@ -80,7 +80,7 @@ async fn fetch(
     call_with_timeout(timeout, client.sealing_key(request)).await
 }
 
-/// Pins the key if it is newer than the one pinned and the peer's signing key vouches for it.
+/// Pins the key if it is newer than the pinned one and signed by the peer's signing key.
 async fn pin_if_newer(
     shared: &Shared,
     state: &State,
@@ -122,7 +122,7 @@ fn renewal(state: &State, peer: &PeerRegion, signed: &[u8]) -> Result<Option<Ren
         issuer_spki: Vec::new(),
         signing_key: RegionVerifyingKey::from_bytes(peer.signing_public),
     };
-    // Log time decides what is valid, because one node's clock may be wrong.
+    // Check validity against log time, because one node's clock may be wrong.
     let public = signed.verify(cluster, &owner, state.log_time(), peer.hpke_key)?;
     Ok(Some(RenewPeerHpkeKey {
         peer: peer.name.clone(),

@@ -1,4 +1,4 @@
-//! Ships to one peer region for as long as this node leads and the region is pinned.
+//! The task that ships records to one peer region while this node leads and the region is paired.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::sending::{BatchResult, send_batch};
 use crate::ReplicationError;
 use crate::peer_metrics::PeerMetrics;
 
-/// An effect may arrive before the state that it speaks of is shown, so a wake is followed by a few more looks.
+/// Quick polls after a wake-up. They are needed because an effect can arrive before its state is published.
 const POLLS_AFTER_WAKE: u32 = 3;
 const POLL_AFTER_WAKE: Duration = Duration::from_millis(3);
 
@@ -36,7 +36,7 @@ pub(super) struct PeerTask {
     connections: Connections,
     back_off: BackOff,
     not_before: Instant,
-    /// The peer's recoveries that the back-off has been reset for.
+    /// The peer's recovery count when the back-off was last reset.
     recoveries: u64,
     quick_polls_left: u32,
     entry: Entry,
@@ -63,7 +63,7 @@ impl PeerTask {
         }
     }
 
-    /// Runs until cancelled or until the region is not pinned any more.
+    /// Runs until cancelled or until the region is unpaired.
     pub(super) async fn run(mut self, cancel: CancellationToken) {
         loop {
             let state = self.shared.region.state();
@@ -86,7 +86,8 @@ impl PeerTask {
         self.shared.board.remove(&self.region);
     }
 
-    /// Ends the back-off when the peer answers again: it waits only briefly for what it has missed.
+    /// Ends the back-off when heartbeats succeed again, because a restarted peer waits only briefly for the
+    /// records that it missed.
     fn resume_if_recovered(&mut self) {
         let recoveries = self.shared.heartbeats.recoveries_of(&self.region);
         if std::mem::replace(&mut self.recoveries, recoveries) != recoveries {
@@ -155,7 +156,7 @@ impl PeerTask {
         };
         let mut keys = self.keys_of_batches.remove(&id).unwrap_or_default();
         let Some(done) = done else {
-            // Only a defect ends a batch like this; its keys are due again all the same.
+            // Only a panic ends a batch this way. Its records must still be retried.
             let reason = "the replication task ended unexpectedly";
             tracing::error!(peer = %self.region, reason);
             for key in keys {
@@ -178,7 +179,7 @@ impl PeerTask {
                 self.entry.status.last_success = Some(at);
                 self.entry.status.last_failure = None;
             }
-            // The other batches over the same connection fail with it, which is one failure.
+            // Other batches on the same connection fail too. Count them as one failure.
             Some(Err(error))
                 if self
                     .connections
@@ -195,10 +196,10 @@ impl PeerTask {
         self.schedule.complete(key, result, now, at, jitter());
     }
 
-    /// Waits, and takes the next endpoint then.
+    /// Records a failed call, backs off, and switches to the next endpoint.
     fn call_failed(&mut self, error: &ReplicationError) {
         let wait = self.back_off.next(jitter());
-        tracing::debug!(peer = %self.region, %error, wait_ms = wait.as_millis(), "replication request failed");
+        tracing::debug!(peer = %self.region, %error, wait_ms = wait.as_millis(), "replication failed");
         PeerMetrics::of(&self.region).failed();
         self.connections.discard();
         self.not_before = Instant::now() + wait;
@@ -208,7 +209,7 @@ impl PeerTask {
         });
     }
 
-    /// Counts what is dirty, which takes a walk over it, and so not more often than it is looked for.
+    /// Updates the outbox statistics. This scans the outbox, so it runs at most once per poll interval.
     fn count(&mut self, state: &State) {
         let now = Instant::now();
         let interval = self.shared.limits.poll_interval;
@@ -239,7 +240,7 @@ impl PeerTask {
     }
 }
 
-/// Spreads attempts in time: two regions that draw the same lose nothing.
+/// Returns a jitter between 0 and 1. It need not be unique or unpredictable.
 #[expect(clippy::disallowed_methods, reason = "it may repeat")]
 fn jitter() -> f64 {
     rand::random()

@@ -1,4 +1,5 @@
-//! Which records, of keys or of identities, go to one peer next. Remembers nothing that the state does not say again: losing it costs time only.
+//! Chooses which key and identity records to ship to one peer next. The outbox in the state is authoritative,
+//! so losing this in-memory schedule only costs time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -11,38 +12,38 @@ use tokio::time::Instant;
 use super::back_off::BackOff;
 use super::board::Failure;
 
-/// Keys looked up at a time. The rest is found when these are done.
+/// Maximum records queued per outbox scan. The rest are found by the next scan.
 const QUEUE_KEYS_MAX: usize = 65_536;
 
-/// Shipments of one key that may be on their way together. Without a second one a change would wait for the answer to the one before it,
-/// and its caller for two round trips; with more, one busy key would take all requests.
+/// Maximum concurrent shipments of one key. With only one, a change would wait for the previous receipt, and
+/// its caller for two round trips. With more, one busy key could occupy every request.
 const FLIGHTS_PER_KEY_MAX: usize = 2;
 
 /// Which version of a record was shipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Version {
-    /// A key's.
+    /// A key's version.
     Stamp(RecordStamp),
-    /// An account's or access key's.
+    /// An identity's version.
     Revision(u64),
 }
 
-/// What became of a record that was taken.
+/// The outcome of trying to ship a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RecordResult {
-    /// Nothing more is due.
+    /// Nothing is left to ship.
     Settled,
-    /// More is due and something was achieved.
+    /// More is left to ship, and this attempt made progress.
     Progressed,
-    /// More is due and nothing was achieved with this version.
+    /// More is left to ship, and shipping this version made no progress.
     Stuck(Option<Version>),
-    /// The record could not be shipped, or its answer not be taken.
+    /// The record could not be shipped, or its receipt could not be recorded.
     Failed(String),
-    /// It was not tried.
+    /// The record was not sent, or the whole call failed.
     Untried,
 }
 
-/// Keys of one peer: waiting, on their way, and held back for a while.
+/// One peer's records that are queued, in flight or backing off.
 pub(crate) struct Schedule {
     queue: VecDeque<RecordId>,
     in_flight: BTreeMap<RecordId, Flights>,
@@ -50,15 +51,15 @@ pub(crate) struct Schedule {
     back_off: (Duration, Duration),
 }
 
-/// The shipments of one record that have not landed.
+/// One record's shipments in flight.
 #[derive(Default)]
 struct Flights {
     count: usize,
-    /// Of the newest, if it is a key's.
+    /// The version of the newest shipment, if the record is a key.
     stamp: Option<RecordStamp>,
 }
 
-/// Why and until when a key is held back.
+/// The back-off state of one record.
 struct Pause {
     until: Instant,
     back_off: BackOff,
@@ -76,7 +77,8 @@ impl Schedule {
         }
     }
 
-    /// Up to `keys_max` keys that are due to `peer` and not on their way as they are in `state`; they are on their way now.
+    /// Returns up to `keys_max` records that are due for `peer` and whose current version is not in flight,
+    /// and marks them as in flight.
     pub(crate) fn take(
         &mut self,
         state: &State,
@@ -91,7 +93,7 @@ impl Schedule {
         while taken.len() < keys_max
             && let Some(key) = self.queue.pop_front()
         {
-            // What was put back may have been waiting already.
+            // A record that was put back may be in the queue twice.
             if self.can_send(state, &key) {
                 let flights = self.in_flight.entry(key).or_default();
                 flights.count += 1;
@@ -102,7 +104,8 @@ impl Schedule {
         taken
     }
 
-    /// Whether a shipment would tell more than those on their way, and there is room for it. The order in which they arrive changes nothing.
+    /// Whether the record is not in flight, or has a newer version and is below [`FLIGHTS_PER_KEY_MAX`]. The
+    /// protocol tolerates shipments that arrive out of order.
     fn can_send(&self, state: &State, key: &RecordId) -> bool {
         let flights = self.in_flight.get(key);
         flights
@@ -131,7 +134,7 @@ impl Schedule {
         self.queue.extend(ready);
     }
 
-    /// Puts back what was taken, in front, in its order.
+    /// Returns unsent records to the front of the queue, in their original order.
     pub(crate) fn put_back(&mut self, keys: Vec<RecordId>) {
         for key in keys.into_iter().rev() {
             self.end_flight(&key);
@@ -139,7 +142,8 @@ impl Schedule {
         }
     }
 
-    /// Notes what became of a key. `fraction` is the jitter of the wait, `at` the time that a failure is shown with.
+    /// Records the outcome for a record. `fraction` is the back-off jitter, and `at` is the timestamp to
+    /// report with a failure.
     pub(crate) fn complete(
         &mut self,
         key: RecordId,
@@ -163,7 +167,8 @@ impl Schedule {
         }
     }
 
-    /// A record may be overtaken by a newer one once; the same one without effect again and again must wait.
+    /// Backs off only if the same version is stuck twice. A first lack of progress is normal when the record
+    /// changed while it was in flight.
     fn hold_back_if_repeated(
         &mut self,
         key: RecordId,
@@ -192,18 +197,18 @@ impl Schedule {
         })
     }
 
-    /// When the first key that is held back may go again.
+    /// Returns when the next back-off ends.
     pub(crate) fn next_resumption(&self, now: Instant) -> Option<Instant> {
         let waits = self.pauses.values().map(|pause| pause.until);
         waits.filter(|until| *until > now).min()
     }
 
-    /// How many keys are on their way.
+    /// The number of records in flight.
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// Keys that failed, with the failure.
+    /// The records whose last attempt failed, with the failure.
     pub(crate) fn failures(&self) -> impl Iterator<Item = (&RecordId, &Failure)> {
         self.pauses
             .iter()

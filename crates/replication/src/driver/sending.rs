@@ -1,4 +1,4 @@
-//! One request on its way: made, sent, answered, and its receipts written into this region's log.
+//! Handles one request from start to end: builds it, sends it, and commits its receipts to this region's log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,15 +22,15 @@ use crate::ReplicationError;
 use crate::peer_metrics::PeerMetrics;
 use crate::reseal::HpkeReseal;
 
-/// What came of one request.
+/// The outcome of one request.
 pub(crate) struct BatchResult {
-    /// What became of each record that was taken for it.
+    /// The outcome for each record.
     pub(crate) results: Vec<(RecordId, RecordResult)>,
-    /// Records for which there was no room.
+    /// Records that did not fit in the request.
     pub(crate) left_over: Vec<RecordId>,
-    /// Whether the peer answered; `None` when there was nothing to send.
+    /// The outcome of the call, or `None` if there was nothing to send.
     pub(crate) call: Option<Result<(), ReplicationError>>,
-    /// Which connection was used.
+    /// The number of the connection that was used.
     pub(crate) connection: u64,
 }
 
@@ -131,7 +131,7 @@ async fn call(
     }
 }
 
-/// Writes all receipts at once, so that they share durable commits.
+/// Proposes all receipts concurrently, so that they share disk syncs.
 async fn record_receipts(
     shared: &Arc<Shared>,
     state: &State,

@@ -1,5 +1,8 @@
-//! A ciphertext names a material that is not here: it is damaged, or this region is behind. Only the key's other copies can tell, and a
-//! caller who is told that its ciphertext is invalid may throw it away.
+//! Checks whether other regions have a key material that this region lacks.
+//!
+//! A ciphertext that names unknown material is either corrupt, or valid but newer than this region's copy of
+//! the key. The difference matters, because a caller may discard a ciphertext that is reported as invalid.
+//! Only the key's other copies can settle it.
 
 use std::time::Duration;
 
@@ -11,12 +14,15 @@ use tokio::task::JoinSet;
 use super::Handle;
 use crate::key_name::encode_key_name;
 
-/// Such questions of one node at a time: whoever sends damaged ciphertexts must not keep other regions from taking shipments.
+/// Maximum concurrent checks per node, so that a flood of corrupt ciphertexts cannot use up the other
+/// regions' capacity for replication.
 pub(super) const INQUIRIES_AT_ONCE_MAX: usize = 2;
 
 impl Handle {
-    /// Whether each of these regions says now that it has no such material. One that has not answered its last greeting is not waited for,
-    /// and nobody longer than for a greeting, or than there is `wait_max`.
+    /// Whether all `regions` confirm that they do not have the material.
+    ///
+    /// Returns `false` immediately if the last heartbeat to one of them failed. Also returns `false` after
+    /// `wait_max` or the heartbeat timeout, whichever is shorter.
     pub async fn all_lack(
         &self,
         regions: &[RegionName],

@@ -1,5 +1,5 @@
-//! The shipments of one admitted request: verified and opened on a thread that may block, proposed all at once so
-//! that they share durable commits, answered each by itself.
+//! Processes the shipments of one admitted request. They are verified and decrypted on a blocking thread,
+//! then proposed concurrently so that they share disk syncs. Each gets its own response.
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ use crate::local_region::LocalRegion;
 use crate::peer_metrics::PeerMetrics;
 use crate::reseal::HpkeReseal;
 
-/// How often a shipment is opened again because the wrapping key changed meanwhile.
+/// Maximum attempts to decrypt and rewrap a shipment. It is repeated if the wrapping key changes before the
+/// commit.
 const OPENINGS_MAX: usize = 3;
 
 const UNEXPECTED_REPLY: ReplicationError =
@@ -31,7 +32,7 @@ const UNEXPECTED_REPLY: ReplicationError =
 
 type SealedShipment = AnyShipment<Arc<[u8]>>;
 
-/// What is to be proposed, or was judged without the log.
+/// The command to propose for a shipment, or its outcome if no log entry is needed.
 type Evaluation = Result<Command, AnyOutcome>;
 
 /// One admitted request.
@@ -45,7 +46,8 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// An answer for each shipment, in order. A batch that is malformed as a whole is refused as a whole.
+    /// Returns one response per shipment, in order. Fails as a whole only if the batch's framing is
+    /// malformed.
     pub(super) async fn answer(
         self,
         state: Arc<State>,
@@ -79,7 +81,7 @@ impl Call {
             .collect())
     }
 
-    /// Verifies and opens every shipment; one that fails is answered alone.
+    /// Verifies, decodes and evaluates every shipment. One shipment's failure does not affect the others.
     #[allow(clippy::type_complexity)]
     fn open_batch(
         &self,
@@ -107,7 +109,7 @@ impl Call {
         )
     }
 
-    /// Proposes what is to be proposed and makes the answer.
+    /// Proposes the shipment's command, if it has one, and builds the response.
     async fn settle(
         self: Arc<Self>,
         state: Arc<State>,

@@ -1,4 +1,4 @@
-//! Stores a copy of a peer region's blocks, and returns it when that region was restored.
+//! Stores a copy of a peer region's blocks (deny list entries), and returns it after that region is restored.
 
 use kms_domain::command::UpdatePeerBlocks;
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;

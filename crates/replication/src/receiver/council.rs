@@ -1,5 +1,5 @@
-//! What this region answers to one that wants a resolution of the council. A pledge and a vote are in the log before they are
-//! told.
+//! The acceptor role of the council's Paxos protocol, and the verification of resolutions. A promise or vote
+//! is committed to this region's log before it is returned.
 
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, consent_fields, motion_digest, vote_fields};
@@ -18,10 +18,10 @@ use super::{Admitted, Receiver};
 use crate::key_name::{decode_key_name, encode_key_name};
 use crate::key_ring::KeyRing;
 
-/// Resolutions in one answer. The longest, of 33 members, has less than 8 KiB.
+/// Maximum resolutions per response. The largest resolution, with 33 members, is under 8 KiB.
 const RESOLUTIONS_MAX: usize = 100;
 
-/// Copies in one answer to a survey. Each has some 70 bytes.
+/// Maximum key copies per survey response. Each takes about 70 bytes.
 const SURVEYED_COPIES_MAX: usize = 10_000;
 
 impl Receiver {
@@ -98,7 +98,8 @@ impl Receiver {
         }
     }
 
-    /// Takes over the next resolution. One that does not follow is asked for by this region when it is greeted.
+    /// Adopts a resolution that a peer sent, if it is the next one. After a gap it is ignored, and this
+    /// region fetches the missing resolutions following its next heartbeat.
     async fn adopt(
         &self,
         state: &State,
@@ -141,7 +142,8 @@ impl Receiver {
     }
 }
 
-/// This region's signature under a motion that admits it. Nothing is kept of it: the resolution will have it.
+/// Signs this region's consent to a proposal that admits it. The signature is not stored here, because the
+/// resolution will contain it.
 pub(crate) fn consent(
     state: &State,
     key_ring: &dyn KeyRing,
@@ -171,7 +173,7 @@ fn refusal(text: &str) -> pb::CouncilResponse {
     }
 }
 
-/// Whether a member has signed these fields, with the key by which it is a member.
+/// Whether `member` signed `fields` with the key under which it is a council member.
 pub(crate) fn is_signed_by(member: Option<&CouncilMember>, fields: &Fields, signature: &[u8; 64]) -> bool {
     member.is_some_and(|member| {
         let key = RegionVerifyingKey::from_bytes(member.signing_public);
@@ -179,7 +181,8 @@ pub(crate) fn is_signed_by(member: Option<&CouncilMember>, fields: &Fields, sign
     })
 }
 
-/// Whether every consent in a motion is signed by the region that it names, with the key that the motion gives it.
+/// Whether every consent in a proposal is signed by the region that it names, with the key listed in the
+/// proposal.
 pub(crate) fn all_have_consented(
     cluster: &str,
     number: u64,
@@ -195,8 +198,9 @@ pub(crate) fn all_have_consented(
     })
 }
 
-/// Whether this region itself, with its own key, has voted for the first council or agreed to be admitted. Through the digests
-/// that vouches for everything before.
+/// Whether the resolution lists this region's vote for the first council, or its consent to be admitted,
+/// under its current key. Because resolutions are chained by digest, that signature also authenticates all
+/// earlier ones.
 pub(crate) fn has_own_signature(region: &Region, before: &[CouncilMember], resolution: &Resolution) -> bool {
     let own = resolution
         .motion
@@ -209,7 +213,8 @@ pub(crate) fn has_own_signature(region: &Region, before: &[CouncilMember], resol
     own.is_some() && signatures.iter().any(|signature| signature.region == region.name)
 }
 
-/// The digest is the motion's, and every vote and consent is signed by whom it names.
+/// Verifies a resolution's digest and the signatures of all its votes and consents. `before` is the council
+/// that preceded it.
 pub(crate) fn verify(cluster: &str, before: &[CouncilMember], resolution: &Resolution) -> Result<(), String> {
     let number = resolution.number;
     let digest = motion_digest(cluster, number, &resolution.motion);
@@ -235,7 +240,7 @@ pub(crate) fn verify(cluster: &str, before: &[CouncilMember], resolution: &Resol
     Ok(())
 }
 
-/// The copies here that have no primary without some regions.
+/// Lists one page of this region's key copies that would have no primary if the survey's regions were lost.
 fn survey_copies(state: &State, survey: &Survey) -> Result<pb::CouncilResponse, Status> {
     let lost: Result<Vec<RegionName>, _> = survey.lost.iter().map(|region| region.parse()).collect();
     let lost = lost.map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -263,7 +268,7 @@ fn resolutions_after(state: &State, number: u64) -> pb::CouncilResponse {
     }
 }
 
-/// This region's signature under a vote that is in its log.
+/// Signs a vote. The signature may be released only after the vote is committed to this region's log.
 pub(crate) fn sign_vote(
     state: &State,
     key_ring: &dyn KeyRing,

@@ -1,4 +1,4 @@
-//! What this region tells another one that greets it.
+//! Responds to another region's heartbeat.
 
 use std::sync::Arc;
 
@@ -15,14 +15,16 @@ use crate::key_name::decode_key_name;
 use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
 
 impl Receiver {
-    /// Answers when a majority has confirmed the state that the answer rests on. Unlike other calls it is answered to a
-    /// region that takes this one for another life, too: that is what it is to find out.
+    /// Builds the response from a linearizable read, so only a region with a quorum responds.
+    ///
+    /// Unlike other calls, a heartbeat is accepted even if the caller has pinned another incarnation of this
+    /// region, because the response is how the caller detects that.
     pub(super) async fn handle_heartbeat(
         &self,
         request: &Request<pb::GreetRequest>,
     ) -> Result<pb::GreetResponse, Status> {
         let identity = Self::identity(request)?;
-        // Before the caller gives up: a region without a majority is to say so.
+        // Fail before the caller times out, so that it can report the lack of a quorum.
         let deadline = Instant::now() + self.limits.heartbeat_timeout / 2;
         let state = self.confirmed_state(deadline).await?;
         let peer = pinned_region(&state, identity)?;

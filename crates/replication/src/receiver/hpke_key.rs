@@ -1,10 +1,10 @@
-//! The HPKE key to which peers seal, as this region signed it.
+//! Serves this region's signed HPKE public key, to which peers encrypt key material.
 
 use kms_crypto::region::SignedHpkeKey;
 use kms_domain::State;
 use tonic::Status;
 
-/// The key in use, with the signature that its row keeps.
+/// Returns the current key with its stored signature.
 pub(super) fn signed_hpke_key(state: &State) -> Result<SignedHpkeKey, Status> {
     let row = state
         .region()

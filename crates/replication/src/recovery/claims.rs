@@ -1,5 +1,6 @@
-//! After the loss of a region: claims the primary roles that it had, a few keys at a time, goes on with what it holds up, notes its
-//! return, and finds out who would take which role.
+//! The leader's failover task. After a region is lost, it claims that region's primary roles in batches,
+//! resumes changes that the loss was blocking, and takes over its identities. It also records the region's
+//! return.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,16 +20,16 @@ use super::fence::lift_fence;
 use crate::driver::council::propose;
 use crate::driver::{HeartbeatResponse, Shared};
 
-/// How often there is something to claim, while keys have no primary.
+/// How often the leader checks for failover work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often all keys are looked through for what a loss holds up.
+/// How often all keys and identities are scanned while a lost region has not returned.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often accounts and access keys are looked through for what a region that has returned has told late.
+/// How often identities are scanned otherwise, to find those that a returned region reported late.
 const IDLE_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// While this node leads, looks after what lost regions have left.
+/// Runs the failover work while this node leads, until cancelled.
 pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: CancellationToken) {
     let (mut keys_scanned, mut homes_scanned) = (None, None);
     loop {
@@ -46,7 +47,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         if is_next(&shared, &state) {
             keys.extend(state.to_be_claimed().map(|key| key.name));
         }
-        // Whenever a resolution has come, and from time to time while a region is away.
+        // Scan the keys after each new resolution, and periodically while a lost region has not returned.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let waits = state.losses().any(|loss| loss.away);
         let due = keys_scanned.is_none_or(|(seen, at): (u64, Instant)| {
@@ -58,7 +59,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         if settle(&shared, keys.into_iter().collect()).await && due {
             keys_scanned = Some((newest, Instant::now()));
         }
-        // There may be a million access keys, and none to take over for years.
+        // Scan identities rarely: there may be a million access keys, and none to take over for years.
         let due = homes_scanned.is_none_or(|(seen, at): (u64, Instant)| {
             let interval = if waits { SCAN_INTERVAL } else { IDLE_SCAN_INTERVAL };
             seen != state.generation() || at.elapsed() >= interval
@@ -69,7 +70,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
     }
 }
 
-/// Whether everybody who goes before this region in the order of succession has taken what it may.
+/// Whether every region before this one in the failover order has finished claiming primary roles.
 fn is_next(shared: &Shared, state: &State) -> bool {
     state
         .go_before()
@@ -83,7 +84,8 @@ fn has_settled(shared: &Shared, state: &State, region: &RegionName) -> bool {
     response.is_some_and(|response| response.settled_resolution == state.generation())
 }
 
-/// Whether every member that is up has told the heirs what it holds of the accounts and access keys of lost homes.
+/// Whether every other surviving region in the failover order has settled, which includes sending its copies
+/// of the lost regions' identities to the successor region.
 fn all_have_reported(shared: &Shared, state: &State) -> bool {
     let own = state.region().map(|region| &region.name);
     state.newest_loss().is_some_and(|newest| {
@@ -93,7 +95,7 @@ fn all_have_reported(shared: &Shared, state: &State) -> bool {
     })
 }
 
-/// The heir takes them over. Says whether it has all.
+/// Makes this region the home of the identities that it inherits. Returns whether all commands succeeded.
 async fn take_homes(shared: &Shared, state: &State) -> bool {
     let command = |identities: &[IdentityId]| {
         Command::TakeHomes(TakeHomes {
@@ -106,7 +108,7 @@ async fn take_homes(shared: &Shared, state: &State) -> bool {
     propose_all(shared, commands.collect()).await
 }
 
-/// Says whether all was proposed.
+/// Proposes `SettleLoss` for `keys`, in batches. Returns whether all commands succeeded.
 async fn settle(shared: &Shared, keys: Vec<KeyName>) -> bool {
     let command = |keys: &[KeyName]| Command::SettleLoss(SettleLoss { keys: keys.to_vec() });
     propose_all(
@@ -116,7 +118,7 @@ async fn settle(shared: &Shared, keys: Vec<KeyName>) -> bool {
     .await
 }
 
-/// One after the other, until one fails. Says whether none did.
+/// Proposes the commands in order, and stops at the first failure. Returns whether all succeeded.
 async fn propose_all(shared: &Shared, commands: Vec<Command>) -> bool {
     for command in commands {
         let deadline = Instant::now() + shared.limits.region_timeout;
@@ -128,7 +130,8 @@ async fn propose_all(shared: &Shared, commands: Vec<Command>) -> bool {
     true
 }
 
-/// A region that holds the resolution which names it lost follows from then on.
+/// Records the return of each lost region whose heartbeat shows that it has adopted the resolution that
+/// declared it lost. From then on it no longer acts as a primary for its former keys.
 async fn record_returns(shared: &Shared, state: &State) {
     let is_awaited = |loss: &&Arc<Loss>| loss.away && state.is_member(&loss.region);
     for loss in state.losses().filter(is_awaited) {
@@ -148,7 +151,7 @@ async fn record_returns(shared: &Shared, state: &State) {
         match propose(shared, command, deadline).await {
             Ok(_) => tracing::info!(peer = %loss.region, "a lost region has returned"),
             Err(error) => {
-                tracing::debug!(peer = %loss.region, %error, "failed to record a lost region's return; retrying")
+                tracing::debug!(peer = %loss.region, %error, "failed to record a lost region's return")
             }
         }
     }

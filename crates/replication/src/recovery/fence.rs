@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::driver::council::propose;
 use crate::driver::{Handle, HeartbeatResponse, Shared};
 
-/// A region that was restored serves again once every other one has told it all.
+/// Lifts this region's fence if it waits for nothing else and every peer has sent all its pending records.
 pub(super) async fn lift_fence(shared: &Shared, state: &State) {
     let Some(region) = state.region().filter(|region| region.fenced) else {
         return;
@@ -20,13 +20,14 @@ pub(super) async fn lift_fence(shared: &Shared, state: &State) {
     let command = Command::LiftFence(LiftFence { alone: false });
     match propose(shared, command, deadline).await {
         Ok(_) => {
-            tracing::info!(region = %region.name, "the region has caught up with its peers and is no longer fenced")
+            tracing::info!(region = %region.name, "the region has caught up and is no longer fenced")
         }
         Err(error) => tracing::warn!(%error, "failed to lift the fence; the region stays fenced"),
     }
 }
 
-/// Regions that have not told this one all that they hold.
+/// Returns the peers that have not confirmed that they have nothing left to send. Lost regions are not
+/// awaited.
 fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);
     let has_sent_all = |region: &RegionName| {
@@ -47,7 +48,7 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
 }
 
 impl Handle {
-    /// Regions that have not told this one, which was restored, all that they hold.
+    /// Returns the peers that this restored region is still waiting for before it lifts its fence.
     pub fn silent_about_the_past(&self) -> Vec<RegionName> {
         unfinished_peers(&self.shared, &self.shared.region.state())
     }

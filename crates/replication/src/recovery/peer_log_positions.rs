@@ -1,5 +1,5 @@
-//! How far this node has seen another region's log. It is kept on the node's disk: when a region comes back on old copies, its peers have
-//! often been down, too.
+//! Tracks each peer region's log position, to detect rollbacks. The position is saved on this node's disk,
+//! because the outage that rolls a region back often restarts its peers too.
 
 use kms_domain::rows::PeerRegion;
 use kms_domain::vocabulary::RegionName;
@@ -9,11 +9,12 @@ use prost::Message;
 use crate::local_region::LocalRegion;
 use crate::recovery::rollback_detection::LogPosition;
 
-/// The last that a region has shown and was believed.
+/// The last log position that a peer region reported and this node accepted.
 pub(crate) struct PeerLogPosition(pb::SeenLog);
 
 impl PeerLogPosition {
-    /// What this node had seen when it last ran. One that cannot tell learns it anew: other nodes remember, too.
+    /// Loads the saved position. If it is unreadable, starts without one: the region's other nodes have their
+    /// own.
     pub(crate) fn load(local: &dyn LocalRegion, region: &RegionName) -> Self {
         let saved = local.seen_of(region).map_err(|error| error.to_string());
         let seen = saved.and_then(|saved| {
@@ -25,7 +26,7 @@ impl PeerLogPosition {
         }))
     }
 
-    /// As the region has told it, if that was in the life in which it is pinned now.
+    /// Returns the position as the peer reported it, if it belongs to the currently pinned incarnation.
     pub(crate) fn of(&self, peer: &PeerRegion) -> Option<&pb::LogReach> {
         self.0
             .reach
@@ -33,8 +34,10 @@ impl PeerLogPosition {
             .filter(|_| self.0.life == peer.incarnation.0)
     }
 
-    /// Takes over how far the log goes by an answer of the pinned life, unless the region runs on old copies of its disks: then it says
-    /// why. What has fallen would look right the next time.
+    /// Checks the log position in a heartbeat response from the pinned incarnation, and saves it.
+    ///
+    /// Returns a message for operators if the peer was rolled back. That position is not saved, because the
+    /// next response would then look valid.
     pub(crate) async fn validate_and_update(
         &mut self,
         local: &dyn LocalRegion,
@@ -56,7 +59,8 @@ impl PeerLogPosition {
             }
             Some(_) => "reports a log that conflicts with its earlier log".to_owned(),
             None if answer.is_old_copy => {
-                // What this node has seen may be of the copy, too: the newest disks would look old beside that.
+                // Forget the saved position. It may come from the old copy, and would make the newest disks
+                // look rolled back.
                 self.save(local, peer, None).await;
                 "has fenced itself".to_owned()
             }

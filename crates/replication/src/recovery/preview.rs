@@ -16,17 +16,18 @@ use crate::driver::council::{CouncilError, call};
 use crate::driver::{Handle, Shared};
 use crate::key_name::{decode_key_name, encode_key_name};
 
-/// Who would take the primary role of each key of lost regions.
+/// The surviving copies of each key whose primary is in a lost region.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Outlook {
-    /// By key, the regions that have a copy, and whether its state allows it the role.
+    /// For each key, the regions that have a copy, and whether that copy is eligible to become the primary.
     pub copies: BTreeMap<KeyName, BTreeMap<RegionName, bool>>,
-    /// Members that have not answered.
+    /// Council members that did not respond.
     pub silent: Vec<RegionName>,
 }
 
 impl Outlook {
-    /// Who takes the role of a key, if somebody does; `order` is that of succession.
+    /// Returns the region that would become the key's primary: the first in the failover `order` with an
+    /// eligible copy.
     pub fn successor<'a>(&self, key: &KeyName, order: &'a [RegionName]) -> Option<&'a RegionName> {
         let copies = self.copies.get(key)?;
         order.iter().find(|region| copies.get(*region) == Some(&true))
@@ -34,10 +35,11 @@ impl Outlook {
 }
 
 impl Handle {
-    /// Asks all members that are not lost which copies would have no primary without these regions, and which have none now.
+    /// Queries all surviving council members for their key copies that have no primary now, or would have
+    /// none if the regions in `lost` were lost.
     ///
     /// # Errors
-    /// When this region does not answer itself.
+    /// If this region's own state cannot be read.
     pub async fn outlook(&self, lost: &[RegionName], deadline: Instant) -> Result<Outlook, CouncilError> {
         let state = self.shared.region.read(deadline).await;
         let state = state.map_err(|error| CouncilError::TooFewVotes(error.to_string()))?;
@@ -76,7 +78,7 @@ impl Handle {
     }
 }
 
-/// All pages of a member's answer.
+/// Fetches all pages of one member's list of copies.
 async fn survey(
     shared: &Shared,
     state: &State,

@@ -1,5 +1,5 @@
-//! Whether a region is what it was. One that goes on from old copies of its disks, or whose place was given to a newer life, does not
-//! see that itself: others do, and tell it.
+//! Detects that this region was rolled back to old copies of its disks, or replaced by a restored
+//! incarnation. A region cannot see either from its own state, so it relies on evidence from its peers.
 
 use std::time::Duration;
 
@@ -19,17 +19,17 @@ use crate::local_region::LocalRegion;
 use crate::receiver::verify;
 use crate::reseal::life_of_region;
 
-/// Longest wait for this region's log.
+/// Timeout for committing a rollback report.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How far a region's log goes.
+/// A region's last applied log index and its term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogPosition {
-    /// The last entry.
+    /// The index of the last applied entry.
     pub(crate) log_index: u64,
-    /// Its term; 0 if that is not told.
+    /// That entry's term, or 0 if it is not reported.
     pub(crate) term: u64,
-    /// The first entry of that term; 0 if that is not known.
+    /// The index of that term's first entry, or 0 if it is unknown.
     pub(crate) term_began_at: u64,
 }
 
@@ -44,8 +44,9 @@ impl LogPosition {
         }
     }
 
-    /// Whether a region that shows this cannot be the one that showed `known` in the same life. Its log never gets shorter, terms only
-    /// grow, and each begins once, after all that was decided before.
+    /// Whether this position is impossible for an incarnation that earlier reported `known`. Within one
+    /// incarnation, the log never shrinks, terms never decrease, and each term starts at a single index,
+    /// after everything committed before it.
     pub(crate) fn is_rolled_back_from(&self, known: &Self) -> bool {
         let began = |reach: &Self| Some(reach.term_began_at).filter(|index| *index > 0);
         let is_other_term = match self.term.cmp(&known.term) {
@@ -59,7 +60,8 @@ impl LogPosition {
         self.log_index < known.log_index || is_other_term
     }
 
-    /// As this region tells it to another one. Where it cannot sign it answers all the same: whoever greets is to know that it lives.
+    /// Signs the position for a peer. If signing fails, the signature is left empty, so that the heartbeat
+    /// still shows that this region is alive.
     pub(crate) fn signed(&self, own: &Region, key_ring: &dyn KeyRing) -> pb::LogReach {
         let key = key_ring.signing_key(own).ok();
         let signature = key.and_then(|key| key.sign(&self.fields(own)).ok());
@@ -89,8 +91,8 @@ impl From<&pb::LogReach> for LogPosition {
     }
 }
 
-/// Who says that this region had the log which another one shows it: the region itself, if it has signed that. Otherwise it is the other
-/// one's word, which may be a lie.
+/// Returns the region to which a rollback report is attributed. If `shown` has this region's own valid
+/// signature, that is this region, and the report is proof. Otherwise it is `from`, which could be lying.
 pub(crate) fn rollback_reporter<'a>(
     state: &'a State,
     from: &'a RegionName,
@@ -106,8 +108,8 @@ pub(crate) fn rollback_reporter<'a>(
     signer.map_or(from, |(own, _)| &own.name)
 }
 
-/// Who says that this region's place was given to a newer life: the region that tells it, and all that have signed the resolution which
-/// it shows.
+/// Returns the regions that attest that this incarnation was replaced: `from`, and, if the resolution
+/// `ended_by` verifies, the paired regions that voted for it.
 pub(crate) fn replacement_reporters(state: &State, from: &RegionName, ended_by: &[u8]) -> Vec<RegionName> {
     let mut reporters = vec![from.clone()];
     let Some((region, resolution)) = state.region().zip(decode_resolution(ended_by).ok()) else {
@@ -125,7 +127,7 @@ pub(crate) fn replacement_reporters(state: &State, from: &RegionName, ended_by: 
     reporters
 }
 
-/// Notes in this region's log that another one takes it for an old copy of what it was.
+/// Commits to this region's log that region `by` reports it as rolled back or replaced.
 pub(crate) async fn record_rollback_report(
     region: &dyn LocalRegion,
     clock: &Clock,
@@ -138,8 +140,10 @@ pub(crate) async fn record_rollback_report(
     if is_known || !state.has_level(NEW_LIFE_LEVEL) {
         return;
     }
-    tracing::error!(peer = %by, "this region may have been rolled back: a peer has seen a later log position or a newer incarnation \
-         of it");
+    tracing::error!(
+        peer = %by,
+        "this region may have been rolled back: a peer has seen a later log position or incarnation"
+    );
     let proposal = Proposal {
         time: clock(),
         principal: None,

@@ -1,4 +1,5 @@
-//! A peer stores a copy of a region's blocks, but can neither forge blocks nor lose them to a rollback.
+//! A peer stores a copy of a region's blocks. It cannot forge blocks, and a rollback of the region does not
+//! delete them.
 
 use std::sync::Arc;
 use std::time::Duration;

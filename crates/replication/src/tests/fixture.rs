@@ -1,4 +1,4 @@
-//! Regions for tests: a state behind a lock, keys in memory, plain TCP instead of TLS.
+//! Test regions: a state behind a lock, keys in memory, and plain TCP instead of TLS.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,7 +43,7 @@ pub(super) struct TestRegion {
     reads: AtomicU64,
 }
 
-/// A region's keys, open.
+/// A region's unwrapped keys.
 #[derive(Clone)]
 pub(super) struct TestKeys {
     wrapping: Arc<WrappingKey>,
@@ -71,7 +71,7 @@ pub(super) fn region_name(name: &str) -> RegionName {
     name.parse().unwrap()
 }
 
-/// A multi-Region key's name from a number.
+/// Derives a multi-Region key's name from a number.
 pub(super) fn key_name(number: u32) -> KeyName {
     let mut bytes = [0; 16];
     bytes[..4].copy_from_slice(&number.to_be_bytes());
@@ -124,12 +124,12 @@ impl TestRegion {
         region
     }
 
-    /// What is on the region's disks.
+    /// Returns a copy of the region's state and log index, like a disk snapshot.
     pub(super) fn disks(&self) -> (State, u64) {
         self.log.lock().unwrap().clone()
     }
 
-    /// Puts a copy of disks in the place of this region's.
+    /// Replaces the region's state and log index, like restoring a disk snapshot.
     pub(super) fn run_on(&self, disks: (State, u64)) {
         *self.log.lock().unwrap() = disks;
     }
@@ -138,7 +138,7 @@ impl TestRegion {
         self.leads.store(leads, Ordering::Relaxed);
     }
 
-    /// How many requests of a peer were looked at; where nothing is shipped, each told the sealing key.
+    /// Counts linearizable reads. With no shipments or heartbeats, each is one HPKE key request.
     pub(super) fn requests_served(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }
@@ -180,7 +180,7 @@ impl TestRegion {
         }
     }
 
-    /// Pins `peer` here.
+    /// Pairs this region with `peer`, in this direction only.
     pub(super) fn pin(&self, peer: &Self, endpoints: &[&str]) {
         let row = peer.row();
         let pinned = PeerRegion {
@@ -196,7 +196,7 @@ impl TestRegion {
         self.apply(Command::PairRegion(Box::new(pinned))).unwrap();
     }
 
-    /// Gives this region the HPKE key that follows, signed by `signer`.
+    /// Adds this region's next HPKE key, signed by `signer`.
     pub(super) fn renew_hpke_key(&self, signer: &RegionSigningKey) {
         let next = HpkeKeyPair::generate(self.row().hpke_key + 1, &mut rand::rng());
         let row = hpke_row(&self.life(), &next.ok().unwrap(), signer);
@@ -209,13 +209,13 @@ impl TestRegion {
         PeerRegion::clone(state.peer(&peer.row().name).unwrap())
     }
 
-    /// Makes a multi-Region key here and asks for a replica in `to`.
+    /// Creates a multi-Region key and requests a replica in `to`.
     pub(super) fn replicate(&self, number: u32, to: &Self) {
         self.create(number, KeyOrigin::AwsKms);
         self.ask_for_replica(number, to);
     }
 
-    /// Makes a multi-Region key here whose material is `material`, imported, and asks for a replica in `to`.
+    /// Creates a multi-Region key, imports `material` into it, and requests a replica in `to`.
     pub(super) fn replicate_imported(&self, number: u32, material: &KeyMaterial, to: &Self) {
         self.create(number, KeyOrigin::External);
         self.import(number, material);
@@ -234,7 +234,7 @@ impl TestRegion {
         self.apply(Command::ReplicateKey(Box::new(replicate))).unwrap();
     }
 
-    /// Imports `material` as the first one of the key, or as that again.
+    /// Imports or reimports `material` as the key's first material.
     pub(super) fn import(&self, number: u32, material: &KeyMaterial) {
         let (key, id, region) = (key_name(number), material_id(number), self.row());
         let place = MaterialPlace {
@@ -336,14 +336,14 @@ impl TestRegion {
         Some(opened.ok().unwrap().bytes().to_vec())
     }
 
-    /// Makes an account, whose home is here.
+    /// Creates an account whose home is this region.
     pub(super) fn create_account(&self, number: u32) {
         let (id, name) = (account_id(number), format!("account {number}"));
         self.apply(Command::CreateAccount(CreateAccount { id, name }))
             .unwrap();
     }
 
-    /// Makes an access key of an account of this region.
+    /// Creates an access key for one of this region's accounts.
     pub(super) fn create_access_key(&self, number: u32, account: u32) {
         let (id, region, rng) = (access_key_id(number), self.row(), &mut rand::rng());
         let secret = generate_access_key_secret(rng).ok().unwrap();
@@ -388,7 +388,7 @@ impl TestRegion {
         }
     }
 
-    /// Serves this region's receiver on a loopback port. Every caller is taken for `caller`.
+    /// Serves this region's receiver on a loopback port. Every call is treated as coming from `caller`.
     pub(super) async fn serve(self: &Arc<Self>, caller: &Self) -> SocketAddr {
         let identity = identity_of(caller);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -482,12 +482,12 @@ fn access_key_place(region: &Region, account: AccountId, id: AccessKeyId) -> Acc
     }
 }
 
-/// An account's id from a number.
+/// Derives an account id from a number.
 pub(super) fn account_id(number: u32) -> AccountId {
     format!("9{number:011}").parse().unwrap()
 }
 
-/// An access key's id from a number.
+/// Derives an access key id from a number.
 pub(super) fn access_key_id(number: u32) -> AccessKeyId {
     let mut bytes = [7; 10];
     bytes[..4].copy_from_slice(&number.to_be_bytes());
@@ -500,7 +500,7 @@ fn spki_of(name: &RegionName) -> [u8; 32] {
     hash
 }
 
-/// What the TLS layer would say of a node of `region`.
+/// The identity that the TLS layer would report for a node of `region`.
 pub(super) fn identity_of(region: &TestRegion) -> CallingRegion {
     let name = region.row().name.clone();
     CallingRegion {
@@ -514,7 +514,7 @@ pub(super) fn clock() -> Clock {
     Arc::new(|| NOW)
 }
 
-/// Finds the loopback address of an endpoint, where it has one.
+/// Maps endpoint names to loopback addresses.
 #[derive(Default)]
 pub(super) struct TestDial {
     addresses: Mutex<BTreeMap<String, SocketAddr>>,
@@ -540,7 +540,7 @@ impl DialRegion for TestDial {
     }
 }
 
-/// Waits until `reached`, at most 20 s.
+/// Polls until `reached` is true. Fails the test after 20 seconds.
 pub(super) async fn eventually(what: &str, mut reached: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !reached() {

@@ -45,7 +45,7 @@ fn truncated_or_overfull_batch_is_rejected() {
     let two = [batch.as_slice(), &batch].concat();
     assert!(split_batch(&two, 2).is_ok());
     assert!(matches!(split_batch(&two, 1), Err(ReplicationError::Batch(_))));
-    // An announced length of 4 GiB takes no memory.
+    // A declared length of 4 GiB must not cause an allocation.
     assert!(split_batch(&[0xff; 100], 9).is_err());
 }
 

@@ -1,4 +1,4 @@
-//! Regions greet each other: who answers, who does not, and who is not what it was.
+//! Heartbeats detect unreachable, re-created and rolled-back regions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
     })
 }
 
-/// Waits for a greeting that is as it should be.
+/// Waits until the heartbeat status satisfies `expected`.
 async fn wait_for_heartbeat(
     handle: &Handle,
     peer: &TestRegion,
@@ -61,7 +61,7 @@ async fn follower_tracks_whether_a_peer_region_responds() {
     let silent = wait_for_heartbeat(&handle, &peer, |greeting| greeting.problem.is_some()).await;
     assert_eq!(silent.heard_at, None);
 
-    // One of two endpoints lives, and is found.
+    // The heartbeat finds the one working endpoint of the two.
     dial.set(LIVE, peer.serve(&source).await);
     let heard = wait_for_heartbeat(&handle, &peer, |greeting| greeting.answer.is_some()).await;
     assert_eq!(heard.problem, None);
@@ -112,7 +112,8 @@ async fn heartbeat_detects_recreated_and_rolled_back_regions() {
     handle.shutdown().await;
 }
 
-/// A region of three whose third is silent. The other one has seen it with an account more than it has now, and is down.
+/// Rolls back one of three regions. One peer has seen the newer log and its driver is stopped. The other peer
+/// is unreachable. Returns the first peer, the rolled-back region and the dialer.
 async fn rolled_back_region(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Arc<TestDial>) {
     let (witness, old) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     witness.pin(&old, &[LIVE]);
@@ -142,7 +143,7 @@ async fn one_restarted_peer_fences_a_rolled_back_region() {
     .await;
     assert!(old.row().fenced);
 
-    // It stays what it is when its log has outgrown the true one.
+    // The region stays fenced even after its log grows past the original's.
     (0..10).for_each(|_| drop(old.apply(Command::MarkAllDirty(witness.row().name.clone()))));
     wait_for_heartbeat(&handle, &old, |greeting| {
         has_problem(greeting, "has fenced itself")
@@ -187,7 +188,7 @@ async fn position_from_a_rolled_back_copy_is_forgotten() {
         .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
         .unwrap();
     let newest_disks = region.disks();
-    // The copy has grown further, and another region finds it out.
+    // The old copy's log grows past the original's, and then the region fences itself.
     region.create_account(1);
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, region.serve(&late).await);

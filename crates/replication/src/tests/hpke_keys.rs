@@ -1,4 +1,4 @@
-//! A peer's new HPKE key is taken over the wire, if its pinned signing key vouches for it.
+//! A peer's new HPKE key is pinned only if the peer's pinned signing key has signed it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use kms_proto::internal::replication::v1::replication_internal_client::Replicati
 use super::fixture::{TestDial, TestRegion, clock, eventually};
 use crate::{DialRegion, Handle, Limits, LocalRegion, Options, start};
 
-/// Two paired regions; the first one's driver runs and asks often.
+/// Two paired regions. The first one's driver refreshes the HPKE key every 10 ms.
 async fn polling_pair() -> (Arc<TestRegion>, Arc<TestRegion>, Handle) {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     source.pin(&destination, &["https://live"]);
@@ -26,7 +26,7 @@ async fn polling_pair() -> (Arc<TestRegion>, Arc<TestRegion>, Handle) {
         clock: clock(),
         limits: Limits {
             hpke_key_interval: Duration::from_millis(10),
-            // A greeting looks at the region, too.
+            // Heartbeats would be counted as requests too.
             heartbeat_interval: (Duration::from_secs(3_600), Duration::from_secs(3_600)),
             ..Limits::default()
         },
@@ -59,7 +59,7 @@ async fn hpke_key_with_a_wrong_signature_is_not_pinned() {
     let before = source.pinned(&destination);
     let stranger = RegionSigningKey::generate(&mut rand::rng()).ok().unwrap();
     destination.renew_hpke_key(&stranger);
-    // A genuine key behind it is taken, so the forged one was asked for and passed over.
+    // Wait until the forged key has been fetched and ignored. A genuine key after it must still be accepted.
     let served_before = destination.requests_served();
     eventually("the forged key was served several times", || {
         destination.requests_served() > served_before + 3

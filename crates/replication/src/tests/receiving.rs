@@ -1,5 +1,4 @@
-//! What a receiver takes, and from whom. Attacks 16 (another region's or an unknown identity) and 17 (a compromised
-//! region).
+//! What a receiver accepts, and from which callers, including unknown and compromised regions.
 
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use crate::{CallingRegion, LocalRegion, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX
 
 type SealedShipment = kms_domain::multi_region::Shipment<Arc<[u8]>>;
 
-/// Two regions that know each other, and keys of the first that are to be replicated to the second.
+/// Two paired regions. The source has three keys waiting to be replicated to the destination.
 struct Pair {
     source: Arc<TestRegion>,
     destination: Arc<TestRegion>,
@@ -48,7 +47,7 @@ impl Pair {
         ship(&state, peer, &key_name(number), &reseal).unwrap().unwrap()
     }
 
-    /// What the source region signs, well formed or not.
+    /// Builds a batch in which the source region signs arbitrary bytes.
     fn signed(&self, shipments: &[&[u8]]) -> Vec<u8> {
         let mut batch = Vec::new();
         for shipment in shipments {

@@ -1,4 +1,4 @@
-//! Which keys go next, and waiting after failures.
+//! The order in which records are shipped, and back-off after failures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ fn at_most_two_versions_of_a_key_are_in_flight() {
     assert!(schedule.take(&source.state(), &peer, now, 9).is_empty());
     schedule.complete(key, RecordResult::Untried, now, NOW, 1.0);
     assert_eq!(schedule.take(&source.state(), &peer, now, 9), [key]);
-    // The newest is on its way still.
+    // The newest version is still in flight.
     schedule.complete(key, RecordResult::Untried, now, NOW, 1.0);
     assert!(schedule.take(&source.state(), &peer, now, 9).is_empty());
     schedule.complete(key, RecordResult::Untried, now, NOW, 1.0);

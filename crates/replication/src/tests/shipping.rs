@@ -1,4 +1,4 @@
-//! The driver, from a dirty row to a settled one.
+//! The driver, from a new outbox row to its acknowledgement.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ struct World {
 }
 
 impl World {
-    /// Two regions; the first one's driver runs, and `https://live` is an endpoint once the second is served.
+    /// Creates two regions and starts the first one's driver. `https://live` works once `serve` is called.
     fn new(endpoints: &[&str]) -> Self {
         let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
         source.pin(&destination, endpoints);
@@ -57,7 +57,7 @@ impl World {
         }
     }
 
-    /// The second region's driver, shipping back to the first.
+    /// Starts the second region's driver, which ships to the first.
     async fn start_back(&self) -> Handle {
         let address = self.source.serve(&self.destination).await;
         self.dial.set("https://us", address);
@@ -252,7 +252,7 @@ async fn only_the_leader_ships() {
     eventually("the driver is idle", || world.handle.peers().is_empty()).await;
     world.serve().await;
     world.replicate(1);
-    // Twice as long as a leader takes to look by itself.
+    // Twice the interval at which a leader polls its outbox.
     tokio::time::sleep(2 * Limits::default().poll_interval).await;
     assert!(world.destination.state().key(&key_name(1)).is_none());
     world.source.lead(true);

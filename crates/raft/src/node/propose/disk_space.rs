@@ -1,8 +1,9 @@
-//! Whether the region's disks have room for a proposal, decided before it enters the log: what is in a log cannot be
-//! refused any more.
+//! Checks that the region has disk space for a proposal. The check must come before the append, because an
+//! entry in the log can no longer be rejected.
 //!
-//! A proposal needs room on a majority. One node with a full disk stops nobody: it gives up the lead, and falls behind when
-//! what it keeps aside is used up. When a majority has only that, what takes rights away is accepted and nothing else.
+//! A proposal needs space on a majority of voters. One full disk blocks nothing: that node transfers
+//! leadership away, and falls behind once its reserved space is used up. When a majority has only reserved
+//! space left, only revocations are accepted.
 
 mod revocations;
 
@@ -21,17 +22,17 @@ use super::{Attempt, Core};
 use crate::log_store::full_disk;
 use crate::type_config::{NodeId, Payload, StoredMembership, TypeConfig};
 
-/// The full disks among those that were heard of.
+/// The disk space reports of the nodes that responded recently. `None` means that the node has free space.
 type Disks = BTreeMap<NodeId, Option<pb::FullDisk>>;
 
 impl Core {
-    /// What this node tells its leader of its disk.
+    /// The disk space report that this node sends to its leader.
     pub(crate) fn full_disk(&self) -> Option<pb::FullDisk> {
         full_disk(&self.log)
     }
 
-    /// Takes what a leader sends, but for the proposals that this node has no room for: the leader sends them again. The
-    /// node goes on voting and being led.
+    /// Appends a leader's entries. A node that is out of space stops before the first proposal and reports a
+    /// partial success, so the leader sends the rest again. The node keeps voting and following the leader.
     pub(crate) async fn append_entries_that_fit(
         &self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
@@ -49,7 +50,8 @@ impl Core {
         })
     }
 
-    /// Refuses a proposal for which there is no room.
+    /// Rejects a proposal for which there is no disk space. Starts a leadership transfer if this node has
+    /// less space than the majority.
     pub(super) fn check_disk_space(&self, proposal: &Bytes) -> Result<(), Attempt> {
         let mut disks = self.peers.disks.responded_within(2 * self.settings.lease());
         let own_id = self.local.node_id();
@@ -88,7 +90,7 @@ impl Core {
         proposal.is_ok_and(|proposal| revocations::may_use_reserve(&view.state, &proposal.command))
     }
 
-    /// Lets another node lead that has more room, the one whose log is the longest.
+    /// Transfers leadership to the node with the longest log among those that can write at least `wanted`.
     fn start_leadership_transfer(&self, disks: &Disks, wanted: Writable) {
         let metrics = self.raft.metrics();
         let replication = metrics.borrow_watched().replication.clone();
@@ -111,7 +113,7 @@ impl Core {
     }
 }
 
-/// The folders of full disks, as an operator looks for them.
+/// Lists the full data folders and their nodes, for error messages.
 fn names_of_full(disks: &Disks) -> String {
     let full = disks.iter().filter_map(|(id, disk)| Some((id, disk.as_ref()?)));
     let names: Vec<String> = full
@@ -120,7 +122,7 @@ fn names_of_full(disks: &Disks) -> String {
     names.join(", ")
 }
 
-/// The room that a node has for proposals; a silent one takes none.
+/// What a node can still write, judging by its report. A node without a report accepts no proposals.
 fn writable_on(disk: Option<&Option<pb::FullDisk>>) -> Writable {
     match disk {
         Some(None) => Writable::Everything,
@@ -130,8 +132,10 @@ fn writable_on(disk: Option<&Option<pb::FullDisk>>) -> Writable {
     }
 }
 
-/// The room that a majority has at least, of each set of voters. While no majority was heard of, its lead is new, or it
-/// will not answer the proposal either: that is no lack of room.
+/// What a majority of each set of voters can still write.
+///
+/// A set without reports from a majority imposes no limit. Either the leader is new, or there is no quorum
+/// and the proposal will fail anyway. Neither should be reported as a full disk.
 fn writable_by_majority(membership: &StoredMembership, disks: &Disks) -> Writable {
     let of_set = |voters: &BTreeSet<NodeId>| {
         let mut all: Vec<Writable> = voters.iter().map(|id| writable_on(disks.get(id))).collect();

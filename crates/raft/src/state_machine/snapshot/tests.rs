@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::*;
 
-/// Hides nothing; what is tested here is not sealing.
+/// A root key that does not encrypt.
 struct PlainRootKey;
 
 impl RootKey for PlainRootKey {
@@ -24,7 +24,7 @@ impl RootKey for PlainRootKey {
     }
 }
 
-/// A disk that tells how much is free.
+/// A disk whose free space the test controls.
 #[derive(Debug, Default)]
 struct Disk {
     free_bytes: AtomicU64,

@@ -9,7 +9,7 @@ use kms_domain::{Command, State};
 
 /// Whether the command deletes, removes or disables something, changes a policy, or completes such a change.
 ///
-/// Policies are not compared: any change of one may revoke a permission.
+/// Policies are not compared: any change to one may revoke a permission.
 pub(super) fn may_use_reserve(state: &State, command: &Command) -> bool {
     let dismisses = |motion: &Motion| motion.members.len() < state.council().len();
     match command {
@@ -36,12 +36,12 @@ pub(super) fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::ExcludeReplicas(_)
         // The provider may have withdrawn a signing key.
         | Command::PutProviderKeys(_)
-        // It fences a region that was rolled back.
+        // This command fences a region that was rolled back.
         | Command::NoteDoubt(_)
-        // Without its receipt, a revocation is never confirmed and is shipped again and again.
+        // Until its receipt is recorded, a revocation stays unconfirmed and is shipped repeatedly.
         | Command::NoteReceipt(_)
         | Command::NoteIdentityReceipt(_)
-        // A promise does not show yet whether the resolution dismisses a region.
+        // A Paxos promise does not show yet whether the resolution dismisses a region.
         | Command::PledgeBallot(_) => true,
         Command::VoteForMotion(vote) => dismisses(&vote.motion),
         Command::AdoptResolution(resolution) => dismisses(&resolution.motion),

@@ -38,13 +38,13 @@ fn writes_are_limited_only_when_no_majority_has_space() {
     let cases = [
         (vec![(1, None), (2, None), (3, used_up())], Writable::Everything),
         (vec![(1, None), (2, full()), (3, full())], Writable::KeptAside),
-        // The one that is away takes nothing, so that both others have to.
+        // Node 3 is down, so both others must accept every entry.
         (vec![(1, None), (2, full())], Writable::KeptAside),
         (
             vec![(1, full()), (2, used_up()), (3, used_up())],
             Writable::Accepted,
         ),
-        // A leader that has heard of nobody yet.
+        // A new leader that has no reports yet.
         (vec![(1, full())], Writable::Everything),
     ];
     for (disks, expected) in cases {
