@@ -122,6 +122,6 @@ fn sample(kind: &Kind) -> Value {
         Kind::Uint32 => Value::U32(7),
         Kind::Uint64 => Value::U64(7),
         Kind::Enum(_) => Value::EnumNumber(1),
-        other => panic!("no request has had a {other:?} yet: give it a value here"),
+        other => panic!("no sample value for field type {other:?}: add one here"),
     }
 }

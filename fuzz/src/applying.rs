@@ -11,11 +11,11 @@ pub(crate) fn apply(before: &State, log_index: u64, proposal: &Proposal) -> (Sta
     let (mut after, mut again) = (before.clone(), before.clone());
     let applied = after.apply(log_index, proposal);
     assert_eq!(again.apply(log_index, proposal), applied);
-    assert_eq!(again, after, "two nodes disagree");
+    assert_eq!(again, after, "apply is not deterministic");
     match &applied.result {
         Ok(reply) => assert_eq!(decode_reply(&encode_reply(reply)).as_ref(), Ok(reply)),
         Err(refusal) => {
-            assert_eq!(after, *before, "a refusal changed the state");
+            assert_eq!(after, *before, "a rejected command changed the state");
             assert!(applied.changes.is_empty() && applied.effects.is_empty());
             assert_eq!(decode_error(&encode_error(refusal)).as_ref(), Ok(refusal));
         }
@@ -28,7 +28,7 @@ pub(crate) fn apply(before: &State, log_index: u64, proposal: &Proposal) -> (Sta
     assert_eq!(
         State::from_rows(after.rows()),
         after,
-        "the rows rebuild another state"
+        "the state rebuilt from its rows differs"
     );
     after.wants_pulse(proposal.time);
     (after, applied)

@@ -97,7 +97,7 @@ static KEYS: LazyLock<Vec<KeyMaterial>> = LazyLock::new(|| {
         keys.push(from_bytes(spec).expect("32 bytes are material"));
     }
     let ml_kem = KeyMaterial::generate(KeySpec::MlKem512, &mut FixedRng(7));
-    keys.push(ml_kem.expect("a key pair is made"));
+    keys.push(ml_kem.expect("key generation succeeds"));
     keys
 });
 
@@ -125,7 +125,7 @@ pub fn asymmetric_input(bytes: &[u8]) -> bool {
         Ok(()) => {
             assert!(
                 kind.take(&longer).is_err(),
-                "{name} is taken with a byte behind it"
+                "{name} is accepted with a trailing byte"
             );
             true
         }
@@ -196,7 +196,7 @@ impl Kind {
                 encapsulation::encapsulate(key(KeySpec::MlKem512)).map(|encapsulated| encapsulated.ciphertext)
             }
         };
-        made.expect("a key makes what its spec allows")
+        made.expect("the key spec supports the operation")
     }
 }
 

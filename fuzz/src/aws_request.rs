@@ -15,7 +15,7 @@ pub fn aws_request(bytes: &[u8]) -> bool {
         return identity;
     };
     let read = comes_back(*operation, body);
-    assert_ne!(read, Some(false), "{operation} is read in two ways");
+    assert_ne!(read, Some(false), "{operation} does not round-trip");
     identity || read == Some(true)
 }
 

@@ -33,7 +33,7 @@ static MADE: LazyLock<Made> = LazyLock::new(|| {
         frame.iter().for_each(|row| append_row(&mut plaintext, row));
         let sealed = key
             .seal(writer.next_frame(), &plaintext, rng)
-            .expect("rows are sealed");
+            .expect("encryption succeeds");
         file.extend(writer.sealed(frame.len() as u64, &sealed));
     }
     let tail = writer.end(|fields| KEYS_HERE.signing.sign(fields));
@@ -45,7 +45,7 @@ static MADE: LazyLock<Made> = LazyLock::new(|| {
 pub fn backup(bytes: &[u8]) -> bool {
     // Rows are what an open frame holds; a mutilated one ends them.
     let cut = rows(bytes).filter(Option::is_none).count();
-    assert!(cut <= 1, "rows go on after one that is cut off");
+    assert!(cut <= 1, "iteration continues after a truncated row");
     reads(&changed_by(&MADE.file, bytes));
     reads(bytes)
 }
@@ -62,13 +62,16 @@ fn reads(file: &[u8]) -> bool {
         let Ok(plaintext) = MADE.key.open(number, &sealed) else {
             return whole;
         };
-        found.extend(rows(plaintext.expose()).map(|row| row.expect("sealed rows are whole").to_vec()));
+        found.extend(rows(plaintext.expose()).map(|row| row.expect("decrypted rows are complete").to_vec()));
     }
     assert!(
         ROWS.iter().zip(&found).all(|(row, found)| row == found),
-        "other rows open"
+        "the decrypted rows differ from those written"
     );
-    assert!(!whole || found.len() == ROWS.len(), "a whole backup lacks rows");
+    assert!(
+        !whole || found.len() == ROWS.len(),
+        "a verified backup is missing rows"
+    );
     whole
 }
 

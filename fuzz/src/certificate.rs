@@ -42,7 +42,7 @@ fn issued(uri: &str) -> Vec<u8> {
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a DNS name");
     let uri = uri.try_into().expect("a URI is ASCII");
     params.subject_alt_names.push(SanType::URI(uri));
-    let key = KeyPair::generate().expect("a key pair is made");
+    let key = KeyPair::generate().expect("key generation succeeds");
     let certificate = params.self_signed(&key).expect("a certificate is signed");
     certificate.der().to_vec()
 }

@@ -57,7 +57,7 @@ fn opens(ciphertext: &[u8]) -> bool {
     let elsewhere = symmetric::decrypt(material, &name, &EncryptionContext::default(), ciphertext);
     assert!(
         elsewhere.is_err(),
-        "a ciphertext opens without its encryption context"
+        "a ciphertext decrypts without its encryption context"
     );
     match symmetric::decrypt(material, &name, &context(), ciphertext) {
         Ok(plaintext) => {
@@ -84,7 +84,7 @@ fn sealed(key_id: KeyId, plaintext: Vec<u8>) -> Sealed {
     Sealed {
         name,
         plaintext,
-        ciphertext: ciphertext.expect("a plaintext within its bounds is sealed"),
+        ciphertext: ciphertext.expect("the plaintext is within the size limit"),
     }
 }
 

@@ -39,7 +39,7 @@ fn here() -> &'static Region {
         .here
         .state
         .region()
-        .expect("a founded region is there")
+        .expect("the region is bootstrapped")
 }
 
 /// One token.

@@ -37,7 +37,7 @@ pub fn imported_material(bytes: &[u8]) -> bool {
         assert_eq!(
             kept.bytes(),
             bytes.expose(),
-            "a key of {spec} is kept in two forms"
+            "a key of {spec} has two stored encodings"
         );
     }
     match KeyMaterial::import(spec, &bytes) {
@@ -56,9 +56,9 @@ pub fn imported_material(bytes: &[u8]) -> bool {
 fn is_whole(imported: &KeyMaterial, spec: KeySpec) {
     assert_eq!(imported.spec(), spec);
     let stored = SecretBytes::copy_of(imported.bytes());
-    let kept = KeyMaterial::from_bytes(spec, &stored).expect("what was imported is kept");
+    let kept = KeyMaterial::from_bytes(spec, &stored).expect("the stored form of imported material loads");
     assert_eq!(kept.public_key_der(), imported.public_key_der());
-    let again = KeyMaterial::import(spec, &stored).expect("what was imported is imported again");
+    let again = KeyMaterial::import(spec, &stored).expect("the stored form can be imported again");
     assert_eq!(again.bytes(), imported.bytes());
     let (kind, message) = (MessageType::Raw, b"message");
     let algorithms = spec.signing_algorithms(KeyUsage::SignVerify);

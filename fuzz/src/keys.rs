@@ -21,5 +21,5 @@ pub(crate) fn pkcs8(spec: KeySpec) -> &'static [u8] {
 
 /// The key of a spec.
 pub(crate) fn imported(spec: KeySpec) -> KeyMaterial {
-    KeyMaterial::import(spec, &SecretBytes::copy_of(pkcs8(spec))).expect("a key of OpenSSL's is imported")
+    KeyMaterial::import(spec, &SecretBytes::copy_of(pkcs8(spec))).expect("OpenSSL keys can be imported")
 }

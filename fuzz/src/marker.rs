@@ -37,7 +37,7 @@ fn opens(marker: &str) -> bool {
             opened_in += 1;
         }
     }
-    assert!(opened_in <= 1, "a marker opens in two listings");
+    assert!(opened_in <= 1, "a marker is valid for two operations");
     opened_in > 0
 }
 

@@ -40,7 +40,7 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .enable_time()
         .max_blocking_threads(1)
         .build()
-        .expect("a runtime is made")
+        .expect("the runtime starts")
 });
 
 /// A whole request, a batch of shipments between the right regions, or one shipment that the pinned region signed: each
@@ -65,14 +65,14 @@ pub fn replication_request(bytes: &[u8]) -> bool {
         }
         Err(status) => {
             assert_ne!(status.code(), Code::Internal, "a panic was caught: {status}");
-            assert_eq!(signed, 0, "a well-formed batch is refused: {status}");
+            assert_eq!(signed, 0, "a well-formed batch was rejected: {status}");
             false
         }
     }
 }
 
 fn is_receipt(answer: &pb::ShipmentAnswer) -> bool {
-    match answer.answer.as_ref().expect("an answer is never empty") {
+    match answer.answer.as_ref().expect("a response is never empty") {
         Answer::Receipt(receipt) => {
             assert!(decode_receipt(receipt).is_ok());
             true
@@ -211,7 +211,8 @@ impl Reseal for SealedThere {
     ) -> Result<Arc<[u8]>, ResealError> {
         let bytes = SecretBytes::copy_of(&binding.material_id.0);
         let material = KeyMaterial::from_bytes(binding.spec, &bytes).expect("32 bytes are material");
-        let recipient = HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public).expect("a pinned key reads");
+        let recipient =
+            HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public).expect("the pinned key is valid");
         let place = ShipmentPlace {
             cluster: &region.cluster,
             source: &KEYS_THERE.life,
@@ -232,7 +233,7 @@ impl Reseal for SealedThere {
             &KEYS_THERE.signing,
             &mut FixedRng(5),
         );
-        Ok(sealed.expect("material is sealed").into())
+        Ok(sealed.expect("encryption succeeds").into())
     }
 
     fn open_and_wrap(

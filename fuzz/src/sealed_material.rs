@@ -35,14 +35,14 @@ static CARGO: LazyLock<[Cargo; 2]> = LazyLock::new(|| {
         Cargo {
             info_label: "concord.kms/hpke/v1",
             signature_label: "concord.kms/hpke-shipment/v1",
-            sealed: seal_material(&material, &place(), recipient, signing, rng).expect("material is sealed"),
+            sealed: seal_material(&material, &place(), recipient, signing, rng).expect("encryption succeeds"),
             opens: opens_as_material,
         },
         Cargo {
             info_label: "concord.kms/hpke-commitment/v1",
             signature_label: "concord.kms/hpke-commitment-shipment/v1",
             sealed: seal_commitment(&commitment, &place(), recipient, signing, rng)
-                .expect("a commitment is sealed"),
+                .expect("encryption succeeds"),
             opens: opens_as_commitment,
         },
     ]
@@ -77,7 +77,7 @@ fn opens(frame: &[u8]) -> bool {
             opened_as += 1;
         }
     }
-    assert!(opened_as <= 1, "a frame opens as two things");
+    assert!(opened_as <= 1, "a frame decrypts as two payload types");
     opened_as > 0
 }
 

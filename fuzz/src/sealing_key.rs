@@ -29,7 +29,7 @@ fn is_taken(bytes: &[u8]) -> bool {
     let taken = signed.verify(CLUSTER, &owner, NOW, 0).is_ok();
     assert!(
         !taken || bytes == *PUBLISHED,
-        "a key is taken that the region did not sign"
+        "accepted a key that the region did not sign"
     );
     taken
 }

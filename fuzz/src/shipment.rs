@@ -35,12 +35,12 @@ fn is_judged(shipment: &AnyShipment<Arc<[u8]>>) {
         Err(outcome) => (here.state.clone(), outcome),
         Ok(command) => {
             let (state, applied) = apply(&here.state, here.index + 1, &proposal(command));
-            let reply = applied.result.expect("a received shipment is answered");
-            let outcome = any_outcome(reply).expect("with what became of it");
+            let reply = applied.result.expect("applying a shipment never fails");
+            let outcome = any_outcome(reply).expect("the reply is a shipment outcome");
             (state, outcome)
         }
     };
-    let answer = any_receipt(&state, shipment, outcome).expect("an answer fits what it answers");
+    let answer = any_receipt(&state, shipment, outcome).expect("the outcome matches the shipment's type");
     assert_eq!(decode_receipt(&encode_receipt(&answer)), Ok(answer));
 }
 

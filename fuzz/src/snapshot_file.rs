@@ -28,7 +28,7 @@ pub(crate) struct Disk {
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder is made");
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
         let identity = FolderOwner {
             cluster: "concord-test".to_owned(),
             region: "us-east-1".to_owned(),
@@ -42,7 +42,7 @@ impl Disk {
             ..SnapshotOptions::default()
         };
         Self {
-            snapshots: SnapshotStore::open(&data, options).expect("no snapshots are no damage"),
+            snapshots: SnapshotStore::open(&data, options).expect("an empty snapshot store opens"),
             data,
             _folder: folder,
         }

@@ -81,14 +81,17 @@ fn chunk(flags: u8, wanted: u64, bytes: &[u8], total: u64) -> SnapshotChunk {
 
 /// An older snapshot than the one that is kept already is received and not kept.
 fn is_kept(store: &SnapshotStore, receiver: SnapshotReceiver) -> bool {
-    let info = receiver.finish().expect("a snapshot that is complete is kept");
+    let info = receiver.finish().expect("a complete snapshot can be stored");
     let reader = store
         .read_current()
-        .expect("a kept snapshot opens")
-        .expect("one is kept");
+        .expect("the stored snapshot opens")
+        .expect("a snapshot is stored");
     assert_eq!(*reader.info(), info);
     let rows = reader.rows().collect::<Result<Vec<_>, _>>();
-    assert_eq!(rows.expect("a kept snapshot reads").len() as u64, info.rows);
+    assert_eq!(
+        rows.expect("the stored snapshot is readable").len() as u64,
+        info.rows
+    );
     true
 }
 
@@ -102,7 +105,7 @@ pub fn seeds() -> Vec<Seed> {
         .expect("it opens")
         .expect("it was built");
     let parts: Vec<Bytes> = (0..reader.chunks())
-        .map(|number| reader.chunk(number).expect("a part that is there").bytes)
+        .map(|number| reader.chunk(number).expect("the chunk exists").bytes)
         .collect();
     let clean: Vec<u8> = parts.iter().flat_map(|part| framed(0, part)).collect();
     let disturbed = parts
@@ -115,6 +118,6 @@ pub fn seeds() -> Vec<Seed> {
 }
 
 fn framed(flags: u8, part: &[u8]) -> Vec<u8> {
-    let length = u16::try_from(part.len()).expect("a part here is short");
+    let length = u16::try_from(part.len()).expect("the chunk length fits in 16 bits");
     [&[flags], length.to_be_bytes().as_slice(), part].concat()
 }

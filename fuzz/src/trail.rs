@@ -59,7 +59,7 @@ pub fn trail(bytes: &[u8]) -> bool {
     if report.findings.is_empty() && signed > 0 {
         let count = usize::try_from(signed).unwrap_or(usize::MAX);
         let same = lines(&MADE).take(count).eq(lines(&changed).take(count));
-        assert!(same, "signed lines were changed, and nobody sees it");
+        assert!(same, "verification missed a change to signed lines");
     }
     let report = verified(bytes);
     fuzzing::is_index(bytes) || (!report.trails.is_empty() && report.findings.is_empty())

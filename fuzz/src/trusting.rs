@@ -21,7 +21,9 @@ impl Reseal for Trusting {
     ) -> Result<Arc<[u8]>, ResealError> {
         let commitment = material.imported.as_ref().map(|imported| &imported.commitment);
         let sealed = commitment.or(material.wrapped.as_ref());
-        Ok(Arc::clone(&sealed.expect("what is not imported is here").bytes))
+        Ok(Arc::clone(
+            &sealed.expect("generated material is always present").bytes,
+        ))
     }
 
     fn open_and_wrap(

@@ -47,7 +47,7 @@ impl Log {
     }
 
     fn region(&self) -> &Region {
-        self.state.region().expect("a founded region is there")
+        self.state.region().expect("the region is bootstrapped")
     }
 
     /// Applies a command of the account's user.
@@ -56,7 +56,7 @@ impl Log {
         self.state
             .apply(self.index, &proposal(command))
             .result
-            .expect("the world's own commands are accepted")
+            .expect("setup commands succeed")
     }
 
     fn pulse_at(&mut self, now: Timestamp) {
@@ -289,9 +289,10 @@ fn tell(from: &mut Log, to: &mut Log, record: RecordId) -> (AnyShipment<Arc<[u8]
         .peer(&from.region().name)
         .expect("the regions are paired");
     let command =
-        receive_record(&to.state, sender, &shipment, &Trusting).expect("the world's shipments are taken");
-    let outcome = any_outcome(to.run(command)).expect("a shipment is answered with an outcome");
-    let receipt = any_receipt(&to.state, &shipment, outcome).expect("an answer fits what it answers");
+        receive_record(&to.state, sender, &shipment, &Trusting).expect("setup shipments are accepted");
+    let outcome = any_outcome(to.run(command)).expect("the reply is a shipment outcome");
+    let receipt =
+        any_receipt(&to.state, &shipment, outcome).expect("the outcome matches the shipment's type");
     from.run(receipt.clone().into_command());
     (shipment, receipt)
 }
@@ -305,8 +306,8 @@ pub(crate) fn shipment(
 ) -> AnyShipment<Arc<[u8]>> {
     let peer = state.peer(to).expect("the regions are paired");
     ship_record(state, peer, record, reseal)
-        .expect("the world's secrets are sealed")
-        .expect("there is something to say")
+        .expect("encryption succeeds")
+        .expect("the record needs shipping")
 }
 
 /// The account's user asks for `command`.

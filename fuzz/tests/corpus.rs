@@ -40,7 +40,7 @@ fn every_corpus_runs_without_a_finding() {
         for input in inputs {
             let bytes = std::fs::read(&input).unwrap();
             let ran = catch_unwind(|| (target.run)(&bytes));
-            assert!(ran.is_ok(), "a finding: {}", input.display());
+            assert!(ran.is_ok(), "the target panicked on {}", input.display());
         }
     }
 }
@@ -50,12 +50,12 @@ fn every_target_accepts_its_seeds_as_they_are_made_now_and_as_they_were_committe
     for target in TARGETS {
         for seed in (target.seeds)() {
             let name = format!("{}/{}", target.name, seed.name);
-            assert!((target.run)(&seed.bytes), "{name} is refused as it is made now");
+            assert!((target.run)(&seed.bytes), "the generated seed {name} is rejected");
             let committed = std::fs::read(folder("corpus").join(&name));
             let committed = committed.unwrap_or_else(|_| {
                 panic!("{name} is not committed: cargo run -p kms-fuzz --example seeds writes it")
             });
-            assert!((target.run)(&committed), "{name} is refused as it was committed");
+            assert!((target.run)(&committed), "the committed seed {name} is rejected");
         }
     }
 }

@@ -41,17 +41,17 @@ impl ActionPattern {
         }
         let refused = |why| Err(Malformed::new(format!("{} {why}", quoted(text))));
         let Some((service, operation)) = text.split_once(':') else {
-            return refused("is no action: those are written service:Name, as in kms:Encrypt");
+            return refused("is not a valid action: use service:Name, such as kms:Encrypt");
         };
         let is_service = |c: char| c.is_ascii_alphanumeric() || c == '-';
         if service.is_empty() || !service.chars().all(is_service) {
             return refused(
-                "names no service: a service's name has ASCII letters, digits and hyphens, and no wildcard",
+                "has an invalid service prefix: use only ASCII letters, digits and hyphens, without wildcards",
             );
         }
         let is_operation = |c: char| c.is_ascii_alphanumeric() || "-_*?".contains(c);
         if operation.is_empty() || !operation.chars().all(is_operation) {
-            return refused("is no action: an action's name has ASCII letters, digits, * and ?");
+            return refused("has an invalid action name: use only ASCII letters, digits, -, _, * and ?");
         }
         Ok(Self(Pattern::with_wildcards(&text.to_ascii_lowercase())))
     }

@@ -288,7 +288,7 @@ impl<'a> Checker<'a> {
                 if condition.has_variables() || !values.iter().all(is_same) {
                     return None;
                 }
-                format!("has no other values here than {values:?}")
+                format!("can only have the values {values:?} here")
             }
         };
         let consequence = match (if_absent, self.compiled.effect) {

@@ -46,7 +46,7 @@ pub(crate) fn parse(condition: &Json, variables: Variables) -> Result<Vec<Condit
             let condition = condition.map_err(|malformed| malformed.within(key).within(name))?;
             if !seen.insert(condition.key.clone()) {
                 let why = format!(
-                    "{} stands twice: names of condition keys ignore case",
+                    "{} appears twice: condition key names are case-insensitive",
                     quoted(key)
                 );
                 return Err(within(Malformed::new(why)));
@@ -61,7 +61,7 @@ fn object(json: &Json) -> Result<&Members, Malformed> {
     match json {
         Json::Object(members) => Ok(members),
         other => Err(Malformed::new(format!(
-            "an object is expected, not {}",
+            "expected an object, found {}",
             other.article()
         ))),
     }

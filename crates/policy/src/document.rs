@@ -45,7 +45,7 @@ impl Document {
         let document = Json::parse(text)?;
         let Json::Object(members) = &document else {
             return Err(Malformed::new(format!(
-                "a policy is a JSON object, not {}",
+                "a policy must be a JSON object, not {}",
                 document.article()
             )));
         };

@@ -42,7 +42,7 @@ impl<'a> Elements<'a> {
         let other = self.read(&not, |element| read(element, true))?;
         if one.is_some() && other.is_some() {
             return Err(Malformed::new(format!(
-                "a statement has {name} or {not}, not both"
+                "a statement cannot have both {name} and {not}"
             )));
         }
         Ok(one.or(other))
@@ -52,7 +52,7 @@ impl<'a> Elements<'a> {
     pub(crate) fn end(&self, of: &str) -> Result<(), Malformed> {
         match self.0.keys().next() {
             Some(unknown) => Err(Malformed::new(format!(
-                "{} is no element of {of}",
+                "{} is not a valid element of {of}",
                 quoted(unknown)
             ))),
             None => Ok(()),

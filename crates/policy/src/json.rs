@@ -1,4 +1,4 @@
-//! JSON as policies are written in it. A member that stands twice is refused, at any depth: readers differ in which of the two
+//! JSON as policies are written in it. A member that appears twice is refused, at any depth: readers differ in which of the two
 //! they believe, and one of them may be a Deny.
 
 use std::cell::Cell;
@@ -39,7 +39,7 @@ impl Json {
     pub(crate) fn parse(text: &str) -> Result<Self, Malformed> {
         if text.len() > DOCUMENT_BYTES_MAX {
             let why = format!(
-                "a policy has at most {DOCUMENT_BYTES_MAX} bytes, this one {}",
+                "the policy has {} bytes, but the limit is {DOCUMENT_BYTES_MAX}",
                 text.len()
             );
             return Err(Malformed::new(why));
@@ -61,7 +61,7 @@ impl Json {
         match self {
             Self::Text(text) => Ok(text),
             other => Err(Malformed::new(format!(
-                "a text is expected, not {}",
+                "expected a string, found {}",
                 other.article()
             ))),
         }
@@ -107,9 +107,9 @@ impl Json {
     pub(crate) const fn article(&self) -> &'static str {
         match self {
             Self::Null => "null",
-            Self::Bool(_) => "a truth value",
+            Self::Bool(_) => "a boolean",
             Self::Number(_) => "a number",
-            Self::Text(_) => "a text",
+            Self::Text(_) => "a string",
             Self::List(_) => "a list",
             Self::Object(_) => "an object",
         }
@@ -126,8 +126,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn deeper<E: Error>(self) -> Result<Self, E> {
         let depth_left = self.depth_left.checked_sub(1);
-        let depth_left =
-            depth_left.ok_or_else(|| E::custom("no policy has lists and objects as deep as this"))?;
+        let depth_left = depth_left.ok_or_else(|| E::custom("lists and objects are nested too deeply"))?;
         Ok(Self { depth_left, ..self })
     }
 }
@@ -137,7 +136,8 @@ impl<'de> DeserializeSeed<'de> for Reader<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json, D::Error> {
         let left = self.values_left.get().checked_sub(1);
-        let left = left.ok_or_else(|| D::Error::custom(format_args!("more than {VALUES_MAX} values")))?;
+        let left = left
+            .ok_or_else(|| D::Error::custom(format_args!("the policy has more than {VALUES_MAX} values")))?;
         self.values_left.set(left);
         deserializer.deserialize_any(self)
     }
@@ -173,7 +173,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
             return Ok(Json::Number(number.to_string()));
         }
         Err(E::custom(
-            "a number as large as this must stand in quotation marks",
+            "a number this large must be written in quotation marks",
         ))
     }
 
@@ -195,7 +195,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
         let mut members = Members::new();
         while let Some(name) = map.next_key::<String>()? {
             if members.contains_key(&name) {
-                return Err(A::Error::custom(format_args!("{} stands twice", quoted(&name))));
+                return Err(A::Error::custom(format_args!("{} appears twice", quoted(&name))));
             }
             let value = map.next_value_seed(reader)?;
             members.insert(name, value);
@@ -220,7 +220,7 @@ mod tests {
             r#"{"a":1,"\u0061":1}"#,
         ] {
             let why = why_not(text);
-            assert!(why.contains("\"a\" stands twice at line 1 column"), "{why}");
+            assert!(why.contains("\"a\" appears twice at line 1 column"), "{why}");
         }
     }
 

@@ -15,7 +15,7 @@ const NOT_FOR_ALL_VALUES: [&str; 2] = ["kms:encryptioncontext:", "aws:requesttag
 pub(crate) fn check(statement: &Statement) -> Result<(), Malformed> {
     let starts_with_one = |key: &str, starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
     if let Some(key) = statement.keys().find(|key| starts_with_one(key, &WITHOUT_VALUE)) {
-        let why = "has no value in key policies; it belongs into identity policies";
+        let why = "has no value in key policies: use it in an identity policy instead";
         return Err(Malformed::new(format!("{} {why}", quoted(key))));
     }
     let mut for_all_values = statement
@@ -25,7 +25,7 @@ pub(crate) fn check(statement: &Statement) -> Result<(), Malformed> {
     if let Some(condition) =
         for_all_values.find(|condition| starts_with_one(condition.key(), &NOT_FOR_ALL_VALUES))
     {
-        let why = "has at most one value: ForAllValues would also match requests without it";
+        let why = "is single-valued: remove ForAllValues, which also matches requests without the key";
         return Err(Malformed::new(format!("{} {why}", quoted(condition.key()))));
     }
     Ok(())

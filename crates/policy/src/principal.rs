@@ -30,7 +30,7 @@ impl PrincipalName {
             Json::Object(kinds) if !kinds.is_empty() => kinds,
             _ => {
                 return Err(Malformed::new(
-                    "principals are \"*\" or an object with AWS, Service or Federated",
+                    "expected \"*\" or an object with AWS, Service or Federated",
                 ));
             }
         };
@@ -46,7 +46,7 @@ impl PrincipalName {
                 "Federated" => Self::federated,
                 _ => {
                     return Err(Malformed::new(format!(
-                        "{} is no kind of principals here",
+                        "{} is not a supported principal type: use AWS, Service or Federated",
                         quoted(kind)
                     )));
                 }
@@ -54,7 +54,7 @@ impl PrincipalName {
             let of_kind = values.each(|value| {
                 let name = value.text()?;
                 read(name).ok_or_else(|| {
-                    let why = "names no principal; a wildcard stands alone or not at all";
+                    let why = "is not a valid principal (a wildcard cannot be part of a name or ARN)";
                     Malformed::new(format!("{} {why}", quoted(name)))
                 })
             });

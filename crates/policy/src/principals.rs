@@ -29,7 +29,7 @@ impl Principals {
         let names = PrincipalName::parse_all(principals)?;
         if negated && names.contains(&PrincipalName::Anyone) {
             return Err(Malformed::new(
-                "all but everybody is nobody: the statement would have no effect",
+                "\"*\" excludes every principal, so the statement would have no effect",
             ));
         }
         Ok(Self { negated, names })

@@ -54,7 +54,7 @@ impl Statement {
     pub(crate) fn parse(statement: &Json, kind: Kind, variables: Variables) -> Result<Self, Malformed> {
         let Json::Object(members) = statement else {
             return Err(Malformed::new(format!(
-                "a statement is an object, not {}",
+                "a statement must be an object, not {}",
                 statement.article()
             )));
         };
@@ -80,7 +80,7 @@ impl Statement {
     fn check(&self, kind: Kind) -> Result<(), Malformed> {
         if self.effect == Effect::Allow && self.principals.as_ref().is_some_and(Principals::is_negated) {
             return Err(Malformed::new(
-                "NotPrincipal stands with Deny only: an Allow would let in all others",
+                "NotPrincipal requires the effect Deny: with Allow it would admit every other principal",
             ));
         }
         match kind {
@@ -152,12 +152,12 @@ fn principals(elements: &mut Elements<'_>, kind: Kind) -> Result<Option<Principa
     let principals = elements.one_or_not("Principal", Principals::parse)?;
     match (kind, &principals) {
         (Kind::Identity, Some(_)) => Err(Malformed::new(
-            "an identity policy has no Principal: it means whom it is attached to",
+            "an identity policy cannot have a Principal: it applies to the identity it is attached to",
         )),
         (Kind::Key | Kind::Trust, None) => Err(missing("Principal")),
         // https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements_notprincipal.html
         (Kind::Trust, Some(principals)) if principals.is_negated() => {
-            Err(Malformed::new("a trust policy has no NotPrincipal"))
+            Err(Malformed::new("a trust policy cannot have a NotPrincipal"))
         }
         _ => Ok(principals),
     }
@@ -185,7 +185,7 @@ fn resources(elements: &mut Elements<'_>, kind: Kind, variables: Variables) -> R
     })?;
     match (kind, resources) {
         (Kind::Trust, Some(_)) => Err(Malformed::new(
-            "a trust policy has no Resource: it is about its role",
+            "a trust policy cannot have a Resource: it applies to its own role",
         )),
         (Kind::Trust, None) => Ok(Resources::All),
         (Kind::Key, None) => Ok(Resources::None),
@@ -214,7 +214,7 @@ fn sid(sid: &Json, kind: Kind) -> Result<String, Malformed> {
     let sid = sid.text()?;
     if kind != Kind::Key && !sid.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(Malformed::new(format!(
-            "{} has more than ASCII letters and digits",
+            "{} must contain only ASCII letters and digits",
             quoted(sid)
         )));
     }
@@ -235,7 +235,9 @@ fn resource_patterns(text: &str, variables: Variables) -> Result<Vec<Template>, 
         && before_variables.len() < text.len()
         && before_variables.matches(':').count() < COLONS_BEFORE_RESOURCE
     {
-        return refused("has a variable before the ARN's fifth colon, where AWS replaces none");
+        return refused(
+            "has a variable before the fifth colon: variables are allowed only in the resource part of an ARN",
+        );
     }
     let mut patterns = vec![Template::parse(text, Comparison::Like, variables)?];
     // AWS completes an ARN that ends early: arn:aws:kms means all that KMS has

@@ -206,7 +206,7 @@ impl Variable {
             }
         }
         let unreadable = || {
-            let why = "is no variable: those are written ${key}, ${key, 'default'}, ${*}, ${?} or ${$}";
+            let why = "is not a valid variable: use ${key}, ${key, 'default'}, ${*}, ${?} or ${$}";
             Malformed::new(format!("{} {why}", quoted(&format!("${{{text}"))))
         };
         let end = text.find(['}', ',']).ok_or_else(unreadable)?;

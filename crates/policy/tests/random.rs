@@ -87,13 +87,13 @@ fn compare(question: &Question) -> Result<(), String> {
     let second = second_opinion::decide(question);
     if engine.allowed != second.allowed || engine.is_explicit_denial() != second.is_explicit_denial() {
         return Err(format!(
-            "the engine says {engine:?}, the second opinion {second:?}"
+            "the engine returns {engine:?}, but the reference evaluator returns {second:?}"
         ));
     }
     let effect = if engine.allowed { "Allow" } else { "Deny" };
     match engine.statement {
         Some(named) if !second_opinion::confirms(question, named, effect) => Err(format!(
-            "the engine rests on a statement that does not fit: {engine:?}"
+            "the engine cites a statement that does not apply: {engine:?}"
         )),
         _ => Ok(()),
     }
@@ -117,13 +117,13 @@ fn shown(question: &Question) -> String {
         ..
     } = question;
     format!(
-        "{arn} ({who:?}) asks for {action} on {resource} of {owner}, grant: {grant:?}, facts: {facts:?}\n{documents:#}"
+        "{arn} ({who:?}) requests {action} on {resource} of {owner}, grant: {grant:?}, facts: {facts:?}\n{documents:#}"
     )
 }
 
 #[allow(
     clippy::disallowed_methods,
-    reason = "says how much is tested, never what is decided"
+    reason = "configures the test run and does not affect decisions"
 )]
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()

@@ -38,7 +38,7 @@ impl Decision {
         for question in &self.questions {
             match answer(question) {
                 Err(_) if self.expected == Expected::Malformed => return Ok(()),
-                Err(refused) => return Err(format!("refused: {refused}")),
+                Err(refused) => return Err(format!("rejected: {refused}")),
                 Ok(answer) if !answer.allowed && denied.is_none() => denied = Some((question, answer)),
                 Ok(_) => {}
             }
@@ -52,12 +52,12 @@ impl Decision {
             (Expected::Deny, None) => Err("should be denied".to_owned()),
             (Expected::Deny, Some((_, answer))) => match &self.message {
                 Some(message) if message != answer.message => Err(format!(
-                    "denied for another reason: {message:?} is right, {:?} was said",
+                    "denied for the wrong reason: expected {message:?}, got {:?}",
                     answer.message
                 )),
                 _ => Ok(()),
             },
-            (Expected::Malformed, _) => Err("a document should be refused".to_owned()),
+            (Expected::Malformed, _) => Err("a document should be rejected".to_owned()),
         }
     }
 }
@@ -65,7 +65,7 @@ impl Decision {
 /// All decisions of all tables.
 #[allow(
     clippy::disallowed_methods,
-    reason = "tables are files, and what is tested does no IO"
+    reason = "the test reads table files; the code under test does no IO"
 )]
 pub(crate) fn decisions() -> Vec<Decision> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/decisions");

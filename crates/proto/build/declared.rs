@@ -80,20 +80,21 @@ pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> Str
     ] {
         let found = pool.get_service_by_name(service);
         let rows = operations(&found.unwrap_or_else(|| panic!("proto/ has no {service}")));
-        let doc = "every operation: its method, its name, whether it is a `change` of the state or a `look` at it, and its messages";
+        let doc =
+            "one row per operation: method, name, kind (`change`, or `look` if read-only) and message types";
         push_macro(&mut source, name, doc, &rows);
     }
     let messages = pool.all_messages();
     let shapes = messages
         .filter(|message| message.package_name() == "concord.kms.v1" && message.parent_message().is_none());
     let rows: String = shapes.map(|message| shape(&message)).collect();
-    let doc = "every message of the API for callers: its fields, and their names in AWS JSON";
+    let doc = "one row per message of the KMS API: its fields and their names in AWS JSON";
     push_macro(&mut source, "every_kms_shape", doc, &rows);
     let rows: String = secret.iter().map(secret_message).collect();
     push_macro(
         &mut source,
         "every_secret_message",
-        "every message that carries a caller's secret",
+        "one row per message that contains a secret",
         &rows,
     );
     source
@@ -101,7 +102,7 @@ pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> Str
 
 fn push_macro(source: &mut String, name: &str, doc: &str, rows: &str) {
     *source += &format!(
-        "/// Hands the macro `$adapter` {doc}.\n#[macro_export]\nmacro_rules! {name} {{\n\
+        "/// Invokes `$adapter` with {doc}.\n#[macro_export]\nmacro_rules! {name} {{\n\
          ($adapter:ident) => {{ $adapter! {{\n{rows}}} }};\n}}\n"
     );
 }

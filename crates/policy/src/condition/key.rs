@@ -10,15 +10,15 @@ use crate::malformed::quoted;
 pub(crate) fn key_name(name: &str) -> Result<String, Malformed> {
     let refused = |why: &str| Err(Malformed::new(format!("{} {why}", quoted(name))));
     let Some((service, behind)) = name.split_once(':') else {
-        return refused("is no condition key: those are written service:Name, as in aws:SourceIp");
+        return refused("is not a valid condition key: use service:Name, such as aws:SourceIp");
     };
     let (own, chosen) = behind.split_at(behind.find([':', '/']).unwrap_or(behind.len()));
     if service.is_empty() || own.is_empty() || matches!(chosen, ":" | "/") {
-        return refused("is no condition key: its name ends too early");
+        return refused("is not a valid condition key: part of its name is missing");
     }
     if !service.chars().chain(own.chars()).all(|c| c.is_ascii_graphic()) {
         return refused(
-            "is no condition key: its name has letters that only look like ASCII, or white space",
+            "is not a valid condition key: its name contains white space or non-ASCII characters",
         );
     }
     Ok(name.to_lowercase())

@@ -76,7 +76,7 @@ impl Operator {
             Some(plain) => (plain, true),
             None => (rest, false),
         };
-        let unknown = || Malformed::new(format!("{} is no condition operator", quoted(name)));
+        let unknown = || Malformed::new(format!("{} is not a valid condition operator", quoted(name)));
         let (test, negated) = test(plain).ok_or_else(unknown)?;
         if test == Test::Null && (if_exists || set.is_some()) {
             return Err(unknown());

@@ -161,28 +161,28 @@ fn whether_a_word_is_more_than_five_nobody_can_tell() {
 #[test]
 fn what_no_request_could_ever_match_is_refused_with_its_place() {
     for (condition, place) in [
-        (r#"["StringEquals"]"#, "an object is expected"),
+        (r#"["StringEquals"]"#, "expected an object"),
         (
             r#"{"StringEqual":{"aws:username":"alice"}}"#,
-            "\"StringEqual\" is no condition operator",
+            "\"StringEqual\" is not a valid condition operator",
         ),
         (
             r#"{"stringequals":{"aws:username":"alice"}}"#,
-            "\"stringequals\" is no",
+            "\"stringequals\" is not a valid",
         ),
         (
             r#"{"StrіngEquals":{"aws:username":"alice"}}"#,
-            "\"StrіngEquals\" is no",
+            "\"StrіngEquals\" is not a valid",
         ),
         (
             r#"{"ForEachValue:StringEquals":{"aws:username":"alice"}}"#,
             "\"ForEachValue",
         ),
         (r#"{"NullIfExists":{"aws:username":"true"}}"#, "\"NullIfExists\""),
-        (r#"{"StringEquals":"alice"}"#, "StringEquals: an object"),
+        (r#"{"StringEquals":"alice"}"#, "StringEquals: expected an object"),
         (
             r#"{"StringEquals":{"username":"alice"}}"#,
-            "StringEquals.username: \"username\" is no condition key",
+            "StringEquals.username: \"username\" is not a valid condition key",
         ),
         (
             r#"{"StringEquals":{"aws:usеrname":"alice"}}"#,
@@ -202,7 +202,7 @@ fn what_no_request_could_ever_match_is_refused_with_its_place() {
         ),
         (
             r#"{"StringEquals":{"aws:username":"a","aws:UserName":"b"}}"#,
-            "StringEquals: \"aws:username\" stands twice",
+            "StringEquals: \"aws:username\" appears twice",
         ),
         (
             r#"{"NumericEquals":{"aws:x":"ten"}}"#,

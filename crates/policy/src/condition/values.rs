@@ -39,8 +39,7 @@ impl Values {
             Test::Number(relation) => each(values, read_as("a number", Number::parse))
                 .map(|numbers| Self::Numbers(relation, numbers)),
             Test::Date(relation) => {
-                let date =
-                    "a date: those are written 2026-12-24, 2026-12-24T18:00:00Z or in seconds since 1970";
+                let date = "a date: use 2026-12-24, 2026-12-24T18:00:00Z or seconds since 1970";
                 each(values, read_as(date, Date::parse)).map(|dates| Self::Dates(relation, dates))
             }
             Test::Bool => each(values, read_as("true or false", truth_value)).map(Self::Bools),
@@ -98,10 +97,7 @@ fn each<T>(values: &Json, read: impl Fn(&str) -> Result<T, Malformed>) -> Result
         Json::Bool(true) => read("true"),
         Json::Bool(false) => read("false"),
         other => {
-            let why = format!(
-                "a text, number or truth value is expected, not {}",
-                other.article()
-            );
+            let why = format!("expected a string, number or boolean, found {}", other.article());
             Err(Malformed::new(why))
         }
     })
@@ -116,7 +112,7 @@ fn arn(text: &str, variables: Variables) -> Result<Template, Malformed> {
     // A variable may bring the colons with it.
     if text.matches(':').count() < ARN_COLONS && template.keys().next().is_none() {
         let why = format!(
-            "{} is no ARN: it has six parts, and a wildcard stays within one",
+            "{} is not a valid ARN pattern: it needs six colon-separated parts, and a wildcard cannot span them",
             quoted(text)
         );
         return Err(Malformed::new(why));

@@ -26,14 +26,14 @@ fn each_kind_of_document_has_its_own_elements() {
     refused(
         &with(KEY),
         Kind::Identity,
-        "Statement[0]: an identity policy has no Principal",
+        "Statement[0]: an identity policy cannot have a Principal",
     );
     refused(&with(TRUST), Kind::Identity, "Statement[0]");
     refused(&with(IDENTITY), Kind::Key, "Statement[0]: Principal is missing");
     refused(
         &with(KEY),
         Kind::Trust,
-        "Statement[0]: a trust policy has no Resource",
+        "Statement[0]: a trust policy cannot have a Resource",
     );
     let without_resource = with(r#""Effect":"Allow","Action":"kms:*""#);
     refused(
@@ -59,27 +59,27 @@ fn what_is_no_policy_is_refused_with_its_place() {
     let statement = |members: &str| with(&format!("{IDENTITY},{members}"));
     for (text, place) in [
         (String::new(), "EOF"),
-        ("[]".into(), "a policy is a JSON object"),
+        ("[]".into(), "a policy must be a JSON object"),
         ("{}".into(), "Statement is missing"),
         (r#"{"Statement":[]}"#.into(), "Statement: the list is empty"),
         (
             r#"{"Statement":["Deny"]}"#.into(),
-            "Statement[0]: a statement is an object",
+            "Statement[0]: a statement must be an object",
         ),
         (with(IDENTITY) + "x", "trailing characters at line 1"),
         (with(IDENTITY).replace("2012", "2026"), "Version: "),
         (
             with(IDENTITY).replace("\"2012-10-17\"", "20121017"),
-            "Version: a text is expected",
+            "Version: expected a string",
         ),
         (
             with(IDENTITY).replace("Version", "Versions"),
-            "\"Versions\" is no element of a policy",
+            "\"Versions\" is not a valid element of a policy",
         ),
         (with(IDENTITY).replace("Allow", "allow"), "Statement[0].Effect: "),
         (
             with(IDENTITY).replace("kms:*", "k*:*"),
-            "Statement[0].Action: \"k*:*\" names no service",
+            "Statement[0].Action: \"k*:*\" has an invalid service prefix",
         ),
         (
             with(IDENTITY).replace("\"kms:*\"", "[]"),
@@ -87,7 +87,7 @@ fn what_is_no_policy_is_refused_with_its_place() {
         ),
         (
             with(IDENTITY).replace("\"kms:*\"", "[\"kms:*\",7]"),
-            "Statement[0].Action[1]: a text",
+            "Statement[0].Action[1]: expected a string",
         ),
         (
             with(IDENTITY).replace("\"*\"", "\"key/1\""),
@@ -99,15 +99,15 @@ fn what_is_no_policy_is_refused_with_its_place() {
         ),
         (
             statement(r#""Effect":"Deny""#),
-            "\"Effect\" stands twice at line 1",
+            "\"Effect\" appears twice at line 1",
         ),
         (
             statement(r#""effect":"Deny""#),
-            "Statement[0]: \"effect\" is no element",
+            "Statement[0]: \"effect\" is not a valid element",
         ),
         (
             statement(r#""NotAction":"kms:Sign""#),
-            "Statement[0]: a statement has Action or NotAction",
+            "Statement[0]: a statement cannot have both Action and NotAction",
         ),
         (statement(r#""Sid":"a b""#), "Statement[0].Sid: "),
         (statement(r#""Condition":[]"#), "Statement[0].Condition: "),
@@ -135,7 +135,7 @@ fn allow_with_not_principal_is_refused() {
     refused(
         &text,
         Kind::Key,
-        "Statement[0]: NotPrincipal stands with Deny only",
+        "Statement[0]: NotPrincipal requires the effect Deny",
     );
     assert!(Document::parse(&text.replace("Allow", "Deny"), Kind::Key).is_ok());
 }

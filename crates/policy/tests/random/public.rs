@@ -23,11 +23,11 @@ struct Public {
 impl Public {
     #[allow(
         clippy::disallowed_methods,
-        reason = "says where a tool is, never what is decided"
+        reason = "locates a test tool and does not affect decisions"
     )]
     fn start() -> Self {
         let modules = std::env::var_os("CONCORD_IAM_SIMULATE")
-            .unwrap_or_else(|| panic!("CONCORD_IAM_SIMULATE names no packages"));
+            .unwrap_or_else(|| panic!("set CONCORD_IAM_SIMULATE to a node_modules folder with iam-simulate"));
         let mut process = Command::new("node")
             .arg(concat!(
                 env!("CARGO_MANIFEST_DIR"),
@@ -68,7 +68,7 @@ impl Public {
             .unwrap();
         let mut answer = String::new();
         self.answers.read_line(&mut answer).unwrap();
-        assert!(!answer.is_empty(), "no answer to {asked}");
+        assert!(!answer.is_empty(), "no response to {asked}");
         answer.trim().to_owned()
     }
 }
@@ -110,7 +110,7 @@ fn a_public_evaluator_gives_the_same_answer_but_for_what_is_explained() {
     assert!(public.process.wait().unwrap().success());
     let differing: u64 = explained.values().sum();
     eprintln!(
-        "iam-simulate: {cases} questions, {differing} differences, all explained\n{explained:#?}\n{answers:?}"
+        "iam-simulate: {cases} queries, {differing} differences, all explained\n{explained:#?}\n{answers:?}"
     );
     assert!(answers.len() == 3 && answers.values().all(|count| *count > cases / 10));
     for (name, _) in DIFFERENCES {
