@@ -1,4 +1,4 @@
-//! The proof that a request was allowed.
+//! Authorizes a request and returns a proof that it was allowed.
 
 use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict, evaluate};
 use kms_domain::vocabulary::RegionName;
@@ -7,21 +7,23 @@ use kms_policy::Layer;
 use std::fmt;
 use std::sync::Arc;
 
-/// A request and how it was decided: what there is to say of it afterwards.
+/// A request and its authorization decision, kept for the audit trail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ruling {
-    /// Who asked.
+    /// The authenticated caller.
     pub caller: Caller,
-    /// For what.
+    /// The requested action.
     pub action: Action,
-    /// What it would be done to.
+    /// The resources that the action applies to.
     pub resources: Vec<Resource>,
-    /// Yes or no, and why.
+    /// The verdict and its reasons.
     pub decision: Decision,
 }
 
-/// Proof that the evaluator allowed a request, with the state that it was allowed on. Only [`authorize`] makes it; whatever
-/// reaches keys or changes the state asks for it, so that forgetting the check does not compile.
+/// Proof that a request was allowed, together with the state that it was evaluated on.
+///
+/// Only [`authorize`] can create this value. Code that uses key material or changes the state requires one,
+/// so a missing authorization check is a compile error.
 ///
 /// ```
 /// # fn main() {}
@@ -30,11 +32,12 @@ pub struct Ruling {
 /// }
 /// ```
 ///
-/// Nobody else can make one, whatever it has at hand:
+/// Other crates cannot construct it, even from the parts of an existing proof:
 ///
 /// ```compile_fail,E0451
 /// # fn main() {}
-/// fn forge(allowed: &kms_authz::Authorized, state: std::sync::Arc<kms_domain::State>) -> kms_authz::Authorized {
+/// # use std::sync::Arc;
+/// fn forge(allowed: &kms_authz::Authorized, state: Arc<kms_domain::State>) -> kms_authz::Authorized {
 ///     let ruling = std::sync::Arc::clone(allowed.ruling());
 ///     kms_authz::Authorized { ruling, state }
 /// }
@@ -45,27 +48,28 @@ pub struct Authorized {
     state: Arc<State>,
 }
 
-/// A refusal.
+/// The error for a denied request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "User: {} is not authorized to perform: {} on {}", .ruling.caller.principal(), .ruling.action, .detail
 )]
 pub struct Denied {
     ruling: Arc<Ruling>,
-    /// In the words of AWS, which tools parse. Callers of the account hear which kind of policy it was.
+    /// The end of the message, in AWS's wording because tools parse it. For callers in the resource's
+    /// account, it names the type of policy that caused the denial.
     detail: String,
 }
 
 impl Denied {
-    /// What was refused and why; not for the caller.
+    /// The full decision, for the audit trail. It must not be shown to the caller.
     pub fn ruling(&self) -> &Arc<Ruling> {
         &self.ruling
     }
 }
 
 impl From<Denied> for KmsError {
-    /// The same text whether the resource exists or not. A caller whose access key proves nothing is told so and not
-    /// what it may do.
+    /// The message is the same whether or not the resource exists. A caller whose credentials are no longer
+    /// valid gets an authentication error, which reveals nothing about its permissions.
     fn from(denied: Denied) -> Self {
         let invalid_credentials = [Reason::AccessKeyEnded, Reason::AccountNotActive, Reason::Blocked];
         let decision = &denied.ruling.decision;
@@ -88,10 +92,10 @@ impl From<Denied> for KmsError {
     }
 }
 
-/// Decides `request` on `state`.
+/// Evaluates `request` against `state`.
 ///
 /// # Errors
-/// [`Denied`], when the evaluator does not allow it.
+/// [`Denied`] if the request is not allowed.
 pub fn authorize(state: &Arc<State>, request: Request<'_>) -> Result<Authorized, Denied> {
     let decision = evaluate(state, &request);
     let verdict = decision.verdict;
@@ -113,7 +117,7 @@ pub fn authorize(state: &Arc<State>, request: Request<'_>) -> Result<Authorized,
     }
 }
 
-/// What the first refusal says of the resource and of the policies.
+/// Describes the first denied resource and the type of policy that denied it, in AWS's wording.
 fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
     let outcomes = ruling.resources.iter().zip(&ruling.decision.reasons);
     let denial = outcomes.into_iter().find(|(_, reason)| !reason.allows());
@@ -153,29 +157,29 @@ fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
     }
 }
 
-/// The same whether there is such a resource or not.
+/// AWS's message for a cross-account denial. It does not reveal whether the resource exists.
 const CROSS_ACCOUNT_DETAIL: &str = "this resource because the resource does not exist in this Region, no resource-based policies \
                                   allow access, or a resource-based policy explicitly denies access";
 
 impl Authorized {
-    /// Who may do what to what, and why.
+    /// The request and the reasons for allowing it.
     pub fn ruling(&self) -> &Arc<Ruling> {
         &self.ruling
     }
 
-    /// The state that the decision was made on.
+    /// The state that the request was evaluated on.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// What the decision depended on.
+    /// The rows that the decision depended on.
     pub fn guard(&self) -> &Guard {
         &self.ruling.decision.depended_on
     }
 }
 
 impl fmt::Debug for Authorized {
-    /// Without the state, which is everything that the region knows.
+    /// Omits the state, which contains all of the region's data.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Authorized").field(&self.ruling).finish()
     }

@@ -1,14 +1,16 @@
-//! Tags and pairs of an encryption context, whose names conditions spell in any case.
+//! Case-insensitive lookup of tags and encryption context pairs, as condition keys require.
 
 use kms_policy::Fact;
 use std::cell::OnceCell;
 
-/// Values by their names in lower case. Made when the first is asked for: a decision may ask thousands of times about hundreds of names.
+/// Values sorted by lower-case name. The index is built on the first lookup, because one decision may perform
+/// thousands of lookups among hundreds of names.
 #[derive(Default)]
 pub(crate) struct CaseInsensitiveIndex<'a>(OnceCell<Vec<(String, &'a str)>>);
 
 impl<'a> CaseInsensitiveIndex<'a> {
-    /// What `pairs`, which are the same each time, have under a name. Two names that differ in case only are one: then there is no one value.
+    /// Looks up a lower-case name in `pairs`, which must be the same on every call. Names that differ only in
+    /// case are treated as one name with several values.
     pub(crate) fn get(
         &self,
         pairs: impl Iterator<Item = (&'a str, &'a str)>,

@@ -1,7 +1,7 @@
 //! The condition keys that AWS documents for KMS, IAM and STS, and when each is present here.
 //!
-//! `facts.rs` and `parameters.rs` supply the values, and docs/reference/policies.md lists the keys for users. A name
-//! that ends in `/` or `:` is a prefix.
+//! `facts.rs` and `parameters.rs` supply the values, and docs/reference/policies.md lists the keys for users.
+//! A name that ends in `/` or `:` is a prefix.
 
 use crate::parameters::{read_of, read_of_iam, reads_boundary};
 use kms_domain::Operation;
@@ -192,7 +192,7 @@ fn lists(names: &[&str], key: &str) -> bool {
     })
 }
 
-/// Whether a key, in lower case, can be present in a request for an action such as `kms:Encrypt`.
+/// Whether a lower-case condition key can be present in a request for an action such as `kms:Encrypt`.
 pub(crate) fn is_present_for(key: &str, action: &str) -> bool {
     let is_parameter = match action.split_once(':') {
         Some(("kms", name)) => name
@@ -210,7 +210,7 @@ pub(crate) fn is_present_for(key: &str, action: &str) -> bool {
     is_parameter || lists(GLOBAL, key) || SCOPED.iter().any(is_in_scope)
 }
 
-/// Why a key that AWS documents is never present here.
+/// Returns the reason that a condition key documented by AWS is never present here, if that is the case.
 pub(crate) fn why_never_present(key: &str) -> Option<&'static str> {
     let found = NEVER_PRESENT.iter().find(|(_, keys)| lists(keys, key));
     found.map(|(why, _)| *why)

@@ -1,51 +1,52 @@
-//! The evaluator's answer.
+//! The result of evaluating a request.
 
 use kms_domain::Guard;
 
-/// Yes or no.
+/// Whether a request is allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// The caller may.
+    /// The request is allowed.
     Allow,
-    /// The caller may not.
+    /// The request is denied.
     Deny,
 }
 
-/// Why a decision is as it is; for audit and for operators.
+/// The reason for a verdict, for the audit trail and for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// The caller administers the account that owns the resource.
+    /// Allowed: the caller is an administrator of the account that owns the resource.
     AdministersAccount,
-    /// What policies and grants say, and which of their statements.
+    /// Decided by policies and grants. The value identifies the deciding statement or policy type.
     Policies(kms_policy::Reason),
-    /// A policy that bears on the caller or the key is not here, or cannot be read.
+    /// Denied: a policy that applies to the caller or the resource is missing or cannot be parsed.
     PolicyMissing,
-    /// The resource belongs to another account, which does not let the caller in.
+    /// Denied: the resource belongs to another account, which does not grant the caller access.
     OtherAccount,
-    /// The access key that signed is unknown here, is not active, or has changed since the signature was verified.
+    /// Denied: the caller's credentials are no longer valid. The access key is unknown, inactive or has
+    /// changed since the signature was verified, the session has expired, or the user or role was deleted.
     AccessKeyEnded,
-    /// A user's session does not manage users.
+    /// Denied: a user's temporary credentials cannot call IAM.
     SessionOfUser,
-    /// A service that acts for somebody uses keys, and does nothing else.
+    /// Denied: a service that acts on a caller's behalf may only use and describe keys.
     ServiceActs,
-    /// This region has blocked the caller.
+    /// Denied: the caller is on this region's deny list.
     Blocked,
-    /// The caller's account is disabled or deleted.
+    /// Denied: the caller's account is disabled or deleted.
     AccountNotActive,
-    /// The caller is an operator of the service, who runs the region.
+    /// Allowed: an operator is administering the region.
     OperatesRegion,
-    /// The caller is an operator of the service; operators have no rights on keys.
+    /// Denied: operators have no permissions on the resources of accounts.
     Operator,
-    /// The region is for operators.
+    /// Denied: only operators may administer the region.
     NoOperator,
-    /// Everybody may know who it is.
+    /// Allowed: every caller may query its own identity.
     Itself,
-    /// The request named nothing to act on, which no operation does.
+    /// Denied: the request lists no resource. No operation builds such a request.
     NothingNamed,
 }
 
 impl Reason {
-    /// Whether it is a reason to say yes.
+    /// Whether this reason allows the request.
     pub const fn allows(self) -> bool {
         use kms_policy::Reason::{Allowed, AllowedAsRoot, AllowedByGrant};
         matches!(
@@ -58,13 +59,14 @@ impl Reason {
     }
 }
 
-/// A decision, why, and what it depended on.
+/// A verdict with its reasons and the rows that it depended on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// Yes or no.
+    /// Whether the request is allowed.
     pub verdict: Verdict,
-    /// One reason a resource, in their order.
+    /// One reason for each resource of the request, in the same order.
     pub reasons: Vec<Reason>,
-    /// Every row that was read, absent ones included. Apply refuses the command when one of them has changed.
+    /// The rows that were read, including absent ones. The state machine rejects the command if any of them
+    /// has changed by the time it is applied.
     pub depended_on: Guard,
 }

@@ -1,4 +1,5 @@
-//! The order in which a request is judged: who is let in at all, then who administers, then what policies and grants say.
+//! Evaluates a request in three steps: checks that the caller is valid, handles administrators and operators,
+//! and then applies policies and grants.
 
 use crate::facts::{FactCache, RequestFacts};
 use crate::grants::find_grantee;
@@ -17,17 +18,19 @@ use kms_policy::{
 };
 use std::sync::LazyLock;
 
-/// Decides one request on one copy of the state. Total: whatever cannot be decided is denied.
+/// Evaluates a request against one snapshot of the state. This never fails: a request that cannot be
+/// evaluated is denied.
 pub fn evaluate(state: &State, request: &Request<'_>) -> Decision {
     evaluate_with(state, request, None)
 }
 
-/// Whether a request would be allowed if the key that it is about had this policy.
+/// Whether the request would be allowed if its key had `key_policy`.
 pub fn would_allow(state: &State, request: &Request<'_>, key_policy: &Document) -> bool {
     evaluate_with(state, request, Some(key_policy)).verdict == Verdict::Allow
 }
 
-/// Whether any policy that applies to the caller's requests for `key` reads a condition key, in lower case.
+/// Whether any policy that applies to the caller's requests for `key` reads `condition_key`, which must be in
+/// lower case.
 pub fn reads_condition_key(state: &State, caller: &Caller, key: &Key, condition_key: &str) -> bool {
     let identity = Identity::of(state, caller, &mut Guard::default()).unwrap_or_default();
     let documents = identity
@@ -39,7 +42,7 @@ pub fn reads_condition_key(state: &State, caller: &Caller, key: &Key, condition_
     documents.any(|document| document.condition_keys().any(|read| read == condition_key))
 }
 
-/// The same, as if the key that is asked for had another policy.
+/// Evaluates a request. If `key_policy` is given, it replaces the policy of the requested key.
 fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Document>) -> Decision {
     let caller = &request.context.caller;
     let mut depended_on = Guard::default();
@@ -70,10 +73,10 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
     }
 }
 
-/// Why the caller may do nothing at all, whatever it asks for.
+/// Returns the reason to deny every request of this caller, if there is one.
 fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reason> {
     match caller {
-        // An operator is of no account, and proved by a certificate alone.
+        // An operator belongs to no account and is authenticated only by a certificate.
         Caller::Operator(_) => return None,
         Caller::AccessKey {
             principal,
@@ -90,7 +93,8 @@ fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reaso
     is_blocked(state, caller).then_some(Reason::Blocked)
 }
 
-/// Whether this region has blocked the caller, or what it calls by.
+/// Whether the deny list contains the caller's account, access key, user or role, or an origin of its
+/// session.
 fn is_blocked(state: &State, caller: &Caller) -> bool {
     if state.blocks().len() == 0 {
         return false;
@@ -116,13 +120,13 @@ fn access_key_is_valid(state: &State, principal: &Principal, id: &AccessKeyId, r
     })
 }
 
-/// An account without a row is active: it was never made here, so that nobody can have disabled it.
+/// An account without a row counts as active: it was never created here, so it cannot have been disabled.
 fn account_is_active(state: &State, account: AccountId) -> bool {
     let row = state.account(account);
     row.is_none_or(|row| row.status == AccountStatus::Active)
 }
 
-/// What services do for those who ask them: they use keys, and look at them.
+/// Whether a service may perform the action on a caller's behalf. Services may use and describe keys.
 fn is_allowed_for_services(action: Action) -> bool {
     match action {
         Action::Kms(operation) => operation.uses_keys() || operation == Operation::DescribeKey,
@@ -131,7 +135,7 @@ fn is_allowed_for_services(action: Action) -> bool {
     }
 }
 
-/// Whether a refusal is for the key's policy to end.
+/// Whether the denial is caused by the resource's own policy.
 fn is_resource_policy_denial(reason: kms_policy::Reason) -> bool {
     use kms_policy::Reason::{Denied, NotAllowed, TooCostly};
     match reason {
@@ -141,13 +145,13 @@ fn is_resource_policy_denial(reason: kms_policy::Reason) -> bool {
     }
 }
 
-/// Lets everybody in whose own policies do.
+/// A key policy that allows every principal, so that only the caller's own policies decide.
 static ALLOW_ALL_KEY_POLICY: LazyLock<Option<Document>> = LazyLock::new(|| {
     let text = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
     Document::parse(text, Kind::Key).ok()
 });
 
-/// A request whose caller is let in.
+/// The evaluation of a request whose caller has passed the validity checks.
 struct Evaluation<'a> {
     state: &'a State,
     request: &'a Request<'a>,
@@ -155,7 +159,7 @@ struct Evaluation<'a> {
 }
 
 impl Evaluation<'_> {
-    /// One for each resource.
+    /// Returns one reason for each resource.
     fn reasons(&self, identity: Identity<'_>, guard: &mut Guard) -> Vec<Reason> {
         let resources = &self.request.resources;
         let quick: Option<Vec<Reason>> = resources
@@ -170,7 +174,8 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Policies see more than the caller's rights: the user whom a certificate names, and path, tags and boundary of what is asked for.
+    /// Adds the extra rows that policy evaluation reads to the guard: the user that a certificate names, and
+    /// the targeted IAM resources, whose path, tags and boundary affect the result.
     fn guard_rows_read_by_policies(&self, identity: &Identity<'_>, guard: &mut Guard) {
         let targets = self
             .request
@@ -182,20 +187,21 @@ impl Evaluation<'_> {
             });
         for row in targets.chain(identity.user) {
             let read = (row.id, Some(row.revision));
-            // No guard holds that names somebody who is blocked, and those have to be managed, too.
+            // A guard that lists a blocked identity always fails, but blocked identities must remain
+            // manageable.
             if !guard.iam.contains(&read) && self.state.block(&IdentityId::IamResource(row.id)).is_none() {
                 guard.iam.push(read);
             }
         }
     }
 
-    /// What is clear before anybody reads a policy: that is nearly every request of an administrator.
+    /// Decides the cases that need no policy evaluation, which include almost all requests of administrators.
     fn decide_without_policies(&self, identity: &Identity<'_>, resource: &Resource) -> Option<Reason> {
         let caller = &self.request.context.caller;
         let owner = resource.account();
         let has_policy = match resource {
             Resource::Key(resolved) => !resolved.key.policy.is_empty(),
-            // Whoever wants to assume a role needs that role's consent.
+            // Assuming a role always requires the role's trust policy.
             Resource::Role(..) => true,
             _ => false,
         } || self.key_policy.is_some();
@@ -233,7 +239,8 @@ impl Evaluation<'_> {
             Err(reason) if is_own => return reason,
             _ => {}
         }
-        // What its own policies say of a key that lets everybody in is for the caller to hear, whether there is that key or not.
+        // Cross-account denial. Report a denial by the caller's own policies only if they would also deny an
+        // absent key with an allow-all policy. The result then does not reveal whether the key exists.
         let open = Self {
             key_policy: ALLOW_ALL_KEY_POLICY.as_ref(),
             ..*self
@@ -354,9 +361,12 @@ impl Evaluation<'_> {
     }
 }
 
-/// Whether a key's or role's policy lets a caller of another account in, whatever that account says. It is asked first, so that the time of a
-/// refusal tells nothing: a policy that does not name the caller is not gone through, and the caller's own policies, which it can make as slow as
-/// it likes for one tag or key spec, never see a key that is closed to it.
+/// Whether a key policy or trust policy allows a caller from another account, ignoring the caller's own
+/// policies.
+///
+/// This check runs first to prevent a timing side channel. A policy that does not mention the caller is not
+/// evaluated. The caller's own policies, which it could make slow for a chosen tag or key spec, are never
+/// evaluated against a key that it cannot access.
 fn resource_policy_allows(document: &Document, policy_request: &kms_policy::Request<'_>) -> bool {
     document.may_let_in(&policy_request.caller)
         && !is_resource_policy_denial(
@@ -364,7 +374,7 @@ fn resource_policy_allows(document: &Document, policy_request: &kms_policy::Requ
         )
 }
 
-/// The policy of a resource, and no other.
+/// Builds a policy set that contains only the resource's policy.
 fn resource_policy_only(document: Option<&Document>) -> Policies<'_> {
     Policies {
         resource: document.map(|document| ResourcePolicy {

@@ -1,6 +1,7 @@
-//! What conditions of policies may ask about a request
-//! (<https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>,
-//! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html>).
+//! Supplies the values of condition keys for a request.
+//!
+//! See <https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html> and
+//! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html>.
 
 use crate::case_insensitive::CaseInsensitiveIndex;
 use crate::identity::Identity;
@@ -18,7 +19,7 @@ use kms_domain::{Operation, State};
 use kms_policy::{Fact, Facts};
 use std::cell::OnceCell;
 
-/// What is known of one request to one resource.
+/// The source of condition key values for one request and one resource.
 pub(crate) struct RequestFacts<'a> {
     pub(crate) state: &'a State,
     pub(crate) request: &'a Request<'a>,
@@ -31,7 +32,8 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) cache: FactCache<'a>,
 }
 
-/// What is looked up once for all questions of a decision, each of which pays for little work only.
+/// Lookups cached for the duration of one decision. The evaluator charges only a small cost for each
+/// condition key, so repeated lookups must be cheap.
 #[derive(Default)]
 pub(crate) struct FactCache<'a> {
     context: CaseInsensitiveIndex<'a>,
@@ -44,7 +46,8 @@ pub(crate) struct FactCache<'a> {
 
 #[cfg(test)]
 thread_local! {
-    /// What conditions have asked on this thread: the work of a decision, told without a clock.
+    /// The condition keys queried on this thread. Tests use it to compare the work of decisions without
+    /// timing them.
     pub(crate) static QUERIED_KEYS: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
 }
 
@@ -148,7 +151,7 @@ impl<'a> RequestFacts<'a> {
         self.request.context.time.0.saturating_sub(since.0) / DAY_MS
     }
 
-    /// The pairs of the encryption context: the request's, or that of the grant which it would make or end.
+    /// The encryption context pairs of the request, or of the grant that it would create or remove.
     fn context(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let own = self.request.encryption_context.into_iter();
         let of_grant = self.request.grant.into_iter().flat_map(Grant::pairs);
@@ -173,7 +176,7 @@ impl<'a> RequestFacts<'a> {
         };
         let role_session = session.filter(|session| session.of.kind() == IamKind::Role);
         if let Some(tag) = name.strip_prefix("principaltag/") {
-            // What a session was given counts before what its role has.
+            // Session tags override the tags of the role or user.
             let of_session = pairs_of(session.map(|session| &session.tags));
             let of_principal = pairs_of(self.identity.user.map(|user| &user.tags));
             return match self.cache.session_tags.get(of_session, tag) {
@@ -186,7 +189,7 @@ impl<'a> RequestFacts<'a> {
         }
         let (arn, id) = self.caller;
         if let Caller::WebIdentity(identity) = &context.caller {
-            // Nobody of the account: what is known of its users is not there.
+            // A web identity is not a principal of the account, so the principal keys are absent.
             match name {
                 "federatedprovider" => return Fact::One(identity.provider.arn().into()),
                 "principalarn" | "principalaccount" | "principaltype" | "userid" | "username" => {
@@ -197,7 +200,7 @@ impl<'a> RequestFacts<'a> {
         }
         match name {
             "principalarn" => match (session, self.identity.user) {
-                // As it is now: a user may have got another name or path since.
+                // Use the current ARN: the user's name or path may have changed since the session started.
                 (Some(_), Some(row)) => one(row.arn()),
                 _ => Fact::One(arn.into()),
             },
@@ -220,7 +223,8 @@ impl<'a> RequestFacts<'a> {
                 None => Fact::One(arn.rsplit('/').next().unwrap_or_default().into()),
             },
             "tokenissuetime" => session.map_or(Fact::Absent, |session| one(iso_8601(session.begun))),
-            // Nobody has a second factor here. AWS says so of temporary credentials, unless a provider vouches for them.
+            // There is no multi-factor authentication. AWS sets this key to false for temporary credentials,
+            // except for federated ones.
             "multifactorauthpresent" if session.is_some_and(|session| session.federated.is_none()) => {
                 Fact::One("false".into())
             }
@@ -274,7 +278,7 @@ impl<'a> RequestFacts<'a> {
         }
     }
 
-    /// The service that acts for the caller.
+    /// The service that acts on the caller's behalf, if any.
     fn via(&self) -> Option<&Via> {
         match &self.request.context.caller {
             Caller::Session(session) => session.via.as_ref(),
@@ -308,7 +312,7 @@ impl<'a> RequestFacts<'a> {
         }
     }
 
-    /// The user, role or policy that it would be done to.
+    /// The IAM resource that the request targets.
     fn iam_resource(&self) -> Option<&'a IamResource> {
         let own = self.request.context.caller.principal().account();
         match self.resource {
@@ -354,11 +358,12 @@ fn pairs_of(tags: Option<&Tags>) -> impl Iterator<Item = (&str, &str)> {
     tags.map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
-/// `2026-12-24T13:49:32Z`
+/// Formats a time like `2026-12-24T13:49:32Z`.
 fn iso_8601(time: Timestamp) -> String {
     let seconds = time.0 / 1_000;
     let (days, second) = (seconds / 86_400, seconds % 86_400);
-    // Days since the first of March of the year 0, in eras of 400 years (Howard Hinnant, "chrono-compatible low-level date algorithms").
+    // Count days from 1 March of year 0, in eras of 400 years (Howard Hinnant, "chrono-Compatible Low-Level
+    // Date Algorithms").
     let shifted = days + 719_468;
     let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
     let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;

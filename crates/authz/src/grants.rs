@@ -1,4 +1,4 @@
-//! Whether a grant lets a caller do what it asks.
+//! Checks whether a grant allows a request.
 
 use crate::{Action, Request};
 use kms_domain::State;
@@ -9,14 +9,14 @@ use kms_domain::vocabulary::GrantOperation;
 use std::iter::once;
 
 impl Action {
-    /// What a grant calls it, if one can allow it.
+    /// The corresponding grant operation, or `None` if grants cannot allow this action.
     pub(crate) fn grant_operation(self) -> Option<GrantOperation> {
         self.name().parse().ok()
     }
 }
 
-/// The first of these grantees to whom a grant on a key allows the request. Nobody needs a grant token: a grant counts as soon as CreateGrant
-/// has returned.
+/// Returns the first of `grantees` for which a grant on `key` allows the request. No grant token is needed,
+/// because a grant takes effect as soon as CreateGrant returns.
 pub(crate) fn find_grantee<'a>(
     state: &State,
     request: &Request<'_>,
@@ -52,8 +52,8 @@ pub(crate) fn find_grantee<'a>(
     known.find(|grantee| state.has_grant(grantee, key, sought, allows))
 }
 
-/// A constraint is about the encryption context, and looked at where an operation has one. Of what a grant allows, its grantee passes on no
-/// more than that.
+/// Checks a grant's constraint against the request's encryption context, if the operation has one. For
+/// CreateGrant, checks that the new grant allows no more than the `held` one.
 fn fits(held: &Grant, operation: GrantOperation, request: &Request<'_>) -> bool {
     if operation == GrantOperation::CreateGrant {
         return request.grant.is_some_and(|new| {

@@ -1,4 +1,5 @@
-//! What a caller's own account lets it do: its policies, those of its groups, those attached to them, and what bounds them.
+//! Collects a caller's identity-based policies: inline, attached and group policies, the permissions boundary
+//! and session policies.
 
 use crate::{Caller, Decision};
 use kms_domain::iam::{ADMINISTRATOR_ACCESS, BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
@@ -18,25 +19,27 @@ static BUILT_IN: LazyLock<BTreeMap<IamId, Document>> = LazyLock::new(|| {
 
 static ADMINISTRATOR: LazyLock<Option<IamId>> = LazyLock::new(|| ADMINISTRATOR_ACCESS.id());
 
-/// What bears on a caller's requests, whatever they are for.
+/// The policies that apply to all requests of a caller.
 #[derive(Debug, Default)]
 pub(crate) struct Identity<'s> {
-    /// The user whom it proves, if there is a row.
+    /// The caller's user or role, if it has a row.
     pub(crate) user: Option<&'s IamResource>,
-    /// What allows and denies, in the order in which it was found.
+    /// The identity-based policies. [`policy_name`] relies on their order.
     pub(crate) documents: Vec<&'s Document>,
-    /// What bounds it.
+    /// The permissions boundary.
     pub(crate) boundary: Option<&'s Document>,
-    /// What bounds its session.
+    /// The session policies.
     pub(crate) session: Vec<&'s Document>,
-    /// Its only policy is the one that makes administrators, which is not among the documents yet.
+    /// Whether the caller's only policy is AdministratorAccess. That policy is not added to `documents` until
+    /// it is needed.
     is_administrator: bool,
-    /// Something that bears on it is not here or cannot be read: a Deny may stand in it.
+    /// Whether an applicable policy or group is missing or cannot be parsed. It could contain a Deny.
     pub(crate) is_incomplete: bool,
 }
 
 impl<'s> Identity<'s> {
-    /// `None` for a caller whose user or role is gone, or not here yet.
+    /// Collects the caller's policies and adds the rows read to `guard`. Returns `None` if the caller's user
+    /// or role was deleted or has not been replicated to this region yet.
     pub(crate) fn of(state: &'s State, caller: &'s Caller, guard: &mut Guard) -> Option<Self> {
         let Some(id) = principal_id(state, caller) else {
             return Some(Self::administrator());
@@ -45,7 +48,7 @@ impl<'s> Identity<'s> {
         guard.iam.push((id, row.map(|row| row.revision)));
         let row = row.filter(|row| !row.deleted)?;
         if let Caller::WebIdentity(_) = caller {
-            // It has no policies, and is nobody of the account.
+            // A web identity is not a principal of the account and has no policies.
             return Some(Self::default());
         }
         let mut identity = Self::of_user(state, row, guard);
@@ -72,7 +75,7 @@ impl<'s> Identity<'s> {
         }
     }
 
-    /// Of a user or role.
+    /// Collects the policies of a user or role.
     pub(crate) fn of_user(state: &'s State, user: &'s IamResource, guard: &mut Guard) -> Self {
         if user.administers() {
             return Self {
@@ -100,7 +103,7 @@ impl<'s> Identity<'s> {
         identity
     }
 
-    /// The policies of a user, role or group.
+    /// Adds the inline and attached policies of a user, role or group.
     fn add(&mut self, state: &'s State, of: &'s IamResource, guard: &mut Guard) {
         self.documents
             .reserve(of.inline_policies.len() + of.attached_policies.len());
@@ -118,12 +121,14 @@ impl<'s> Identity<'s> {
         }
     }
 
-    /// Whether it may do everything that its account may: nothing else is to be looked at.
+    /// Whether the caller is an administrator without session policies, so that its own policies need no
+    /// evaluation.
     pub(crate) fn is_unrestricted(&self) -> bool {
         self.is_administrator && self.session.is_empty() && !self.is_incomplete
     }
 
-    /// The same for policies that mean one of several administrators: who a certificate's bearer is, and what an administrator is allowed.
+    /// Prepares an administrator for full policy evaluation: finds the IAM user that its certificate names,
+    /// because a key policy may refer to that user, and adds the AdministratorAccess policy.
     pub(crate) fn resolve_administrator(mut self, state: &'s State, caller: &Caller) -> Self {
         if let (None, Caller::Administrator(principal)) = (self.user, caller) {
             let (_, name) = principal.arn().rsplit_once('/').unwrap_or_default();
@@ -133,7 +138,7 @@ impl<'s> Identity<'s> {
         self.with_administrator_policy()
     }
 
-    /// The same with the policy that makes an administrator among the others.
+    /// Adds the AdministratorAccess policy to `documents` if the caller is an administrator.
     pub(crate) fn with_administrator_policy(mut self) -> Self {
         if std::mem::take(&mut self.is_administrator) {
             let document = ADMINISTRATOR.as_ref().and_then(|id| BUILT_IN.get(id));
@@ -144,10 +149,10 @@ impl<'s> Identity<'s> {
     }
 }
 
-/// The user, role or provider whom a caller proves.
+/// The id of the user, role or identity provider that the caller authenticated as.
 fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
     match caller {
-        // Whoever holds a certificate administers the account.
+        // A certificate holder has no policies of its own.
         Caller::Administrator(_) | Caller::Operator(_) => None,
         Caller::AccessKey { id, .. } => state.access_key(id).and_then(|row| row.user),
         Caller::Session(session) => Some(session.of),
@@ -155,7 +160,7 @@ fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
     }
 }
 
-/// The name of the policy that stands at this place among the documents of a user or role.
+/// The name of the policy at `index` in the `documents` of a user or role.
 pub(crate) fn policy_name<'s>(state: &'s State, of: &'s IamResource, mut index: usize) -> Option<&'s str> {
     let groups = of
         .groups
@@ -176,7 +181,9 @@ pub(crate) fn policy_name<'s>(state: &'s State, of: &'s IamResource, mut index: 
 }
 
 impl Decision {
-    /// The name of the caller's policy that a reason has by its place; `None` if places may have changed since.
+    /// The name of the caller's policy at `index`, as referenced by a [`Reason`](crate::Reason). Returns
+    /// `None` if the user, role or a group has changed since the decision, because the indexes may have
+    /// shifted.
     pub fn policy_name<'s>(&self, state: &'s State, caller: &Caller, index: usize) -> Option<&'s str> {
         let mut holders = self
             .depended_on
@@ -191,7 +198,7 @@ impl Decision {
     }
 }
 
-/// What a managed policy says.
+/// Returns the document of a built-in or customer managed policy, and adds the latter's row to `guard`.
 fn managed<'s>(state: &'s State, id: IamId, guard: &mut Guard) -> Option<&'s Document> {
     if let Some(built_in) = BUILT_IN.get(&id) {
         return Some(built_in);

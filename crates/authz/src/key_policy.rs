@@ -1,5 +1,7 @@
-//! Key policies as they are given, kept and shown. A region keeps the unique ids of those whom a policy names, so that a user made again
-//! under an old name inherits nothing, and shows their ARNs.
+//! Converts key policies between their submitted, stored and displayed forms.
+//!
+//! A stored policy refers to users and roles by unique id, so that a user recreated under the same name
+//! inherits no permissions. The displayed form has ARNs again.
 
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::{AccountId, IamKind};
@@ -7,10 +9,11 @@ use kms_domain::{KmsError, State};
 use kms_policy::{Document, Kind, PrincipalName, SessionArn, with_principals, without_empty_principal_lists};
 use std::sync::Arc;
 
-/// The name of the only policy that a key has.
+/// The name of a key's only policy.
 pub const POLICY_NAME: &str = "default";
 
-/// The policy of a key of `account` that has this document, which is empty where nobody gave it one.
+/// Returns the displayed form of a stored key policy. An empty `document` stands for the default policy of
+/// `account`.
 pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String {
     match document {
         "" => default_policy(account),
@@ -18,14 +21,15 @@ pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String
     }
 }
 
-/// A document with the ARNs of those whom it keeps by their ids; deleted ones stay ids.
+/// Replaces the unique ids in a stored policy with ARNs. The ids of deleted principals are left as they are.
 pub fn principals_shown(state: &State, stored: &str) -> String {
     with_principals(stored, |name| {
         display_session_arn(state, name).or_else(|| Some(principal_with_id(state, name)?.arn()))
     })
 }
 
-/// A session's ARN as it is stored, with the unique id of its role. `None` if there is no such role.
+/// Converts a session ARN to its stored form, which has the role's unique id. Returns `None` if there is no
+/// such role.
 pub fn stored_session_arn(state: &State, arn: &str) -> Option<String> {
     let session = SessionArn::of(arn)?;
     Some(
@@ -35,7 +39,8 @@ pub fn stored_session_arn(state: &State, arn: &str) -> Option<String> {
     )
 }
 
-/// A stored session ARN with the name of its role. `None` if the role was deleted.
+/// Converts a stored session ARN to its displayed form, which has the role's name. Returns `None` if the role
+/// was deleted.
 pub fn display_session_arn(state: &State, stored: &str) -> Option<String> {
     let session = SessionArn::of(stored)?;
     Some(session.with_role(&role_of(state, session)?.name).to_string())
@@ -45,7 +50,7 @@ fn principal_with_id<'s>(state: &'s State, id: &str) -> Option<&'s Arc<IamResour
     state.iam_resource(&id.parse().ok()?).filter(|row| !row.deleted)
 }
 
-/// The role of a session, by its name or its id.
+/// Finds the role of a session ARN by name or unique id.
 fn role_of<'s>(state: &'s State, session: SessionArn<'_>) -> Option<&'s Arc<IamResource>> {
     let account = session.account.parse().ok()?;
     match session.has_role_id() {
@@ -56,7 +61,7 @@ fn role_of<'s>(state: &'s State, session: SessionArn<'_>) -> Option<&'s Arc<IamR
     }
 }
 
-/// The policy of a key to which nobody gave one, spelled as AWS KMS does.
+/// The default key policy, formatted exactly as AWS KMS returns it.
 pub fn default_policy(account: AccountId) -> String {
     format!(
         r#"{{
@@ -75,10 +80,10 @@ pub fn default_policy(account: AccountId) -> String {
     )
 }
 
-/// Reads a policy that somebody gives.
+/// Parses a policy submitted by a caller.
 ///
 /// # Errors
-/// [`KmsError::MalformedPolicyDocument`], with the place.
+/// [`KmsError::MalformedPolicyDocument`], with the location of the problem.
 pub fn read_policy(text: &str, kind: Kind) -> Result<Document, KmsError> {
     if text.starts_with('\u{feff}') {
         return Err(KmsError::MalformedPolicyDocument(BYTE_ORDER_MARK_ADVICE.into()));
@@ -87,16 +92,18 @@ pub fn read_policy(text: &str, kind: Kind) -> Result<Document, KmsError> {
         .map_err(|malformed| KmsError::MalformedPolicyDocument(malformed.to_string()))
 }
 
-/// The invisible cause of an error when a client sends a policy file as a Windows editor saved it.
+/// The message for a policy that starts with a byte-order mark, which Windows editors add invisibly.
 pub const BYTE_ORDER_MARK_ADVICE: &str =
     "The policy starts with a byte-order mark. Save the file as UTF-8 without one.";
 
-/// A document as it is kept: users and roles by their unique ids, and with `sessions_by_id` the roles of sessions, too: every region that may get it
-/// has [`kms_domain::feature_level::SESSIONS_BY_ID_LEVEL`].
+/// Converts a submitted policy to its stored form, which refers to users and roles by unique id.
+///
+/// With `sessions_by_id`, the roles in session ARNs are converted too. Set it only if every region that may
+/// receive the policy has [`kms_domain::feature_level::SESSIONS_BY_ID_LEVEL`].
 ///
 /// # Errors
-/// [`KmsError::MalformedPolicyDocument`] when it names somebody who is not there, in the words that tools wait for: a user or role may
-/// have been made a moment ago, in another region.
+/// [`KmsError::MalformedPolicyDocument`] if a principal does not exist. The message matches AWS's, because
+/// tools retry on it: the user or role may have just been created in another region.
 pub fn policy_kept(
     state: &State,
     text: &str,
@@ -119,7 +126,7 @@ pub fn policy_kept(
     Ok(without_empty_principal_lists(stored))
 }
 
-/// Whether the user or role exists that a principal names. True for all other kinds of principal.
+/// Whether the user or role that a principal refers to exists. True for all other kinds of principal.
 pub(crate) fn principal_exists(state: &State, name: &PrincipalName) -> bool {
     match name {
         PrincipalName::Arn(arn) => match SessionArn::of(arn) {
@@ -131,12 +138,12 @@ pub(crate) fn principal_exists(state: &State, name: &PrincipalName) -> bool {
     }
 }
 
-/// The user or role with this ARN.
+/// Finds the user or role with this ARN.
 pub fn principal_named<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
     find_iam_resource(state, arn).filter(|row| matches!(row.kind(), IamKind::User | IamKind::Role))
 }
 
-/// The user, group, role, managed policy or provider with this ARN.
+/// Finds the user, group, role, managed policy or identity provider with this ARN.
 pub(crate) fn find_iam_resource<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
     let (account, resource) = arn.strip_prefix("arn:aws:iam::")?.split_once(':')?;
     let (kind, path) = resource.split_once('/')?;
@@ -145,7 +152,7 @@ pub(crate) fn find_iam_resource<'s>(state: &'s State, arn: &str) -> Option<&'s A
         .copied()
         .find(|known| known.as_str() == kind)?;
     let name = match kind {
-        // It has an address, and no path.
+        // A provider's name is its URL, which may contain slashes. It has no IAM path.
         IamKind::Provider => path,
         _ => path.rsplit('/').next()?,
     };

@@ -1,22 +1,22 @@
-//! Whether a caller may do what it asks: request in, decision out.
+//! Authorization: decides whether a caller may perform an action on a resource.
 //!
-//! Pure: no clock, no randomness, no IO. A decision comes with its reasons and with everything it depended on, so that
-//! the state machine refuses a command whose decision has gone stale ([`kms_domain::Guard`]). Nothing here checks key
-//! states or usage; that is `kms_domain::UsableKey`.
+//! The crate is pure: it uses no clock, randomness or I/O. Each decision lists its reasons and the rows that
+//! it depended on ([`kms_domain::Guard`]), so the state machine can reject a command whose authorization has
+//! gone stale. Key state and key usage are checked elsewhere.
 //!
-//! | what | where |
+//! | Topic | Where |
 //! |---|---|
-//! | who is asking | [`Caller`], made by the server's authentication |
-//! | what its account lets it do: its policies, its groups', what bounds them | `identity.rs` |
-//! | what conditions may ask | `facts.rs`, [`Parameters`] |
-//! | key policies, as they are given, kept and shown | [`key_policy`] |
-//! | grants | `grants.rs` |
-//! | the order in which they count | [`evaluate`], and within policies `kms-policy` |
+//! | The authenticated caller | [`Caller`], created by the server |
+//! | Identity-based policies, boundaries and session policies | `identity.rs` |
+//! | Values of condition keys | `facts.rs`, [`Parameters`] |
+//! | Submitted, stored and displayed key policies | [`key_policy`] |
+//! | Grants | `grants.rs` |
+//! | Order of evaluation | [`evaluate`]; `kms-policy` for the policies themselves |
 //!
-//! A certificate of the client CA makes its bearer an administrator of its account: policies of keys bind it, and nothing else. Operators run
-//! the region and have no rights on keys.
+//! The holder of a certificate from the client CA is an administrator of its account, restricted only by
+//! resource-based policies. Operators administer the region and have no permissions on keys.
 //!
-//! An evaluation that cannot be completed denies.
+//! A request that cannot be evaluated is denied.
 
 #![forbid(unsafe_code)]
 

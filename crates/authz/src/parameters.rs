@@ -1,5 +1,6 @@
-//! What conditions of policies may ask about the parameters of a request: which of them, and under which names
-//! (<https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>).
+//! Maps request parameters to condition keys.
+//!
+//! See <https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>.
 
 use kms_domain::Operation;
 use kms_domain::grant::GrantConstraint;
@@ -8,40 +9,40 @@ use kms_domain::vocabulary::Timestamp;
 use kms_policy::Fact;
 use std::borrow::Cow;
 
-/// Parameters by the names of their condition keys, in lower case.
+/// Request parameters, indexed by lower-case condition key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Parameters {
     values: Vec<(Cow<'static, str>, Parameter)>,
-    /// The newest use of the request's key that a node remembers and has not written to the state yet.
+    /// The latest use of the request's key that a node holds in memory and has not written to the state yet.
     pub unflushed_use: Option<Timestamp>,
 }
 
-/// The value of a parameter, as conditions see it.
+/// The value of a condition key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Parameter {
-    /// A text, number or boolean.
+    /// A single string, number or boolean.
     One(Cow<'static, str>),
-    /// A list.
+    /// A list of values.
     Many(Vec<String>),
 }
 
-/// A parameter that conditions read: the condition key, the name of the member in snake case, and what stands for it when it is left
-/// out.
+/// A request parameter that conditions can read: the condition key, the request member's name in snake case,
+/// and the default value. An empty member name means that the default always applies.
 pub type ReadParameter = (&'static str, &'static str, Option<&'static str>);
 
 impl Parameters {
-    /// None.
+    /// An empty set of parameters.
     pub const NONE: &'static Self = &Self {
         values: Vec::new(),
         unflushed_use: None,
     };
 
-    /// Adds one that is not just a member of the request.
+    /// Adds a value for a condition key, which must be in lower case.
     pub fn add(&mut self, key: impl Into<Cow<'static, str>>, value: Parameter) {
         self.values.push((key.into(), value));
     }
 
-    /// Adds those of the CreateKey that would make a replica of this key.
+    /// Adds the parameters of the CreateKey request that would create a replica of `key`.
     pub fn add_replica_of(&mut self, key: &Key) {
         for (name, value) in [
             ("kms:keyspec", key.spec.as_str()),
@@ -97,7 +98,7 @@ const SIGNING: &[ReadParameter] = &[
 ];
 const MAC: &[ReadParameter] = &[("kms:macalgorithm", "mac_algorithm", None)];
 const SYMMETRIC: &[ReadParameter] = &[("kms:encryptionalgorithm", "", Some("SYMMETRIC_DEFAULT"))];
-/// Services make no grants.
+/// Services cannot create grants, so this key is always false.
 const FOR_SERVICE: ReadParameter = ("kms:grantisforawsresource", "", Some("false"));
 const BYPASS: ReadParameter = (
     "kms:bypasspolicylockoutsafetycheck",
@@ -105,7 +106,7 @@ const BYPASS: ReadParameter = (
     None,
 );
 
-/// The parameter of an IAM operation that conditions read: the condition key and the parameter's name.
+/// The condition key and parameter name of the parameter that conditions can read in an IAM operation.
 pub fn read_of_iam(operation: &str) -> Option<(&'static str, &'static str)> {
     match operation {
         "AttachUserPolicy" | "AttachGroupPolicy" | "AttachRolePolicy" | "DetachUserPolicy"
@@ -121,7 +122,8 @@ pub fn read_of_iam(operation: &str) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// Whether conditions of an IAM operation read the boundary that its user or role has now.
+/// Whether `iam:PermissionsBoundary` is the current boundary of the target user or role for this IAM
+/// operation.
 pub(crate) fn reads_boundary(operation: &str) -> bool {
     let rest = ["User", "Role"].iter().find_map(|kind| {
         let (verb, what) = operation.split_once(kind)?;
@@ -140,8 +142,8 @@ pub(crate) fn reads_boundary(operation: &str) -> bool {
 
 const BOUNDARY: &str = "iam:permissionsboundary";
 
-/// Which parameters of an operation conditions may read. Those with a default are there also when they are left out; of two for one
-/// key the first counts.
+/// The parameters that conditions can read in a KMS operation. A parameter with a default is present even if
+/// the request omits it. If two entries have the same condition key, the first one with a value wins.
 pub const fn read_of(operation: Operation) -> &'static [ReadParameter] {
     match operation {
         Operation::Encrypt | Operation::Decrypt => ENCRYPTION,

@@ -9,7 +9,7 @@ use kms_domain::{Operation, State};
 use kms_policy::{Environment, Finding, KeyValues, Kind, PrincipalName};
 use std::collections::BTreeMap;
 
-/// The STS actions that policies decide.
+/// The STS actions that are subject to policies.
 const STS_ACTIONS: [&str; 4] = [
     "AssumeRole",
     "AssumeRoleWithWebIdentity",
@@ -33,7 +33,7 @@ pub struct PolicyChecker<'a> {
 }
 
 impl<'a> PolicyChecker<'a> {
-    /// A checker for a node that serves these IAM operations.
+    /// Creates a checker for a node that serves `iam_operations`.
     pub fn new(state: &'a State, context: &'a Context, iam_operations: &[&'static str]) -> Self {
         let kms = Operation::ALL
             .iter()
@@ -64,7 +64,8 @@ impl<'a> PolicyChecker<'a> {
         }
     }
 
-    /// The problems of a document. `key_arn` is the key that a stored key policy belongs to.
+    /// Returns the problems found in a policy. For a stored key policy, `key_arn` is the key that it belongs
+    /// to.
     pub fn check(&self, text: &str, kind: Kind, key_arn: Option<&str>) -> Vec<Finding> {
         kms_policy::check(text, kind, key_arn, self)
     }
@@ -75,7 +76,7 @@ impl<'a> PolicyChecker<'a> {
         services.map(|service| principals_of(service, &self.context.region))
     }
 
-    /// The values of a key that is supplied here.
+    /// The possible values of a condition key that this service supplies.
     fn supplied_values(&self, key: &str) -> KeyValues {
         let services = self.service_principals();
         let values: Vec<String> = match key {
@@ -107,7 +108,8 @@ impl<'a> PolicyChecker<'a> {
         let account = self.context.caller.principal().account();
         let mut providers = self.state.iam_of(account, IamKind::Provider);
         let claim = providers.find_map(|row| key.strip_prefix(&row.name.to_lowercase())?.strip_prefix(':'));
-        // A session of another account, whose providers the caller may not know, can use a key or assume a role.
+        // A session from another account can use a key or assume a role, and the caller cannot see that
+        // account's providers.
         let may_be_foreign = kind != Kind::Identity
             && key
                 .rsplit_once(':')

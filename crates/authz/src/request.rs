@@ -1,4 +1,4 @@
-//! What is asked: by whom, from where and when, for what, on what.
+//! The input to authorization: caller, action, resources and request context.
 
 use crate::{ConfiguredServices, Parameters, Session, WebIdentity};
 use kms_domain::grant::Grant;
@@ -12,26 +12,27 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Who asks, as authentication found. A [`Caller`] is made only from a verified certificate or signature.
+/// An authenticated caller. The server creates one only from a verified certificate, signature or token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
-    /// Holds a certificate of the client CA: the administrator of the principal's account.
+    /// The holder of a certificate from the client CA, who is an administrator of the principal's account.
     Administrator(Principal),
-    /// Signed the request with an access key that was at this revision when the signature was verified: administers
-    /// the principal's account while access key and account are active.
+    /// A caller that signed the request with an access key. It is valid while the access key and its account
+    /// are active.
     AccessKey {
         /// The access key's principal.
         principal: Principal,
-        /// Which access key.
+        /// The access key id.
         id: AccessKeyId,
-        /// Its revision.
+        /// The revision of the access key's row when the signature was verified.
         revision: u64,
     },
-    /// Signed the request with the temporary credentials of a session, whose token held when the signature was verified.
+    /// A caller that signed the request with temporary credentials and presented a valid session token.
     Session(Arc<Session>),
-    /// Shows a token of a provider of web identities.
+    /// A caller that presented a token from an OpenID Connect provider.
     WebIdentity(Arc<WebIdentity>),
-    /// Holds a certificate of the admin CA: runs the service, and has no rights on anybody's keys.
+    /// The holder of a certificate from the admin CA, who administers the region and has no permissions on
+    /// keys.
     Operator(Principal),
 }
 
@@ -47,12 +48,12 @@ impl Caller {
         }
     }
 
-    /// Names in the guard what is read of the caller, absence included. A certificate is good without an account's
-    /// row, but not against one.
+    /// Adds the caller's rows to the guard, including absent ones. A certificate is valid if its account has
+    /// no row, but not if the row is disabled or deleted.
     pub(crate) fn add_to(&self, state: &State, guard: &mut Guard) {
         match self {
             Self::Operator(_) => return,
-            // Its role, user or provider is named with its policies.
+            // The user, role or provider row is added when the policies are collected.
             Self::Administrator(_) | Self::WebIdentity(_) => {}
             Self::Session(session) => session.lasting.guard_origins(state, guard),
             Self::AccessKey { id, .. } => {
@@ -66,29 +67,29 @@ impl Caller {
     }
 }
 
-/// What a caller wants to do.
+/// The action that a caller requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// An operation of the service model.
+    /// An AWS KMS operation.
     Kms(Operation),
-    /// ReEncrypt, for the key of the ciphertext.
+    /// ReEncrypt, on the source key.
     ReEncryptFrom,
-    /// ReEncrypt, for the key of the new ciphertext.
+    /// ReEncrypt, on the destination key.
     ReEncryptTo,
-    /// An operation of AWS IAM, by its name.
+    /// An AWS IAM operation, by name.
     Iam(&'static str),
-    /// A call of the operators' API, by its name.
+    /// An admin API operation, by name.
     Operate(&'static str),
-    /// An operation of AWS STS that begins a session, by its name.
+    /// An AWS STS action that starts a session, by name.
     Sts(&'static str),
-    /// To hear who it is.
+    /// GetCallerIdentity of AWS STS.
     GetCallerIdentity,
-    /// LookupEvents of AWS CloudTrail: what became of the account's calls.
+    /// LookupEvents of AWS CloudTrail, which searches the account's audit records.
     LookupEvents,
 }
 
 impl Action {
-    /// Its name, as its API spells it.
+    /// The action's name without the service prefix.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Kms(operation) => operation.as_str(),
@@ -108,7 +109,7 @@ impl From<Operation> for Action {
 }
 
 impl fmt::Display for Action {
-    /// As policies name it.
+    /// Formats the action as policies write it, such as `kms:Encrypt`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let service = match self {
             Self::Kms(_) | Self::ReEncryptFrom | Self::ReEncryptTo => "kms",
@@ -121,29 +122,31 @@ impl fmt::Display for Action {
     }
 }
 
-/// What an action is done to.
+/// The target of an action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resource {
     /// The account itself: CreateKey, ListKeys, ListAliases, GenerateRandom.
     Account(AccountId),
-    /// A key, and the alias through which it was named.
+    /// An existing key, with the alias that the request used for it, if any.
     Key(Resolved),
-    /// A key that is not there. Decided like one that is, so that a caller without rights learns nothing from it.
+    /// A key that does not exist. It is evaluated like an existing key, so that an unauthorized caller cannot
+    /// learn which keys exist.
     AbsentKey(KeyName),
-    /// An alias as such, there or not: DeleteAlias, and a `KeyId` naming an unknown alias.
+    /// An alias itself, which need not exist. Used by the alias operations, and when a `KeyId` names an
+    /// unknown alias.
     Alias(AccountId, AliasName),
-    /// A user, a group, a role or a managed policy by its ARN, there or not; of an account.
+    /// An IAM resource, by owning account and ARN. It need not exist.
     Iam(AccountId, String),
-    /// A role that somebody wants to assume, by its ARN, there or not; of an account.
+    /// A role to assume, by owning account and ARN. It need not exist.
     Role(AccountId, String),
-    /// The region that answers: its nodes, its accounts, whom it trusts.
+    /// This region, as administered by operators: its nodes, accounts and peers.
     Region,
-    /// The caller itself.
+    /// The caller's own identity.
     Caller,
 }
 
 impl Resource {
-    /// The account that owns it, if it is an account's.
+    /// The account that owns the resource, if any.
     pub fn account(&self) -> Option<AccountId> {
         match self {
             Self::Account(account)
@@ -156,7 +159,8 @@ impl Resource {
         }
     }
 
-    /// Its ARN as policies name it. What is done to no key in particular is done to all that an account has in the region.
+    /// The ARN that policies match. An action on the account uses a wildcard ARN for all its resources in the
+    /// region.
     pub fn arn(&self, region: &RegionName) -> String {
         match self {
             Self::Account(account) => format!("arn:aws:kms:{region}:{account}:*"),
@@ -168,7 +172,9 @@ impl Resource {
         }
     }
 
-    /// A key or role as callers see it who may not know whether it is there; `None` for what is named by something that only its account knows.
+    /// This key or role without any of its stored attributes, for a caller that must not learn whether it
+    /// exists. Returns `None` for other resources, and for a key named by an alias, because its id is private
+    /// to its account.
     pub(crate) fn as_absent(&self) -> Option<Self> {
         match self {
             Self::Key(resolved) if resolved.alias.is_none() => Some(Self::AbsentKey(resolved.name())),
@@ -178,7 +184,7 @@ impl Resource {
         }
     }
 
-    /// Names in the guard what was read of this resource, absence included.
+    /// Adds the rows read for this resource to the guard, including absent ones.
     pub(crate) fn add_to(&self, state: &State, guard: &mut Guard) {
         match self {
             Self::Account(_) | Self::Iam(..) | Self::Role(..) | Self::Region | Self::Caller => {}
@@ -193,7 +199,7 @@ impl Resource {
 }
 
 impl fmt::Display for Resource {
-    /// For records and operators.
+    /// Formats the resource for operators.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Account(account) => write!(f, "account {account}"),
@@ -207,41 +213,41 @@ impl fmt::Display for Resource {
     }
 }
 
-/// Who asks, from where and when: the same for all that one call asks for.
+/// The context of a call, shared by all authorization checks for that call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Context {
-    /// Who asks.
+    /// The authenticated caller.
     pub caller: Caller,
-    /// The address that the call came from.
+    /// The caller's IP address.
     pub source: IpAddr,
-    /// When it came, by the answering node's clock.
+    /// The arrival time, by the clock of the node that handles the call.
     pub time: Timestamp,
-    /// The region that was asked.
+    /// The region that the call was sent to.
     pub region: RegionName,
-    /// Whether it came over TLS.
+    /// Whether the call arrived over TLS.
     pub is_secure: bool,
-    /// What the caller says it uses.
+    /// The caller's `User-Agent` header, which is not verified.
     pub user_agent: Option<Arc<str>>,
-    /// The services in the configuration of the node that answers.
+    /// The services configured on the node that handles the call.
     pub services: ConfiguredServices,
 }
 
-/// One question for the evaluator.
+/// One authorization check.
 #[derive(Debug, Clone)]
 pub struct Request<'a> {
-    /// Who asks, from where and when.
+    /// The caller and the context of the call.
     pub context: &'a Context,
-    /// For what.
+    /// The requested action.
     pub action: Action,
-    /// Everything that it is done to; all of it must be allowed. Never empty: an operation without a key acts on the
-    /// caller's account.
+    /// The target resources, all of which must be allowed. Never empty: an operation without a key targets
+    /// the caller's account.
     pub resources: Vec<Resource>,
-    /// The encryption context that comes with it, if it knows one.
+    /// The encryption context, if the operation has one.
     pub encryption_context: Option<&'a EncryptionContext>,
-    /// The tags that it would set.
+    /// The tags that the request would set.
     pub tags: Option<&'a Tags>,
-    /// What else conditions may read of it.
+    /// The other request parameters that conditions can read.
     pub parameters: &'a Parameters,
-    /// The grant that it would make or end.
+    /// The grant that the request would create or retire.
     pub grant: Option<&'a Grant>,
 }

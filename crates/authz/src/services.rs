@@ -1,4 +1,4 @@
-//! The services that a node's configuration names, and their principals in policies.
+//! Configured services and the principals by which policies refer to them.
 
 use crate::{Caller, Context};
 use kms_domain::State;

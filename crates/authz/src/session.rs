@@ -1,4 +1,4 @@
-//! Sessions: what somebody does with temporary credentials, in the name of a role or of a user.
+//! Sessions: temporary credentials for a role or user.
 
 use crate::Caller;
 use kms_domain::identity::IdentityId;
@@ -8,32 +8,33 @@ use kms_domain::vocabulary::{AccessKeyId, IamId, Principal, Timestamp};
 use kms_domain::{Guard, State};
 use kms_policy::Fact;
 
-/// A service that acts for a caller who has asked it for something.
+/// A service that acts on behalf of a caller who sent it a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Via {
-    /// Its name, such as `s3`.
+    /// The service's name, such as `s3`.
     pub service: String,
-    /// What it does that for, such as an object's ARN, as it says itself.
+    /// The resource that the service acts for, such as an object's ARN. Supplied by the service and not
+    /// verified.
     pub source_arn: Option<String>,
-    /// Whose that is, where its ARN does not say.
+    /// The account that owns that resource, if its ARN does not include one.
     pub source_account: Option<String>,
 }
 
-/// What a session knows of the web identity that has begun it: the claims that AWS lets every policy read.
+/// The claims of the web identity that started a session. As in AWS, any policy can read these.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Federated {
     /// The provider's ARN.
     pub provider: String,
-    /// `sub`.
+    /// The `sub` claim.
     pub subject: String,
-    /// `aud`.
+    /// The `aud` claim.
     pub audience: String,
-    /// `amr`: how the provider has made sure.
+    /// The `amr` claim: the methods by which the provider authenticated the subject.
     pub methods: Vec<String>,
 }
 
 impl Federated {
-    /// What it says under a condition key in lower case, if that is one of its own.
+    /// The value of a lower-case condition key, or `None` if the key does not refer to these claims.
     pub(crate) fn fact(&self, key: &str) -> Option<Fact<'_>> {
         let (_, address) = self.provider.split_once("oidc-provider/")?;
         let (named, claim) = key.rsplit_once(':')?;
@@ -50,15 +51,15 @@ impl Federated {
     }
 }
 
-/// What a session passes on to those that are begun in it.
+/// The attributes that a session passes on to sessions started from it (role chaining).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Lasting {
-    /// Names of its tags.
+    /// The keys of the transitive session tags.
     pub tag_keys: Vec<String>,
-    /// Who has begun the first of them, in that caller's words.
+    /// The `SourceIdentity` supplied when the chain was started.
     pub source_identity: Option<String>,
     /// The access keys, users, roles and accounts that started this session or an earlier one in its chain.
-    /// Blocking any of them ends the session. Deactivating or deleting them does not, as in AWS.
+    /// Blocking any of them invalidates the session. As in AWS, deactivating or deleting them does not.
     pub origins: Vec<IdentityId>,
 }
 
@@ -88,7 +89,7 @@ impl Lasting {
         self.origins.iter().any(|origin| state.block(origin).is_some())
     }
 
-    /// Names the origins in a guard, so that a change authorized before a block is not applied after it.
+    /// Adds the origins to a guard, so that a change authorized before a block is not applied after it.
     pub(crate) fn guard_origins(&self, state: &State, guard: &mut Guard) {
         for origin in self.origins.iter().copied() {
             match origin {
@@ -106,31 +107,31 @@ impl Lasting {
     }
 }
 
-/// A session, as its token says. The role or user in whose name it is must still be there.
+/// A session, as decoded from its token. It is valid only while its role or user exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
-    /// Its temporary access key.
+    /// The temporary access key id.
     pub id: AccessKeyId,
     /// `arn:aws:sts::ACCOUNT:assumed-role/ROLE/NAME`, or the user's ARN.
     pub principal: Principal,
-    /// In whose name it is.
+    /// The unique id of the session's role or user.
     pub of: IamId,
-    /// What it was called by whoever began it; empty for a user's.
+    /// The role session name. Empty for a user's session.
     pub name: String,
-    /// What bounds it beside the policies of its role or user.
+    /// Inline session policies, which further restrict the permissions of the role or user.
     pub policies: Vec<PolicyText>,
-    /// Managed policies that do the same, as they are at each call.
+    /// Managed session policies. Each request uses their current version.
     pub managed_policies: Vec<IamId>,
-    /// Given when it began, for conditions to read.
+    /// The session tags.
     pub tags: Tags,
-    /// What it passes on.
+    /// The attributes that chained sessions inherit.
     pub lasting: Lasting,
-    /// The web identity that has begun it, if one has.
+    /// The web identity that started the session, if any.
     pub federated: Option<Federated>,
-    /// The service that acts for the caller, if it is a service's.
+    /// The service that uses this session on the caller's behalf, if any.
     pub via: Option<Via>,
-    /// When it began.
+    /// When the session was issued.
     pub begun: Timestamp,
-    /// When it ends.
+    /// When the session expires.
     pub ends: Timestamp,
 }

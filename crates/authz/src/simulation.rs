@@ -1,4 +1,4 @@
-//! What policies would decide about a request that nobody has made: the same documents, and the same engine.
+//! Evaluates a hypothetical request with the policies and evaluator used for real requests.
 
 use crate::identity::{Identity, policy_name};
 use kms_domain::iam::IamResource;
@@ -9,7 +9,7 @@ use kms_policy::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What somebody is allowed by policies of its account.
+/// The identity-based policies and permissions boundary of the principal in a simulation.
 #[derive(Debug)]
 pub struct Rights<'s> {
     state: Option<&'s State>,
@@ -18,29 +18,29 @@ pub struct Rights<'s> {
     arn: String,
 }
 
-/// A request to be simulated.
+/// A hypothetical request.
 #[derive(Debug, Clone, Copy)]
 pub struct Simulated<'a> {
-    /// `kms:Encrypt`
+    /// The action, such as `kms:Encrypt`.
     pub action: &'a str,
-    /// An ARN, or `*`.
+    /// The resource ARN, or `*`.
     pub resource: &'a str,
-    /// What conditions read, by the name of the key in lower case.
+    /// The values of condition keys, by lower-case key.
     pub context: &'a BTreeMap<String, Vec<String>>,
-    /// The policy of the resource, if it has one.
+    /// The resource's policy, if it has one.
     pub resource_policy: Option<&'a Document>,
-    /// The account that owns a resource whose ARN names none; by default the caller's.
+    /// The resource's owner, if its ARN includes no account. Defaults to the caller's account.
     pub resource_owner: Option<&'a str>,
-    /// The user whom that policy is to see, if it is another.
+    /// The caller ARN to match against the resource's policy, if it differs from the simulated principal.
     pub caller_arn: Option<&'a str>,
-    /// Policies that are to count beside those that there are.
+    /// Identity-based policies to apply in addition to the principal's own.
     pub documents: &'a [Document],
-    /// A boundary in the place of the present one.
+    /// A permissions boundary that replaces the principal's own.
     pub boundary: Option<&'a Document>,
 }
 
 impl<'s> Rights<'s> {
-    /// Of a user or role.
+    /// Collects the policies of a user or role.
     pub fn of(state: &'s State, principal: &'s IamResource) -> Self {
         Self {
             state: Some(state),
@@ -50,7 +50,7 @@ impl<'s> Rights<'s> {
         }
     }
 
-    /// Of somebody in an account who has no policies.
+    /// Represents a user of `account` that has no policies.
     pub fn none(account: AccountId) -> Self {
         Self {
             state: None,
@@ -60,18 +60,18 @@ impl<'s> Rights<'s> {
         }
     }
 
-    /// Every condition key that a policy reads, in lower case.
+    /// The condition keys that the principal's policies read, in lower case.
     pub fn condition_keys(&self) -> BTreeSet<&str> {
         let documents = self.identity.documents.iter().chain(&self.identity.boundary);
         documents.flat_map(|document| document.condition_keys()).collect()
     }
 
-    /// The name of its policy at this place.
+    /// The name of the principal's policy at `index`.
     pub fn policy_name(&self, index: usize) -> Option<&str> {
         policy_name(self.state?, self.identity.user?, index)
     }
 
-    /// What would be decided.
+    /// Evaluates the request.
     pub fn simulate(&self, simulated: &Simulated<'_>) -> Decision {
         let documents = simulated
             .documents
@@ -79,7 +79,7 @@ impl<'s> Rights<'s> {
             .chain(self.identity.documents.iter().copied());
         let documents: Vec<&Document> = documents.collect();
         let id = self.identity.user.map_or("", |user| user.id.as_str());
-        // `arn:aws:kms:REGION:ACCOUNT:...`; whatever names no account is the caller's own.
+        // The account is the fifth field of `arn:aws:kms:REGION:ACCOUNT:...`.
         let owner = simulated
             .resource
             .split(':')
@@ -124,7 +124,7 @@ impl<'s> Rights<'s> {
     }
 }
 
-/// What a request to simulate says of its circumstances.
+/// The condition key values supplied with a simulated request.
 struct SimulatedFacts<'a>(&'a BTreeMap<String, Vec<String>>);
 
 impl Facts for SimulatedFacts<'_> {

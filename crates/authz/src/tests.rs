@@ -1,4 +1,4 @@
-//! The one rule, who is let in at all, and what a decision names.
+//! Tests of administrators, operators, caller validity and guards.
 
 mod policies;
 mod web_identity;
@@ -157,7 +157,7 @@ fn guard_lists_all_rows_read_including_absent_ones() {
     assert_eq!(guard.aliases, [(name.account, alias, None)]);
 }
 
-/// A region in which account 111122223333 has a row and an access key of its user.
+/// A region with account 111122223333 and one access key for its user.
 struct Identities {
     state: State,
     log_index: u64,

@@ -1,28 +1,29 @@
-//! Somebody for whom a provider of web identities vouches. All that it can do is to assume a role whose trust policy lets it.
+//! Callers authenticated by an OpenID Connect provider. They can only assume roles whose trust policies allow
+//! them.
 
 use crate::{Federated, Parameter};
 use kms_domain::vocabulary::{IamId, Principal};
 use std::collections::BTreeMap;
 
-/// Who shows a token of a provider. Made only of one whose signature held.
+/// A caller that presented a provider's token. Created only after the token's signature has been verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WebIdentity {
     /// The provider: `arn:aws:iam::ACCOUNT:oidc-provider/ADDRESS`.
     pub provider: Principal,
     /// The provider's unique id.
     pub provider_id: IamId,
-    /// Whom the provider means.
+    /// The token's `sub` claim.
     pub subject: String,
-    /// The client of the provider for whom the token is meant.
+    /// The token's `aud` claim: the client that the token was issued for.
     pub audience: String,
-    /// Tags that the token gives the session which it begins.
+    /// The session tags that the token supplies.
     pub tags: BTreeMap<String, String>,
-    /// What the token claims, by the names of condition keys in lower case: `ADDRESS:sub`.
+    /// The token's claims, by lower-case condition key such as `ADDRESS:sub`.
     pub claims: BTreeMap<String, Parameter>,
 }
 
 impl WebIdentity {
-    /// What a session that it begins knows of it.
+    /// The claims that remain available in a session started by this identity.
     pub fn federated(&self) -> Federated {
         let provider = self.provider.arn();
         let (_, address) = provider.split_once("oidc-provider/").unwrap_or_default();

@@ -1,5 +1,5 @@
-//! One table from refusals to what callers see: the AWS exception, the gRPC status with `google.rpc.ErrorInfo`, and the
-//! HTTP status. Nothing else in the server chooses a status for an operation.
+//! The error type of operations, and its mapping to AWS exceptions, gRPC statuses and HTTP statuses. No other
+//! part of the server chooses the status of an operation.
 
 use crate::web_identity::TokenRefused;
 use kms_crypto::{CryptoError, Fault};
@@ -14,25 +14,25 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// `google.rpc.ErrorInfo.domain` of every error of this service.
 pub const ERROR_DOMAIN: &str = "kms.concord";
 
-/// Why an operation did not succeed.
+/// The reason that an operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OperationError {
-    /// A refusal by the rules of key management.
+    /// The request violates a key management rule.
     #[error(transparent)]
     Kms(#[from] KmsError),
-    /// A key has one policy, and it has another name.
+    /// The request names a key policy other than `default`.
     #[error("No such policy exists")]
     NoSuchPolicy,
-    /// An operation that is not for aliases was given one.
+    /// An alias was passed to an operation that requires a key id or key ARN.
     #[error("Key Aliases are not supported for this operation.")]
     AliasAsKey,
-    /// What only a primary does was asked of a replica.
+    /// An operation that requires the primary key was called on a replica.
     #[error("{0} is a multi-Region replica key; its primary key is in {1}.")]
     NotPrimary(KeyArn, RegionName),
-    /// A grant id of another form.
+    /// The grant id is malformed.
     #[error("Invalid grant id: expected 64 hexadecimal digits.")]
     InvalidGrantId,
-    /// A grant token that was not made here.
+    /// The grant token was not issued by this region.
     #[error("The grant token is not valid.")]
     InvalidGrantToken,
     /// A session's policies and tags do not fit into its token.
@@ -41,43 +41,43 @@ pub enum OperationError {
     /// An STS parameter is well-formed but not acceptable, such as a duplicate session tag.
     #[error("{0}")]
     InvalidParameterValue(String),
-    /// A session has had its time. Clients get new credentials on this refusal.
+    /// The session has expired. On this error, clients obtain new credentials.
     #[error("The security token included in the request is expired")]
     SessionExpired,
-    /// A web identity token proves nobody.
+    /// The web identity token was rejected.
     #[error(transparent)]
     Token(#[from] TokenRefused),
     /// A service-linked role cannot be changed in this way.
     #[error("{0}")]
     UnmodifiableEntity(String),
-    /// A refusal that only LookupEvents of AWS CloudTrail has: its exception, and why.
+    /// An error specific to CloudTrail's LookupEvents: the exception name and the message.
     #[error("{1}")]
     CloudTrail(&'static str, String),
-    /// The prefix alias/aws/ belongs to services.
+    /// The prefix `alias/aws/` is reserved for services.
     #[error("The alias name for a customer managed CMK cannot begin with alias/aws/.")]
     ReservedAlias,
-    /// Nothing was done and nothing will be: no leader, no quorum, or the node is not ready. Worth repeating.
+    /// The request had no effect and can be retried: there is no leader or quorum, or the node is not ready.
     #[error("{0}")]
     Unavailable(String),
-    /// The caller's deadline, or this server's, passed before there was an answer. What a change would have changed
-    /// may still take effect; repeating it with the same request id is safe.
+    /// The caller's or the server's deadline passed. A change may still take effect, and it is safe to retry
+    /// it with the same request id.
     #[error("{0}")]
     Timeout(String),
-    /// A change was proposed and its outcome is not known: it may still take effect. Repeating it with the same
-    /// request id is safe.
+    /// A change was proposed, but its outcome is unknown. It may still take effect, and it is safe to retry
+    /// it with the same request id.
     #[error("{0}")]
     Unknown(String),
     /// A change is committed in this region, but too few other regions have acknowledged it to survive the
     /// loss of this one.
     #[error("{0}")]
     Unconfirmed(String),
-    /// The node is asked for more than it accepts at a time.
+    /// A rate limit was exceeded or a queue is full.
     #[error("{0}")]
     Throttled(String),
 }
 
 impl OperationError {
-    /// The AWS KMS exception that names this error.
+    /// The name of the corresponding AWS exception.
     pub const fn exception(&self) -> &'static str {
         match self {
             Self::Kms(error) => error.exception(),
@@ -100,7 +100,7 @@ impl OperationError {
         }
     }
 
-    /// Whether another region would have to do it.
+    /// Whether the request must be handled by the identity's home region instead.
     pub const fn is_of_another_home(&self) -> bool {
         matches!(self, Self::Kms(KmsError::NotHomeRegion(..)))
     }
@@ -126,7 +126,8 @@ impl OperationError {
         }
     }
 
-    /// The HTTP status: 500 for what is the service's fault, 400 for everything else, throttling and denial included.
+    /// The HTTP status: 500 for service faults, and 400 for everything else, including throttling and denied
+    /// access.
     pub fn http_status(&self) -> http::StatusCode {
         match self.exception() {
             "KMSInternalException" | "DependencyTimeoutException" | "KeyUnavailableException" => {
@@ -136,12 +137,13 @@ impl OperationError {
         }
     }
 
-    /// The text for callers; none where AWS has none either, so that nothing tells one cause from another.
+    /// The message for callers. It is `None` where AWS sends none, so that the cause of a cryptographic
+    /// failure is not revealed.
     pub fn message(&self) -> Option<String> {
         Some(self.to_string()).filter(|text| !text.is_empty())
     }
 
-    /// A short word for metrics: `ok` is not among them.
+    /// The value of the `outcome` metric label. Never `ok`.
     pub const fn outcome(&self) -> &'static str {
         match self {
             Self::Kms(KmsError::Internal(_)) => "internal",
@@ -209,10 +211,11 @@ const fn kms_code(error: &KmsError) -> Code {
 }
 
 impl From<CryptoError> for OperationError {
-    /// What the caller is to blame for is told; the rest is logged, and shown without its cause.
+    /// Errors in the caller's input are returned in full. Other errors are logged and returned without
+    /// details.
     fn from(error: CryptoError) -> Self {
         let error = match error {
-            // To ImportKeyMaterial, material that does not unwrap is an invalid ciphertext.
+            // ImportKeyMaterial reports material that cannot be unwrapped as an invalid ciphertext.
             CryptoError::InvalidCiphertext | CryptoError::ImportUnwrap => KmsError::InvalidCiphertext,
             CryptoError::InvalidSignature => KmsError::InvalidSignature,
             CryptoError::InvalidMac => KmsError::InvalidMac,
@@ -266,7 +269,7 @@ const fn fault_message(fault: Fault) -> &'static str {
     }
 }
 
-/// The status that tells a gRPC caller of `error`: code, text, and `ErrorInfo` with the AWS exception as its reason.
+/// Converts an error to a gRPC status. The AWS exception name is the `reason` of its `ErrorInfo`.
 pub fn status(error: &OperationError) -> Status {
     let mut metadata = HashMap::new();
     if let OperationError::Unconfirmed(_) = error {
@@ -537,7 +540,7 @@ mod tests {
         }
     }
 
-    /// Not throttling: repeating it more slowly does not help, and the caller's own rate is not to blame.
+    /// A full disk is not throttling: the caller's rate is not the cause, and backing off does not help.
     #[test]
     fn full_disk_is_reported_as_a_service_fault() {
         let reason = "disk full: /var/lib/kmsd of node 2";

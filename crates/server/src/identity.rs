@@ -1,7 +1,7 @@
-//! Who is at the other end of a connection, from the one URI in its verified certificate.
+//! Identifies the peer of a connection from the SPIFFE URI in its verified certificate.
 //!
-//! rustls has already checked the chain, the validity and (for servers) the DNS name. What is added here is which
-//! kind of peer the certificate names, and whether it is of this cluster and region. Nothing here checks a signature.
+//! rustls has already verified the chain, the validity period and, for servers, the DNS name. This module
+//! checks only the kind of peer and its cluster. It verifies no signatures.
 
 use kms_domain::vocabulary::{AccountId, NodeId, Principal, RegionName};
 use rustls_pki_types::CertificateDer;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Why a verified certificate is still not admitted. The text holds nothing but names from the certificate.
+/// The reason for rejecting a certificate that passed TLS verification. Messages contain only public names.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// The handshake ended without a client certificate.
@@ -23,18 +23,18 @@ pub enum IdentityError {
     /// The certificate has no URI, or several.
     #[error("the certificate must have exactly one URI subject alternative name, but has {0}")]
     NotOneUri(usize),
-    /// The URI is not one of the three forms.
+    /// The URI is not a node, user or operator identity.
     #[error("the certificate's URI {0:?} is not a valid node, user or operator identity")]
     Malformed(String),
-    /// The URI names a peer that has no business here.
+    /// The identity is not allowed on this listener.
     #[error("the certificate names {uri}, but this listener accepts only {admitted}")]
     NotAdmitted {
         /// The certificate's URI.
         uri: String,
-        /// Who has business here.
+        /// A description of the identities that the listener accepts.
         admitted: String,
     },
-    /// Its CA has taken the certificate back.
+    /// The issuing CA has revoked the certificate.
     #[error("the certificate has been revoked")]
     Revoked,
 }
@@ -42,20 +42,20 @@ pub enum IdentityError {
 /// The identity in a certificate's URI.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster it belongs to.
+    /// The cluster name, which is the SPIFFE trust domain.
     pub cluster: String,
-    /// Who it is.
+    /// The node, user or operator.
     pub subject: Subject,
 }
 
-/// Who a certificate names.
+/// The subject of a certificate, from the path of its URI.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
     /// `/region/<region>/node/<id>`.
     Node {
         /// The node's region.
         region: RegionName,
-        /// The node in it.
+        /// The node's id within its region.
         node_id: NodeId,
     },
     /// `/account/<12 digits>/user/<name>`.
@@ -70,13 +70,13 @@ pub enum Subject {
     },
 }
 
-/// Who is at the other end of a connection, and where; in every request's extensions on the listeners for callers and
-/// operators.
+/// The identity and address of a connection's peer. The client and admin listeners add it to the extensions
+/// of every request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer<I> {
-    /// Who it is.
+    /// The authenticated identity.
     pub identity: I,
-    /// Where it is.
+    /// The remote socket address.
     pub address: SocketAddr,
 }
 
@@ -105,7 +105,8 @@ impl FromStr for Identity {
                 (cluster, Subject::Node { region, node_id })
             }
             [cluster, "account", account, "user", name] if name_fits(name) => {
-                // By itself: in an ARN, what follows a colon in it would be taken for a part of the user's name.
+                // Parse the account separately. Inside the ARN, text after a colon would become part of the
+                // user name.
                 let account: AccountId = account.parse().map_err(|_| malformed())?;
                 let principal = format!("arn:aws:iam::{account}:user/{name}")
                     .parse()
@@ -128,16 +129,16 @@ impl FromStr for Identity {
     }
 }
 
-/// Decimal without sign or leading zero, so that one node has one spelling.
+/// Accepts only decimal digits without a leading zero, so that each node has exactly one URI.
 fn parse_node_id(text: &str) -> Option<NodeId> {
     let canonical = !text.starts_with('0') && text.bytes().all(|b| b.is_ascii_digit());
     if canonical { text.parse().ok() } else { None }
 }
 
-/// The URI of the first certificate of a verified chain, which is the peer's own.
+/// Returns the URI of the leaf certificate of a verified chain.
 ///
 /// # Errors
-/// When there is no certificate, it cannot be read, or it has not exactly one URI.
+/// If the chain is empty, or the leaf cannot be parsed or does not have exactly one URI.
 pub fn uri_of(chain: &[CertificateDer<'_>]) -> Result<String, IdentityError> {
     let own = chain.first().ok_or(IdentityError::NoCertificate)?;
     let (_, certificate) = X509Certificate::from_der(own).map_err(|_| IdentityError::Unreadable)?;
@@ -158,10 +159,10 @@ pub fn uri_of(chain: &[CertificateDer<'_>]) -> Result<String, IdentityError> {
     }
 }
 
-/// Admits callers of `cluster`: what the client listener asks of a certificate.
+/// Identifies a user of `cluster`, for the client listener.
 ///
 /// # Errors
-/// When the certificate names no user of this cluster.
+/// If the certificate does not identify a user of this cluster.
 pub fn caller(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<Principal, IdentityError> {
     let uri = uri_of(chain)?;
     let identity: Identity = uri.parse()?;
@@ -174,10 +175,10 @@ pub fn caller(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<Principal, 
     }
 }
 
-/// Admits operators of `cluster`: what the admin listener asks of a certificate.
+/// Identifies an operator of `cluster`, for the admin listener.
 ///
 /// # Errors
-/// When the certificate names no operator of this cluster.
+/// If the certificate does not identify an operator of this cluster.
 pub fn operator(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<Operator, IdentityError> {
     let uri = uri_of(chain)?;
     let identity: Identity = uri.parse()?;
@@ -190,11 +191,11 @@ pub fn operator(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<Operator,
     }
 }
 
-/// The region and id of a node of `cluster`: what the raft and replication listeners ask of a certificate. Whether
-/// that region or node has any business there is for them to compare.
+/// Identifies a node of `cluster`, for the Raft and replication listeners. The caller must still check that
+/// this region and node are allowed.
 ///
 /// # Errors
-/// When the certificate names no node of this cluster.
+/// If the certificate does not identify a node of this cluster.
 pub fn node(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<(RegionName, NodeId), IdentityError> {
     let uri = uri_of(chain)?;
     let identity: Identity = uri.parse()?;
@@ -207,7 +208,8 @@ pub fn node(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<(RegionName, 
     }
 }
 
-/// The DNS name in the raft certificate of a node; dialling by it lets the standard verifier tell the nodes apart.
+/// The DNS name in a node's Raft certificate. Using it as the TLS server name lets the standard verifier
+/// distinguish nodes.
 pub fn node_dns_name(cluster: &str, region: &RegionName, node_id: NodeId) -> String {
     format!("node-{node_id}.{region}.{cluster}.concord.internal")
 }

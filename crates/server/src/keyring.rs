@@ -1,6 +1,8 @@
-//! The region's keys, opened: what wraps key material, what opens material sealed by other regions, and what signs
-//! for the region. Rows in the state hold them wrapped under the root key; opened ones live here, in locked memory,
-//! for as long as the process does. Permission is decided elsewhere, before anyone asks here.
+//! The region's own keys: the wrapping keys for key material, the HPKE keys that decrypt material from other
+//! regions, and the signing key.
+//!
+//! The state stores these keys wrapped under the root key. The keyring unwraps them on first use and keeps
+//! them in locked memory until the process exits. It performs no authorization.
 
 mod access_keys;
 mod generate;
@@ -28,7 +30,8 @@ use rand::rngs::SysRng;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Keys to sessions of other regions that are remembered; those that are used no more go first.
+/// The maximum number of cached keys for sessions issued by other regions. Rarely used keys are evicted
+/// first.
 const SESSION_KEYS_MAX: u64 = 10_000;
 
 const HPKE_PURPOSE: &str = "hpke-private";
@@ -39,7 +42,7 @@ const IMPORT_TOKEN_PURPOSE: &str = "import-token";
 const IMPORT_WRAPPING_PURPOSE: &str = "import-wrapping-private";
 const IMPORT_WRAPPING_LABEL: &str = "concord.kms/import-wrapping-place/v1";
 
-/// Keys opened so far. A key's bytes never change under its id, so nothing here is ever evicted.
+/// The keys unwrapped so far. The bytes of a key id never change, so entries are never evicted.
 #[derive(Default)]
 struct KeyCache {
     wrapping: BTreeMap<WrappingKeyId, Arc<WrappingKey>>,
@@ -47,7 +50,7 @@ struct KeyCache {
     signing: BTreeMap<Incarnation, Arc<RegionSigningKey>>,
 }
 
-/// The region's keys, opened when first needed.
+/// The root key and the region keys that it protects, unwrapped on first use.
 pub struct Keyring {
     root: RootKey,
     marker_key: SecretKey256,
@@ -57,10 +60,10 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// A keyring over the region's root key.
+    /// Creates a keyring from the region's root key.
     ///
     /// # Errors
-    /// [`CryptoError::Library`].
+    /// [`CryptoError::Library`] if key derivation fails.
     pub fn new(root: RootKey) -> Result<Self, CryptoError> {
         Ok(Self {
             marker_key: root.derive(MARKER_PURPOSE)?,
@@ -71,22 +74,22 @@ impl Keyring {
         })
     }
 
-    /// The root key, for storage.
+    /// The root key, from which the storage layer derives its keys.
     pub const fn root(&self) -> &RootKey {
         &self.root
     }
 
-    /// Authenticates pagination markers; the same on all nodes of the region.
+    /// The key that authenticates pagination markers. It is the same on all nodes of the region.
     pub fn marker_key(&self) -> &[u8; 32] {
         self.marker_key.expose()
     }
 
-    /// Authenticates import tokens; the same on all nodes of the region.
+    /// The key that authenticates import tokens. It is the same on all nodes of the region.
     pub fn import_token_key(&self) -> &[u8; 32] {
         self.import_token_key.expose()
     }
 
-    /// Lends the operating system's random generator.
+    /// Calls `use_it` with the operating system's random number generator.
     pub fn with_rng<T>(&self, use_it: impl FnOnce(&mut dyn CryptoRng) -> T) -> T {
         use_it(&mut UnwrapErr(SysRng))
     }
@@ -98,10 +101,10 @@ impl Keyring {
         bytes
     }
 
-    /// New key material with a random id, wrapped under the region's present wrapping key.
+    /// Generates key material with a random id and wraps it under the region's current wrapping key.
     ///
     /// # Errors
-    /// Before bootstrap; for a spec that has no operations yet; when a row of the state does not open.
+    /// If the region is not bootstrapped, the spec is unsupported, or the wrapping key cannot be unwrapped.
     pub fn make_material(
         &self,
         state: &State,
@@ -115,10 +118,10 @@ impl Keyring {
         Ok((material_id, wrapped))
     }
 
-    /// Wraps material under the region's present wrapping key.
+    /// Wraps material under the region's current wrapping key.
     ///
     /// # Errors
-    /// Before bootstrap; when a row of the state does not open.
+    /// If the region is not bootstrapped or the wrapping key cannot be unwrapped.
     pub fn wrap_material(
         &self,
         state: &State,
@@ -137,11 +140,11 @@ impl Keyring {
         })
     }
 
-    /// Opens a material of `key`.
+    /// Unwraps one material of `key`.
     ///
     /// # Errors
-    /// When the material was imported and its bytes are not here; when the row, or the wrapping key's, does not open: it
-    /// was damaged or belongs to another root key.
+    /// If the material is imported and its bytes are not in this region, or if the material or its wrapping
+    /// key is corrupt or was wrapped under another root key.
     pub fn open_material(
         &self,
         state: &State,
@@ -158,10 +161,10 @@ impl Keyring {
         Ok(wrapping_key.unwrap_material(&place, &wrapped.bytes)?)
     }
 
-    /// The wrapping key with this id.
+    /// Returns the wrapping key with this id.
     ///
     /// # Errors
-    /// When there is no such row, or it does not open.
+    /// If the key does not exist or cannot be unwrapped.
     pub fn wrapping_key(&self, state: &State, id: WrappingKeyId) -> Result<Arc<WrappingKey>, OperationError> {
         let row = state
             .wrapping_key(id)
@@ -169,19 +172,19 @@ impl Keyring {
         Ok(self.unwrap_wrapping_key(region_of(state)?, row)?)
     }
 
-    /// The region's HPKE key pair with this counter.
+    /// Returns the region's HPKE key pair with this id.
     ///
     /// # Errors
-    /// When there is no such row, or it does not open.
+    /// If the key does not exist or cannot be unwrapped.
     pub fn hpke_key_pair(&self, state: &State, id: HpkeKeyId) -> Result<Arc<HpkeKeyPair>, OperationError> {
         let row = state.hpke_key(id).ok_or_else(|| missing("HPKE key", id))?;
         Ok(self.unwrap_hpke_key(region_of(state)?, row)?)
     }
 
-    /// The key that signs for the region in its present life.
+    /// Returns the signing key of the region's current incarnation.
     ///
     /// # Errors
-    /// Before bootstrap; when the row does not open.
+    /// If the region is not bootstrapped or the key cannot be unwrapped.
     pub fn signing_key(&self, state: &State) -> Result<Arc<RegionSigningKey>, OperationError> {
         Ok(self.unwrap_signing_key(region_of(state)?)?)
     }
@@ -238,10 +241,10 @@ impl Keyring {
         Ok(key)
     }
 
-    /// Signs that `to` follows `from` for a key.
+    /// Signs the handover of a key's primary role from epoch `from` to epoch `to`.
     ///
     /// # Errors
-    /// As [`Keyring::signing_key`].
+    /// The same as [`Keyring::signing_key`].
     pub fn sign_handover(
         &self,
         state: &State,
@@ -259,10 +262,10 @@ impl Keyring {
         })
     }
 
-    /// Whether this node's root key opens the region's present wrapping key.
+    /// Checks that this node has the region's root key, by unwrapping the current wrapping key.
     ///
     /// # Errors
-    /// Why it does not.
+    /// If the region is not bootstrapped or the key cannot be unwrapped.
     pub fn prove(&self, state: &State) -> Result<(), OperationError> {
         let region = region_of(state)?;
         self.wrapping_key(state, region.wrapping_key).map(drop)
@@ -273,7 +276,7 @@ impl Keyring {
     }
 }
 
-/// Replication re-seals material with the same opened keys.
+/// Gives replication the same cached keys, for re-encrypting material.
 impl KeyRing for Keyring {
     fn wrapping_key(&self, region: &Region, row: &WrappingKeyRow) -> Result<Arc<WrappingKey>, KeyRingError> {
         self.unwrap_wrapping_key(region, row).map_err(key_ring_error)
@@ -292,7 +295,7 @@ fn key_ring_error(error: CryptoError) -> KeyRingError {
     KeyRingError(error.to_string())
 }
 
-/// This region, or the refusal before bootstrap.
+/// Returns this region's row, or an error if the region has not been bootstrapped.
 fn region_of(state: &State) -> Result<&Region, OperationError> {
     state.region().map(|region| &**region).ok_or_else(|| {
         OperationError::Unavailable(
@@ -327,7 +330,7 @@ fn place(
     }
 }
 
-/// What a region's private keys are bound to.
+/// The associated data that binds a wrapped private key to its cluster, region and incarnation.
 fn private_place(region: &Region) -> Fields {
     Fields::new(PLACE_LABEL)
         .text(&region.cluster)

@@ -1,5 +1,5 @@
-//! The operations of the service model, one file each, in groups as the README lists them: how a call's parameters are read,
-//! what right it asks for, what it decides and what it answers. How a call gets here and what it works with is `service/`.
+//! The KMS operations, one per file and grouped by subject. Each one validates its parameters, authorizes the
+//! caller, performs the work and builds the response. The shared machinery is in `service/`.
 
 mod aliases;
 pub mod caller_identity;

@@ -1,4 +1,5 @@
-//! The two ways a call reaches the state: looking (with a linearizable view) and changing (through the log).
+//! The shared machinery of all operations. An operation either reads a linearizable view of the state or
+//! commits a change through the Raft log.
 
 pub(crate) mod answer;
 pub mod authorization;
@@ -66,13 +67,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use usable_key::UsableKey;
 
-/// A decision older than this when its answer is ready is made again.
+/// If the authorization decision is older than this when the response is ready, the request is authorized and
+/// run again.
 const DECISION_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// What is read of a `User-Agent`, which is ASCII.
+/// A longer `User-Agent` header is truncated. The header is ASCII.
 const USER_AGENT_BYTES_MAX: usize = 512;
 
-/// What the operations work with.
+/// The dependencies shared by all operations. Each operation is a method of this type.
 pub struct Service {
     node: Node,
     pub(crate) replication: kms_replication::Handle,
@@ -83,29 +85,29 @@ pub struct Service {
     pub(crate) usage: Arc<KeyUsages>,
     pending_uses: Arc<last_uses::PendingUses>,
     pub(crate) unflushed_uses: UnflushedUses,
-    /// Makes RSA keys.
+    /// Generates RSA keys.
     pub(crate) generation: WorkPool,
-    /// Uses RSA private keys.
+    /// Runs RSA private key operations.
     pub(crate) rsa: WorkPool,
     pub(crate) spare_pairs: SparePairs,
     late_keys: LateKeys<KeySpec, KeyMaterial>,
     pub(crate) late_pairs: LateKeys<DataKeyPairSpec, DataKeyPair>,
     pub(crate) clock: Clock,
     pub(crate) audit: Arc<Audit>,
-    /// Knows callers of STS by the tokens of their providers.
+    /// Authenticates STS callers by their OpenID Connect tokens.
     pub(crate) web_identities: WebIdentities,
     pub(crate) region: RegionName,
-    /// Who acts for others, by the names of the services.
+    /// The services that may act on behalf of callers, by service name.
     pub(crate) services: ConfiguredServices,
     rates: Rates,
     unresponsive: TimedOutRegions,
     slow: TimedOutRegions,
-    /// On-demand rotations in a key's life.
+    /// The maximum number of on-demand rotations per key.
     pub(crate) on_demand_rotations_max: u32,
 }
 
 impl Service {
-    /// Operations on a running node.
+    /// Creates the service for a running node.
     pub(crate) fn new(running: &Running) -> Self {
         let (node, keyring, clock) = (&running.raft, &running.keyring, &running.clock);
         let issuers = Arc::clone(&running.issuers);
@@ -136,7 +138,8 @@ impl Service {
         }
     }
 
-    /// What a call of this node is known to be, whatever it is for. Of what the caller says it uses so much is read as is told in records.
+    /// Builds the context of a call that arrives now. The user agent is truncated to the length kept in audit
+    /// records.
     pub(crate) fn context(
         &self,
         caller: Caller,
@@ -154,8 +157,8 @@ impl Service {
         }
     }
 
-    /// Answers from a view that is at least as new as the call. An answer that took longer than
-    /// one second is made again, because the right to it may have been taken away meanwhile.
+    /// Runs a read-only operation on a linearizable view of the state. If it takes longer than one second, it
+    /// runs again on a new view, because the caller's permission may have been revoked in the meantime.
     pub async fn look<A: Copy + Into<Action>, T>(
         &self,
         call: &Call<A>,
@@ -164,7 +167,8 @@ impl Service {
         self.read_then_run(call, answer, |answer| ready(Ok(answer))).await
     }
 
-    /// [`Service::look`], where the answer takes work after the decision that may wait its turn.
+    /// Like [`Service::look`], but follows the authorization step with asynchronous `work` that may wait in a
+    /// queue.
     pub(crate) async fn read_then_run<A: Copy + Into<Action>, D, T, W>(
         &self,
         call: &Call<A>,
@@ -196,7 +200,8 @@ impl Service {
         }
     }
 
-    /// [`Service::look`] on a view that is read now, so that it includes changes since the call arrived.
+    /// Like [`Service::look`], but always reads a new view, which includes changes made since the call
+    /// arrived.
     pub(crate) async fn read_latest<T>(
         &self,
         call: &Call,
@@ -215,8 +220,8 @@ impl Service {
         Ok(Seen::now(view))
     }
 
-    /// Private operations of RSA keys wait for a thread of their own, because many at once would keep everything else
-    /// waiting; those of other keys are quick.
+    /// Runs a private key operation. RSA operations run on a dedicated pool, because many at once would
+    /// starve the async workers. Other key types are fast enough to run inline.
     pub(crate) async fn private_operation<T: Send + 'static>(
         &self,
         call: &Call,
@@ -230,10 +235,12 @@ impl Service {
         self.rsa.run(call, move || operation(&material)).await
     }
 
-    /// Authorizes, then decides, then proposes, and does so again while the state changes underneath.
+    /// Commits a change: calls `authorize`, builds the command with `decide`, and proposes it. Retries if a
+    /// concurrent change makes the guard stale. Changes to multi-Region keys may then wait for confirmation
+    /// from other regions.
     ///
-    /// `authorize` runs first and alone, so that a repeated request is authorized anew before its remembered answer
-    /// is given.
+    /// `authorize` is a separate step so that a repeated request is authorized again before it receives the
+    /// stored response.
     pub async fn change<T: ChangeTarget>(
         &self,
         call: &Call,
@@ -245,7 +252,7 @@ impl Service {
             .await
     }
 
-    /// [`Service::change`] under a request key of the operation's own.
+    /// Like [`Service::change`], with an idempotency key chosen by the operation.
     pub(crate) async fn change_as<T: ChangeTarget>(
         &self,
         call: &Call,
@@ -270,7 +277,8 @@ impl Service {
         Ok(changed)
     }
 
-    /// [`Service::change`] of users, groups, roles, policies and their access keys. `parameters` tell a request from another.
+    /// Like [`Service::change`], for IAM resources and access keys. `parameters` are hashed into the
+    /// idempotency key.
     pub(crate) async fn change_iam<A: Copy + Into<Action>, T>(
         &self,
         call: &Call<A>,
@@ -293,7 +301,8 @@ impl Service {
         carry_out(&self.node, &change, authorize, decide).await
     }
 
-    /// [`Service::change`] of one key by one command: what most changes are. The key is named by the parameter `member`.
+    /// Like [`Service::change`], for the common case of one command on one key. `member` is the name of the
+    /// request parameter that holds `key_id`, for error messages.
     pub(crate) async fn change_key(
         &self,
         call: &Call,
@@ -310,7 +319,7 @@ impl Service {
         .await
     }
 
-    /// [`Service::look`] for a cryptographic use of a key, which is remembered as the key's last once it has succeeded.
+    /// Like [`Service::look`], for a cryptographic operation. On success, records it as the key's last use.
     pub(crate) async fn use_key<T>(
         &self,
         call: &Call,
@@ -321,13 +330,14 @@ impl Service {
         Ok(answer)
     }
 
-    /// Remembers a successful cryptographic use of a key.
+    /// Records a successful cryptographic use of a key.
     pub(crate) fn record_key_use(&self, call: &Call, key: KeyName) {
         let request_id = call.request_id.as_ref().map(RequestId::as_str);
         self.usage.record(key, call.action, self.clock.now(), request_id);
     }
 
-    /// Material made here. That of RSA keys is made away from the async workers, and may take longer than its caller waits.
+    /// Generates key material. RSA keys are generated on a dedicated pool. One that is finished after the
+    /// call's deadline is kept for the retry.
     pub(crate) async fn make_material(
         &self,
         call: &Call,
@@ -345,7 +355,7 @@ impl Service {
         }
     }
 
-    /// The first material of a key, or the next one, made here and wrapped for this region.
+    /// Generates new material for `key` and wraps it under the region's wrapping key.
     pub fn wrap_new_material(
         &self,
         state: &State,
@@ -354,7 +364,7 @@ impl Service {
         self.keyring.make_material(state, key.name, key.spec, key.origin)
     }
 
-    /// The material that encrypts, signs or agrees: its row, and the material opened.
+    /// Returns the row and the unwrapped bytes of the key's current material.
     pub(crate) fn current_material<'k>(
         &self,
         key: &'k UsableKey,
@@ -364,8 +374,9 @@ impl Service {
         self.material(key, &current)?.ok_or_else(unavailable)
     }
 
-    /// A material of a key: its row, and the material opened. Imported material that has expired by log time or
-    /// by this node's clock is gone already, although no Pulse has removed it yet.
+    /// Returns the row and the unwrapped bytes of one of the key's materials, or `None` if this region has no
+    /// such material. Imported material that has expired by log time or by this node's clock is rejected,
+    /// even if no pulse has deleted it yet.
     pub(crate) fn material<'k>(
         &self,
         key: &'k UsableKey,
@@ -391,7 +402,7 @@ impl Service {
     }
 }
 
-/// The name under which all regions know a material.
+/// The region-independent name of a key material.
 pub fn material_name(row: &Material) -> MaterialName {
     MaterialName {
         account: row.key.account,

@@ -1,4 +1,4 @@
-//! Certificates and states for tests.
+//! Test fixtures: certificates, calls and states.
 
 use crate::config::Listener;
 use crate::keyring::Keyring;
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// A certificate authority that lives in memory.
+/// An in-memory certificate authority.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Issued {
 }
 
 impl Authority {
-    /// An authority whose subject has this organization.
+    /// Creates a CA with this organization in its subject.
     pub(crate) fn new(organization: &str) -> Self {
         let mut params = CertificateParams::default();
         params
@@ -43,29 +43,29 @@ impl Authority {
         Self { issuer }
     }
 
-    /// Its certificate.
+    /// The CA certificate in PEM.
     pub(crate) fn pem(&self) -> String {
         self.issuer.pem()
     }
 
-    /// Its certificate in DER.
+    /// The CA certificate in DER.
     pub(crate) fn der(&self) -> rustls_pki_types::CertificateDer<'static> {
         self.issuer.der().clone()
     }
 
-    /// A certificate with one DNS name and these URIs.
+    /// Issues a certificate with one DNS name and these URIs.
     pub(crate) fn issue(&self, dns: &str, uris: &[&str]) -> Issued {
         self.issue_with(dns, uris, |_| ())
     }
 
-    /// The same, valid until so many seconds from now; not any more when they are negative.
+    /// Issues a certificate that expires in `seconds`. A negative value gives an expired certificate.
     pub(crate) fn issue_until(&self, dns: &str, uris: &[&str], seconds: i64) -> Issued {
         self.issue_with(dns, uris, |params| {
             params.not_after = seconds_from_now(seconds).into()
         })
     }
 
-    /// A revocation list of these certificates, which is out of date so many seconds from now.
+    /// Issues a CRL for these certificates, whose next update is due in `until_seconds`.
     pub(crate) fn revoke(&self, revoked: &[&Issued], until_seconds: i64) -> String {
         let revoked = revoked.iter().map(|issued| {
             let (_, certificate) = X509Certificate::from_der(&issued.der).unwrap();
@@ -114,7 +114,7 @@ fn seconds_from_now(seconds: i64) -> SystemTime {
     if seconds < 0 { now - apart } else { now + apart }
 }
 
-/// Writes a listener's three files below `folder`.
+/// Writes a listener's certificate, key and CA files into `folder`.
 pub(crate) fn listener_files(folder: &Path, name: &str, issued: &Issued, ca_pem: &str) -> Listener {
     let listener = Listener {
         listen: ([127, 0, 0, 1], 0).into(),
@@ -129,13 +129,13 @@ pub(crate) fn listener_files(folder: &Path, name: &str, issued: &Issued, ca_pem:
     listener
 }
 
-/// Writes a private key with the mode that the node asks for.
+/// Writes a private key with mode 0600, as the node requires.
 pub(crate) fn write_key(path: &PathBuf, pem: &str) {
     std::fs::write(path, pem).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
 
-/// A call of an administrator, who waits for an answer no longer than this.
+/// A call from an administrator with the timeout `allowed`.
 pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
     let context = Context {
         caller: Caller::Administrator("arn:aws:iam::123456789012:user/alice".parse().unwrap()),
@@ -154,7 +154,7 @@ pub(crate) fn founded_state() -> State {
     bootstrapped_state_with_keyring().0
 }
 
-/// The same, with what opens it.
+/// The state of a newly bootstrapped region, with the keyring that unwraps its keys.
 pub(crate) fn bootstrapped_state_with_keyring() -> (State, Keyring) {
     let keyring = Keyring::new(RootKey::generate(&mut UnwrapErr(SysRng)))
         .ok()

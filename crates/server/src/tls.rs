@@ -1,7 +1,8 @@
-//! TLS on every connection: who is shown, who is admitted, and who is dialled.
+//! TLS for inbound and outbound connections.
 //!
-//! rustls with AWS-LC, TLS 1.2 and 1.3, client certificates required everywhere but by AWS clients, who sign instead. Chains, validity and names are
-//! checked by the standard verifiers only; what a certificate's URI means is [`crate::identity`]'s.
+//! The server uses rustls with AWS-LC and supports TLS 1.2 and 1.3. Every listener requires a client
+//! certificate, except the one for AWS clients, which sign their requests instead. The standard verifiers
+//! check chains, validity periods and DNS names. [`crate::identity`] interprets the certificate's URI.
 
 mod accept;
 mod coalesce;

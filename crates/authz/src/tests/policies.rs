@@ -1,4 +1,5 @@
-//! What policies and grants of an account say, on whole states. How documents are read and compared is tested in `kms-policy`.
+//! Tests of policies and grants against a real state. `kms-policy` tests the parsing and matching of
+//! documents.
 
 mod cross_account;
 mod every_operation;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 const ENCRYPT: Action = Action::Kms(Operation::Encrypt);
 const DECRYPT: Action = Action::Kms(Operation::Decrypt);
 
-/// An account with a key, and an access key of its user `app`, who may do everything until something else is said.
+/// An account with one key and an access key for the user `app`, who starts as an administrator.
 struct Account {
     identities: Identities,
     key: KeyName,
@@ -72,7 +73,7 @@ impl Account {
         self.identities.run(Command::PutIamResource(Box::new(row)));
     }
 
-    /// The user may do what this says and nothing else.
+    /// Replaces all of the user's policies with this statement.
     fn restrict(&mut self, statement: &str) {
         let policy = format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#);
         let user = IamResource {
@@ -131,7 +132,7 @@ impl Account {
             .all(|reason| reason.allows())
     }
 
-    /// What a caller hears who may not.
+    /// The error message for a denied action.
     fn denial_message(&self, action: Action) -> String {
         let context = super::context(&self.caller());
         let reference = KeyReference::KeyId(self.key.key_id);
@@ -305,7 +306,7 @@ fn session_of(role: &IamResource, name: &str) -> Session {
 }
 
 impl Account {
-    /// Makes a role without any right.
+    /// Creates a role without permissions.
     fn create_role(&mut self, name: &str, number: u8) -> IamResource {
         let id = IamId::from_random(IamKind::Role, [number; 17]);
         let trust = r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"111122223333"},"Action":"sts:AssumeRole"}}"#;

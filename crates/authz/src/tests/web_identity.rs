@@ -1,4 +1,4 @@
-//! Whoever a provider of web identities vouches for assumes the roles whose trust policies let it, and does nothing else.
+//! Tests that a web identity can assume the roles that trust it, and can do nothing else.
 
 use super::{account, context, request};
 use crate::{Action, Caller, Parameter, Resource, Verdict, WebIdentity, evaluate};
@@ -19,7 +19,7 @@ fn row(kind: IamKind, name: &str) -> IamResource {
     IamResource::new(id, account(OWNER), name, Timestamp(1), home)
 }
 
-/// A provider, and a role whose policy asks for this subject.
+/// A state with a provider, and a role whose trust policy requires `subject`.
 fn state(subject: &str) -> State {
     let trust = format!(
         r#"{{"Version": "2012-10-17", "Statement": {{"Effect": "Allow", "Principal": {{"Federated": "{PROVIDER}"}},

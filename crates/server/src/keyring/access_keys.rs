@@ -1,4 +1,4 @@
-//! The secrets of access keys, wrapped under the region's wrapping key.
+//! Wraps and unwraps secret access keys under the region's wrapping key.
 
 use super::{Keyring, region_of};
 use crate::errors::OperationError;
@@ -10,10 +10,11 @@ use kms_domain::vocabulary::{AccessKeyId, AccountId};
 use kms_domain::{KmsError, State};
 
 impl Keyring {
-    /// A new secret for an access key of `account`, and the same wrapped under the region's present wrapping key.
+    /// Generates the secret of an access key. Returns it in plaintext and wrapped under the current wrapping
+    /// key.
     ///
     /// # Errors
-    /// Before bootstrap; when a row of the state does not open.
+    /// If the region is not bootstrapped or the wrapping key cannot be unwrapped.
     pub fn create_access_key_secret(
         &self,
         state: &State,
@@ -32,11 +33,11 @@ impl Keyring {
         Ok((secret, wrapped))
     }
 
-    /// Opens the secret of an access key: 40 ASCII characters.
+    /// Unwraps the secret of an access key, which is 40 ASCII characters.
     ///
     /// # Errors
-    /// [`KmsError::AccessKeyEnded`] when it is deleted and has none. When the row, or the wrapping key's, does not open:
-    /// it was damaged or belongs to another root key.
+    /// [`KmsError::AccessKeyEnded`] if the access key was deleted. Also fails if the secret or its wrapping
+    /// key is corrupt or was wrapped under another root key.
     pub fn open_access_key_secret(
         &self,
         state: &State,

@@ -1,4 +1,4 @@
-//! The keys of a new region, and new HPKE keys of an old one.
+//! Generates region keys at bootstrap, on restore and for HPKE key renewal.
 
 use super::{HPKE_PURPOSE, Keyring, PLACE_LABEL, SIGNING_PURPOSE, region_of};
 use crate::errors::OperationError;
@@ -12,17 +12,18 @@ use kms_domain::rows::{HpkeKeyRow, WrappingKeyRow};
 use kms_domain::vocabulary::{HpkeKeyId, Incarnation, RegionName, Timestamp, WrappingKeyId};
 use std::sync::Arc;
 
-/// How long peers may seal to an HPKE key, in days. It is renewed well before, see `crate::leader`.
+/// The number of days for which peers may encrypt to an HPKE key. The leader renews the key well before it
+/// expires.
 pub const HPKE_VALIDITY_DAYS: u32 = 180;
 
 const FIRST_WRAPPING_KEY: WrappingKeyId = 1;
 const FIRST_HPKE_KEY: HpkeKeyId = 1;
 
 impl Keyring {
-    /// Everything random that a new region begins with.
+    /// Generates the incarnation and keys of a new region, and returns its Bootstrap command.
     ///
     /// # Errors
-    /// When the cryptographic library fails.
+    /// If the cryptographic library fails.
     pub fn found_region(
         &self,
         cluster: &str,
@@ -55,10 +56,10 @@ impl Keyring {
         })
     }
 
-    /// Everything random that a region needs to go on in a new life from this state.
+    /// Generates a new incarnation, signing key and HPKE key for a region restored from `state`.
     ///
     /// # Errors
-    /// When the cryptographic library fails.
+    /// If the state has no region or the cryptographic library fails.
     pub fn new_life(&self, state: &State, now: Timestamp) -> Result<NewLife, CryptoError> {
         let Some(region) = state.region() else {
             return Err(CryptoError::StoredFormat("the state contains no region"));
@@ -78,7 +79,7 @@ impl Keyring {
         })
     }
 
-    /// A signing key for a life of a region, and its private half, wrapped.
+    /// Generates the signing key of an incarnation. Also returns its private key wrapped under the root key.
     fn generate_signing_key(
         &self,
         cluster: &str,
@@ -91,10 +92,10 @@ impl Keyring {
         Ok((signing, wrapped.into()))
     }
 
-    /// The HPKE key pair that follows the region's present one.
+    /// Generates and signs the region's next HPKE key pair.
     ///
     /// # Errors
-    /// Before bootstrap; when the signing key does not open.
+    /// If the region is not bootstrapped or the signing key cannot be unwrapped.
     pub fn next_hpke_key(&self, state: &State, now: Timestamp) -> Result<HpkeKeyRow, OperationError> {
         let region = region_of(state)?;
         let life = RegionLife {

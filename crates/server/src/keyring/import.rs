@@ -1,4 +1,5 @@
-//! What imports need of the region's keys: wrapped commitments, and wrapped private halves of import wrapping keys.
+//! Wraps and unwraps the secrets of key material import: commitments to imported material, and the private
+//! keys of import key pairs.
 
 use super::{IMPORT_WRAPPING_LABEL, IMPORT_WRAPPING_PURPOSE, Keyring, place, region_of};
 use crate::errors::OperationError;
@@ -10,10 +11,10 @@ use kms_domain::rows::{ImportParameters, Region};
 use kms_domain::vocabulary::{ImportTokenId, MaterialId};
 
 impl Keyring {
-    /// Wraps the commitment to imported material under the region's present wrapping key.
+    /// Wraps the commitment to imported material under the region's current wrapping key.
     ///
     /// # Errors
-    /// Before bootstrap; when a row of the state does not open.
+    /// If the region is not bootstrapped or the wrapping key cannot be unwrapped.
     pub fn wrap_commitment(
         &self,
         state: &State,
@@ -31,10 +32,10 @@ impl Keyring {
         })
     }
 
-    /// Opens the commitment of an imported material; `None` for one that was made here.
+    /// Unwraps the commitment of an imported material. Returns `None` if the material was not imported.
     ///
     /// # Errors
-    /// When a row does not open.
+    /// If the commitment or its wrapping key cannot be unwrapped.
     pub fn open_commitment(
         &self,
         state: &State,
@@ -52,10 +53,10 @@ impl Keyring {
         ))
     }
 
-    /// Wraps the private half of an import wrapping key under the region's present wrapping key.
+    /// Wraps the private key of an import key pair under the region's current wrapping key.
     ///
     /// # Errors
-    /// Before bootstrap; when a row of the state does not open.
+    /// If the region is not bootstrapped or the wrapping key cannot be unwrapped.
     pub fn wrap_import_key(
         &self,
         state: &State,
@@ -75,10 +76,10 @@ impl Keyring {
         })
     }
 
-    /// Opens the import wrapping key of a row.
+    /// Unwraps the import key pair stored in `row`.
     ///
     /// # Errors
-    /// When a row does not open.
+    /// If the key pair or its wrapping key cannot be unwrapped.
     pub fn unwrap_import_key(
         &self,
         state: &State,

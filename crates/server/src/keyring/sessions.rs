@@ -1,7 +1,10 @@
-//! Session tokens: what a session is, sealed by a key of its own, and that key, sealed to each region in which the session is good. So every
-//! node of those regions opens the token, also while the region that began the session is down, and nobody else does.
+//! Encrypts and decrypts session tokens.
 //!
-//! The layout is in docs/reference/formats.md, "Tokens".
+//! A token holds the session encrypted under a per-session key, and a copy of that key for each region in
+//! which the session is valid. Only those regions can decrypt it, and they can do so while the issuing region
+//! is down.
+//!
+//! The layout is described under "Tokens" in docs/reference/formats.md.
 
 use super::{Keyring, region_of};
 use crate::errors::OperationError;
@@ -18,29 +21,32 @@ use zeroize::Zeroizing;
 
 const PURPOSE: &str = "session-key";
 const PLACE_LABEL: &str = "concord.kms/session-key-place/v1";
-/// Of a caller's session, and of one in which a service acts for a caller. Whoever does not know the second would take it for the first,
-/// and let the service do everything that the caller may.
+/// The token version of an ordinary session. A service session has its own version, so that older nodes
+/// reject it. They would otherwise give the service all of the caller's permissions.
 const VERSION: &[u8] = &[1];
 const SERVICE_SESSION_VERSION: &[u8] = &[2];
 
-/// A session that a token holds.
+/// The decrypted contents of a session token.
 pub struct DecryptedSession {
-    /// The region that began it.
+    /// The region that issued the token.
     pub source: RegionName,
-    /// What it is.
+    /// The serialized session.
     pub session: SecretBytes,
-    /// Whether a service acts for somebody in it.
+    /// Whether a service uses the session on a caller's behalf.
     pub is_service_session: bool,
-    /// Of the token without the session.
+    /// The digest of the token without its encrypted session.
     pub rest: Digest,
 }
 
 impl Keyring {
-    /// Seals a session for its temporary access key: for this region, and if it is good `everywhere` for as many others as there is room for
-    /// in `bytes_max`. The session is to hold the digest of the rest of its token, of which each region reads only a part.
+    /// Builds the token for a temporary access key. This region can always decrypt it. With `everywhere`, so
+    /// can as many peer regions as fit in `bytes_max`.
+    ///
+    /// `session` serializes the session. It receives the digest of the rest of the token and must include it,
+    /// because each region authenticates only its own copy of the session key.
     ///
     /// # Errors
-    /// Before bootstrap; when a row of the state does not open.
+    /// If the region is not bootstrapped or one of its keys cannot be unwrapped.
     pub fn encrypt_session(
         &self,
         state: &State,
@@ -94,10 +100,10 @@ impl Keyring {
         Ok(token)
     }
 
-    /// Opens what [`Keyring::encrypt_session`] made for the same access key, here or in another region.
+    /// Decrypts a token that [`Keyring::encrypt_session`] created for the same access key, in any region.
     ///
     /// # Errors
-    /// [`KmsError::AccessKeyEnded`], whatever is wrong with the token.
+    /// [`KmsError::AccessKeyEnded`] for every kind of invalid token.
     pub fn decrypt_session(
         &self,
         state: &State,
@@ -149,8 +155,8 @@ impl Keyring {
         })
     }
 
-    /// The key to a session of another region. Opening it takes longer than all else that a request needs, so it is remembered: under
-    /// everything that vouches for it.
+    /// Decrypts the session key in a token from a peer region. This costs more than the rest of a request, so
+    /// the result is cached under a digest of all inputs to its verification.
     fn decrypt_session_key(
         &self,
         state: &State,
@@ -200,7 +206,7 @@ fn push(token: &mut Vec<u8>, part: &[u8]) {
     token.extend_from_slice(&part[..usize::from(length)]);
 }
 
-/// The parts of a token, each after its length.
+/// Splits a token into its length-prefixed parts.
 fn parts(mut token: &[u8]) -> Option<Vec<&[u8]>> {
     let mut parts = Vec::new();
     while !token.is_empty() {

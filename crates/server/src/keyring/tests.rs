@@ -1,4 +1,4 @@
-//! What the region's keys open, and for whom.
+//! Tests that region keys can be unwrapped only with the right root key and in the right context.
 
 use super::*;
 use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};

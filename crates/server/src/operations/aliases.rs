@@ -1,4 +1,4 @@
-//! Names of keys.
+//! Alias operations.
 
 mod create_alias;
 mod delete_alias;

@@ -1,4 +1,4 @@
-//! GetCallerIdentity, of STS: who the caller is.
+//! GetCallerIdentity of AWS STS.
 
 use crate::errors::OperationError;
 use crate::service::Service;
@@ -6,16 +6,17 @@ use crate::service::call::Call;
 use kms_authz::{Action, Caller};
 use kms_domain::vocabulary::Principal;
 
-/// Who a caller is.
+/// The result of GetCallerIdentity.
 #[derive(Debug)]
 pub struct CallerIdentity {
-    /// Its account and ARN.
+    /// The caller's account and ARN.
     pub principal: Principal,
-    /// The unique id of the user or role, with the session's name behind, if it is one of IAM.
+    /// The unique id of the IAM user or role, if the caller has one. For a role session, `:SESSION_NAME` is
+    /// appended.
     pub id: Option<String>,
 }
 
-/// The one action of STS that there is.
+/// The action type of a GetCallerIdentity call.
 #[derive(Debug, Clone, Copy)]
 pub struct GetCallerIdentity;
 
@@ -26,7 +27,7 @@ impl From<GetCallerIdentity> for Action {
 }
 
 impl Service {
-    /// The caller, as this region knows it.
+    /// Returns the caller's identity.
     pub async fn get_caller_identity(
         &self,
         call: &Call<GetCallerIdentity>,

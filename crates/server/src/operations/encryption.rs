@@ -1,4 +1,4 @@
-//! Encryption, and the data keys and random bytes that callers encrypt with.
+//! Encryption, decryption, data keys and random bytes.
 
 mod cipher;
 mod data_key;

@@ -1,4 +1,4 @@
-//! Grants: what the owner of a key lets somebody do with it, beside its policy.
+//! Grant operations. A grant gives a principal permissions on a key in addition to the key policy.
 
 mod create_grant;
 mod format;

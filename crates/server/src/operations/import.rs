@@ -1,4 +1,4 @@
-//! Key material that callers bring themselves.
+//! Operations for imported key material.
 
 mod delete_imported_key_material;
 mod get_parameters_for_import;

@@ -1,4 +1,4 @@
-//! Keys: making them, looking at them, switching them off, and their end.
+//! Key lifecycle operations: create, describe, list, enable, disable and delete.
 
 mod cancel_key_deletion;
 mod create_key;

@@ -1,4 +1,4 @@
-//! Keys that live in several regions.
+//! Multi-Region key operations.
 
 mod replicate_key;
 mod update_primary_region;

@@ -1,4 +1,4 @@
-//! Rotation: new material under the same key.
+//! Key rotation operations.
 
 mod disable_key_rotation;
 mod enable_key_rotation;

@@ -1,4 +1,4 @@
-//! Secrets that two parties make without sending them.
+//! Key agreement (ECDH) and key encapsulation (ML-KEM).
 
 mod decapsulate;
 mod derive_shared_secret;

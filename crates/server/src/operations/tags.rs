@@ -1,4 +1,4 @@
-//! Tags of keys.
+//! Tag operations.
 
 mod list_resource_tags;
 mod tag_resource;

@@ -1,5 +1,5 @@
-//! The way of every call, whichever API it comes through: once it is known who calls, the call is authorized, decided and
-//! carried out within its time, put on record, and answered.
+//! The common path of every authenticated call on every API: audit, execution within the deadline, and
+//! response.
 
 use super::call::{Call, RequestId};
 use crate::audit::{Audit, Tell};
@@ -9,8 +9,10 @@ use std::future::Future;
 use std::sync::Arc;
 use tracing::Instrument;
 
-/// Carries out a call whose caller is known, and puts on record what became of it; of a change also that it is about to be made. A request that cannot be read is an
-/// answer, too. What `execute` is given knows nothing of the state, and learns of it only by asking for the caller's right
+/// Runs an authenticated call and writes its outcome to the audit trail. For a change, an intent record is
+/// written first. A request that could not be parsed is audited too.
+///
+/// `execute` does not receive the state. It can reach the state only through an authorization check
 /// ([`super::authorization::Asked`]).
 pub(crate) async fn answer<A, Q, R, F>(
     audit: &Audit,

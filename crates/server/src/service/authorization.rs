@@ -1,4 +1,5 @@
-//! The one way from a call to the state: what is there is shown with the proof that the caller may know or use it.
+//! The only path from a call to the state. Each method returns data together with proof that the caller may
+//! access it.
 
 use super::call::Call;
 use super::change::Decided;
@@ -16,21 +17,22 @@ use kms_domain::{Command, KmsError, Operation, Resolved, State};
 use kms_policy::Document;
 use std::sync::Arc;
 
-/// A call that stands before one copy of the state. It sees nothing of it but by asking for the right to something:
+/// Authorizes one call against one snapshot of the state. An operation can reach the state only through the
+/// proof that an authorization method returns:
 ///
 /// ```
 /// # use kms_server::{errors::OperationError, service::{Call, Service}};
 /// async fn keys(service: &Service, call: &Call) -> Result<usize, OperationError> {
-///     service.look(call, |asked| Ok(asked.account()?.state().key_count())).await
+///     service.look(call, |authorizer| Ok(authorizer.account()?.state().key_count())).await
 /// }
 /// ```
 ///
-/// An operation that forgets to ask does not compile:
+/// An operation that skips authorization does not compile:
 ///
 /// ```compile_fail,E0616
 /// # use kms_server::{errors::OperationError, service::{Call, Service}};
 /// async fn keys(service: &Service, call: &Call) -> Result<usize, OperationError> {
-///     service.look(call, |asked| Ok(asked.state.key_count())).await
+///     service.look(call, |authorizer| Ok(authorizer.state.key_count())).await
 /// }
 /// ```
 pub struct Asked<'a, A = Operation> {
@@ -56,12 +58,12 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         }
     }
 
-    /// The right to know who one is, which everybody has.
+    /// Authorizes access to the caller's own identity, which every valid caller has.
     pub fn caller(&self) -> Result<Authorized, OperationError> {
         self.authorize(Resource::Caller)
     }
 
-    /// The same call, with the tags that it would set.
+    /// Returns an authorizer whose checks include the tags that the request would set.
     pub fn with_tags<'b>(&self, tags: &'b Tags) -> Asked<'b, A>
     where
         'a: 'b,
@@ -72,7 +74,7 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         }
     }
 
-    /// The same call, asking for the right to one of several things that it does.
+    /// Returns an authorizer for another action, for operations that need several permissions.
     pub fn to(&self, action: impl Into<Action>) -> Self {
         Asked {
             action: action.into(),
@@ -80,7 +82,7 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         }
     }
 
-    /// The same call, with what conditions may read of it beside its members.
+    /// Returns an authorizer whose checks use these condition key values instead of the call's.
     pub fn with_parameters<'b>(&self, parameters: &'b Parameters) -> Asked<'b, A>
     where
         'a: 'b,
@@ -88,7 +90,7 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         Asked { parameters, ..*self }
     }
 
-    /// The same call, as if it came under other circumstances.
+    /// Returns an authorizer whose checks use another caller or region, as given by `context`.
     pub fn under<'b>(&self, context: &'b Context) -> Asked<'b, A>
     where
         'a: 'b,
@@ -96,17 +98,17 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         Asked { context, ..*self }
     }
 
-    /// The right to the operation in the caller's own account.
+    /// Authorizes the action on the caller's own account.
     pub fn account(&self) -> Result<Authorized, OperationError> {
         self.authorize(Resource::Account(self.call.account()))
     }
 
-    /// The right to run this region.
+    /// Authorizes administration of this region.
     pub fn region(&self) -> Result<Authorized, OperationError> {
         self.authorize(Resource::Region)
     }
 
-    /// The right to something of IAM, there or not, by its ARN.
+    /// Authorizes the action on the IAM resource whose ARN `arn` computes. The resource need not exist.
     pub fn iam(
         &self,
         account: AccountId,
@@ -115,14 +117,16 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
         self.authorize(Resource::Iam(account, arn(self.state)))
     }
 
-    /// The right to assume a role, there or not: its own policy has to consent.
+    /// Authorizes assuming a role, which its trust policy must allow. A missing role is denied like a
+    /// forbidden one.
     pub fn role(&self, arn: &str) -> Result<Authorized, OperationError> {
         let account = arn.split(':').nth(4).and_then(|account| account.parse().ok());
         let account = account.unwrap_or(self.call.account());
         self.authorize(Resource::Role(account, arn.to_owned()))
     }
 
-    /// The right to read the policy of a key, for a call that tells what it comes to.
+    /// Resolves a key for a policy simulation or check. This requires `kms:GetKeyPolicy`, because the result
+    /// reveals the key's policy.
     pub fn key_to_explain(&self, reference: &KeyReference) -> Result<Resource, OperationError> {
         let found = self
             .state
@@ -173,7 +177,7 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
 }
 
 impl<'a> Asked<'a> {
-    /// The same call, with the encryption context that it gives for what is asked next.
+    /// Returns an authorizer whose checks include this encryption context.
     pub fn with_encryption_context<'b>(&self, context: &'b EncryptionContext) -> Asked<'b>
     where
         'a: 'b,
@@ -184,7 +188,7 @@ impl<'a> Asked<'a> {
         }
     }
 
-    /// Whether two references mean one key. What is not there is no other's key.
+    /// Whether two references resolve to the same existing key.
     pub fn is_same_key(&self, one: &KeyReference, other: &KeyReference) -> bool {
         let key = |reference| {
             self.state
@@ -195,7 +199,8 @@ impl<'a> Asked<'a> {
         key(one).is_some_and(|one| key(other) == Some(one))
     }
 
-    /// How to name the key with this id, and whether it is the caller's account's.
+    /// Returns a reference to the key with this id in any account, and whether the key is in the caller's
+    /// account.
     pub fn key_with_id(&self, key_id: KeyId) -> (KeyReference, bool) {
         let own = KeyReference::KeyId(key_id);
         if self.state.resolve(self.call.account(), &own).is_ok() {
@@ -206,7 +211,8 @@ impl<'a> Asked<'a> {
         (arn.map_or(own, KeyReference::KeyArn), false)
     }
 
-    /// Whether one of these keys is in the caller's account, has this material, and allows the operation.
+    /// Whether one of `key_ids` is a key in the caller's account that has this material and allows the
+    /// action.
     pub fn may_use_key_with_material(
         &self,
         mut key_ids: impl Iterator<Item = KeyId>,
@@ -221,23 +227,24 @@ impl<'a> Asked<'a> {
         found.is_some_and(|key_id| self.reference(&KeyReference::KeyId(key_id)).is_ok())
     }
 
-    /// Whether the caller could put another policy on a key that had this one.
+    /// Whether the caller would be allowed to call PutKeyPolicy if the key had `policy`.
     pub(super) fn could_put_policy(&self, on: &Resource, policy: &Document) -> bool {
         let authorizer = self.to(Operation::PutKeyPolicy);
         kms_authz::would_allow(self.state, &authorizer.request(on.clone(), None), policy)
     }
 
-    /// The right to the operation on a key that is to be made.
+    /// Authorizes the action on a key that is about to be created.
     pub fn new_key(&self, name: KeyName) -> Result<Authorized, OperationError> {
         self.authorize(Resource::AbsentKey(name))
     }
 
-    /// The right to the operation on an alias as such.
+    /// Authorizes the action on an alias itself, rather than on its key.
     pub fn alias(&self, alias: &AliasName) -> Result<Authorized, OperationError> {
         self.authorize(Resource::Alias(self.call.account(), alias.clone()))
     }
 
-    /// The right to the operation on the key that an alias names now, if there is one: moving a name takes it from that key.
+    /// Authorizes the action on the key that an alias currently points to, if any. Updating or deleting an
+    /// alias needs permission on that key.
     pub fn key_of_alias(&self, alias: &AliasName) -> Result<(), OperationError> {
         let found = self
             .state
@@ -245,27 +252,29 @@ impl<'a> Asked<'a> {
         found.map_or(Ok(()), |resolved| self.resolved(resolved, None).map(drop))
     }
 
-    /// The key that a parameter names, if the caller may do this to it. Parses, resolves and authorizes in such an order that
-    /// a caller who may not know learns nothing of what exists.
+    /// Parses a key identifier, resolves it and authorizes the action on the key. `member` is the name of the
+    /// request parameter, for error messages. An unauthorized caller cannot learn whether the key exists.
     pub fn key(&self, member: &str, text: &str, forms: KeyForms) -> Result<AuthorizedKey, OperationError> {
         let reference =
             key_reference(member, text, forms).map_err(|error| map_invalid_arn(self.call.action, error))?;
         self.reference(&reference)
     }
 
-    /// [`Asked::key`] for a reference that is parsed already, such as the key that a ciphertext names.
+    /// Like [`Asked::key`], for a reference that is already parsed, such as the key in a ciphertext's header.
     pub fn reference(&self, reference: &KeyReference) -> Result<AuthorizedKey, OperationError> {
         match self.state.resolve(self.call.account(), reference) {
             Ok(resolved) => self.resolved(resolved, None),
             Err(absent) => {
-                // Whoever may not use what is there is told the same when nothing is there.
+                // Authorize first, so that an unauthorized caller gets the same error whether or not the key
+                // exists.
                 self.authorize(self.absent(reference))?;
                 Err(absent.into())
             }
         }
     }
 
-    /// The key on which a grant is to be made. What the grant says counts for the right to make it.
+    /// Authorizes CreateGrant on a key. The contents of the new grant, from `build_grant`, affect the
+    /// decision.
     pub fn key_for_grant(
         &self,
         (member, text): (&str, &str),
@@ -275,14 +284,14 @@ impl<'a> Asked<'a> {
         match self.state.resolve(self.call.account(), &reference) {
             Ok(resolved) => match build_grant(self.state, resolved.name()) {
                 Ok(grant) => self.resolved(resolved, Some(&grant)),
-                // Whoever has no right to make one hears nothing else.
+                // Report an invalid grant only to a caller that may create grants.
                 Err(refused) => self.resolved(resolved, None).and(Err(refused)),
             },
             Err(_) => self.reference(&reference),
         }
     }
 
-    /// The key whose grant is to be ended by those for whom it was.
+    /// Authorizes RetireGrant for a grant and returns its key.
     pub fn key_of_grant(&self, key: KeyName, id: &GrantId) -> Result<AuthorizedKey, OperationError> {
         let arn = self
             .state
@@ -307,8 +316,8 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// The service model lists InvalidArnException for most operations only; to the others an ARN that cannot be read names
-/// nothing.
+/// Converts InvalidArnException to NotFoundException for operations whose AWS service model does not list the
+/// former.
 fn map_invalid_arn(operation: Operation, error: OperationError) -> OperationError {
     let without_invalid_arn = matches!(
         operation,
@@ -337,7 +346,7 @@ fn map_invalid_arn(operation: Operation, error: OperationError) -> OperationErro
     }
 }
 
-/// A key that the caller may do one operation to. Only [`Asked`] makes one.
+/// A key on which the caller is authorized to perform one operation. Only [`Asked`] can create one.
 #[derive(Debug)]
 pub struct AuthorizedKey {
     allowed: Authorized,
@@ -346,48 +355,48 @@ pub struct AuthorizedKey {
 }
 
 impl AuthorizedKey {
-    /// The key's name in this region.
+    /// The key's account and id.
     pub fn name(&self) -> KeyName {
         self.resolved.name()
     }
 
-    /// It, as a decision is asked for.
+    /// The key as an authorization resource.
     pub fn resource(&self) -> Resource {
         Resource::Key(self.resolved.clone())
     }
 
-    /// Its ARN, for answers.
+    /// The key's ARN.
     pub fn arn(&self) -> &KeyArn {
         &self.resolved.arn
     }
 
-    /// Its row.
+    /// The key's stored row.
     pub fn row(&self) -> &Key {
         &self.resolved.key
     }
 
-    /// The operation that the caller may do to it.
+    /// The authorized operation.
     pub fn operation(&self) -> Operation {
         self.operation
     }
 
-    /// The state in which it was found.
+    /// The state that the key was read from.
     pub fn state(&self) -> &State {
         self.allowed.state()
     }
 
-    /// Whether its state allows the operation.
+    /// Checks that the key state allows the operation.
     pub fn check_state(&self) -> Result<(), KmsError> {
         check_state(self.row(), self.operation, self.arn())
     }
 
-    /// What the operation comes to.
+    /// Builds a change that carries `command` and the guard of this authorization.
     pub fn decided(&self, command: Command) -> Decided {
         Decided::new(&self.allowed, command)
     }
 }
 
-/// This region, or the refusal before bootstrap.
+/// Returns this region's name, or an error if the region has not been bootstrapped.
 pub fn region_of(state: &State) -> Result<&RegionName, OperationError> {
     let region = state.region().ok_or_else(|| {
         OperationError::Unavailable(

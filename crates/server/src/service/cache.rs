@@ -1,5 +1,7 @@
-//! Opened key material, kept a short while. It supplies bytes, never permission: a caller reaches it only with a
-//! material row that the decision on the current state has just found.
+//! A short-lived cache of unwrapped key material.
+//!
+//! The cache never grants access: a lookup needs a material row, which the operation has just obtained by
+//! authorizing against the current state.
 
 use crate::errors::OperationError;
 use kms_crypto::KeyMaterial;
@@ -10,7 +12,7 @@ use std::time::Duration;
 
 type Row = (KeyName, MaterialId, u64);
 
-/// A bounded cache of opened materials, by key, material id and the revision of the row they were opened from.
+/// A bounded cache of unwrapped materials, indexed by key, material id and row revision.
 pub struct MaterialCache {
     entries: moka::sync::Cache<Row, Arc<KeyMaterial>>,
     hits: metrics::Counter,
@@ -18,7 +20,7 @@ pub struct MaterialCache {
 }
 
 impl MaterialCache {
-    /// A cache of at most so many materials, each kept for at most so long.
+    /// Creates a cache that holds at most `entries_max` materials, each for at most `age_max`.
     pub fn new(entries_max: u64, age_max: Duration) -> Self {
         let entries = moka::sync::Cache::builder()
             .max_capacity(entries_max)
@@ -31,7 +33,7 @@ impl MaterialCache {
         }
     }
 
-    /// The opened material of `row`; `unwrap` runs at most once for callers who arrive together.
+    /// Returns the unwrapped material of `row`. On a miss, concurrent callers share one call of `unwrap`.
     pub fn get_or_unwrap(
         &self,
         row: &Material,
@@ -48,7 +50,7 @@ impl MaterialCache {
             .map_err(|e: Arc<OperationError>| (*e).clone())
     }
 
-    /// Drops what is held of a key, or of one material of it.
+    /// Evicts one material of a key, or all of them if `material` is `None`.
     pub fn evict(&self, key: &KeyName, material: Option<&MaterialId>) {
         let matching: Vec<Row> = self
             .entries

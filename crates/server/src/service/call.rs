@@ -1,5 +1,4 @@
-//! What travels with a call from its arrival to its answer: who calls for what, from where, under which request id, until when
-//! an answer is of use, and what has been decided about it.
+//! The per-call data: caller, action, request id, deadline and authorization decisions.
 
 use super::conditions::{Members, parameters_of};
 use kms_authz::{Action, Context, Parameters, Ruling};
@@ -12,41 +11,43 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The longest that a call waits without an answer, whatever its caller allows. Callers are promised 5 s by their own
-/// clocks: what is left of them is for the way of the question and of the answer.
+/// The maximum duration of a call, even if the caller allows more. Callers are guaranteed a response within 5
+/// s, and the remaining 200 ms are for the network.
 pub const CALL_DURATION_MAX: Duration = Duration::from_millis(4_800);
 
-/// The header, or metadata entry, that carries a caller's request id; every AWS SDK sends it.
+/// The HTTP header or gRPC metadata key that carries the caller's request id. Every AWS SDK sends it.
 pub const REQUEST_ID_HEADER: &str = "amz-sdk-invocation-id";
 
-/// An authenticated call, for an operation of the service model unless `A` says otherwise.
+/// An authenticated call. `A` is the type of its action, by default a KMS operation.
 #[derive(Debug)]
 pub struct Call<A = Operation> {
-    /// What is called.
+    /// The requested action.
     pub action: A,
-    /// Who calls, from where and when.
+    /// The caller, its address and the arrival time.
     pub context: Context,
-    /// The caller's id for this request, the same on every retry of it.
+    /// The caller's id for this request, which stays the same across retries.
     pub request_id: Option<RequestId>,
-    /// What the answer is called, where that is something else.
+    /// The request id returned to the caller and written to the audit record, if it differs from
+    /// `request_id`.
     pub answer_id: Option<String>,
-    /// No answer is of use after this.
+    /// The time at which the call times out.
     pub deadline: Instant,
-    /// A view that was read for this call after it had begun to arrive, if there was one to find out who calls.
+    /// The view that authentication read after the call arrived, if any. A read-only operation reuses it to
+    /// save a round trip to the leader.
     pub seen: Option<Seen>,
-    /// What conditions of policies may read of its parameters.
+    /// The request parameters that policy conditions can read.
     pub parameters: Parameters,
-    /// Whether it was counted among the calls that its caller may make.
+    /// Whether the call has already been counted against the rate limits.
     pub(super) is_counted: AtomicBool,
     rulings: Mutex<Vec<Arc<Ruling>>>,
 }
 
-/// A view of the state, and when it was read.
+/// A linearizable view of the state and the time at which it was read.
 #[derive(Debug, Clone)]
 pub struct Seen {
-    /// At least as new as anything that was answered before it was read.
+    /// Includes every change that was acknowledged before the read started.
     pub view: Arc<View>,
-    /// When it had been read.
+    /// When the read completed.
     pub since: Instant,
 }
 
@@ -55,16 +56,16 @@ pub struct Seen {
 pub struct RequestId(String);
 
 impl RequestId {
-    /// Takes a caller's id; `None` when it is empty, too long, or has other characters.
+    /// Validates a caller's id. Returns `None` if it is empty, too long or contains other characters.
     pub fn from_caller(text: &str) -> Option<Self> {
         let fits = (1..=REQUEST_ID_BYTES_MAX).contains(&text.len());
         (fits && text.bytes().all(|b| b.is_ascii_graphic())).then(|| Self(text.to_owned()))
     }
 
-    /// Takes the value of [`REQUEST_ID_HEADER`], if there is one.
+    /// Parses the value of [`REQUEST_ID_HEADER`], if present.
     ///
     /// # Errors
-    /// When it is not a request id.
+    /// If the value is not a valid request id.
     pub fn from_header(value: Option<&[u8]>) -> Result<Option<Self>, KmsError> {
         let Some(value) = value else {
             return Ok(None);
@@ -77,19 +78,20 @@ impl RequestId {
         })
     }
 
-    /// An id for a caller that gave none, so that this node's own retries of one call happen at most once.
+    /// Generates an id for a caller that sent none, so that the node's own retries apply a change at most
+    /// once.
     pub fn random() -> Self {
         Self(format!("node:{}", uuid::Uuid::new_v4()))
     }
 
-    /// The id.
+    /// The id as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
 impl Seen {
-    /// A view that has just been read.
+    /// Wraps a view that has just been read.
     pub fn now(view: Arc<View>) -> Self {
         Self {
             view,
@@ -99,7 +101,7 @@ impl Seen {
 }
 
 impl Call {
-    /// The same call, of which it is known what it asks.
+    /// Fills in the condition key values from the parsed request.
     pub(crate) fn asking(self, request: &impl Members) -> Self {
         Self {
             parameters: parameters_of(self.action, request),
@@ -108,13 +110,13 @@ impl Call {
     }
 }
 
-/// When a call that arrives now has had as long as its caller allows, at most [`CALL_DURATION_MAX`].
+/// The deadline of a call that arrives now: after the caller's timeout, or at most [`CALL_DURATION_MAX`].
 pub fn deadline(allowed: Option<Duration>) -> Instant {
     Instant::now() + allowed.unwrap_or(CALL_DURATION_MAX).min(CALL_DURATION_MAX)
 }
 
 impl<A: Copy + Into<Action>> Call<A> {
-    /// A call of which nothing was decided yet.
+    /// Creates a call with no authorization decisions yet.
     pub fn new(action: A, context: Context, request_id: Option<RequestId>, deadline: Instant) -> Self {
         Self {
             action,
@@ -134,22 +136,22 @@ impl<A: Copy + Into<Action>> Call<A> {
         self.context.caller.principal()
     }
 
-    /// The account the caller acts in.
+    /// The caller's account.
     pub fn account(&self) -> AccountId {
         self.principal().account()
     }
 
-    /// Begins to decide anew, on another state: what was decided before does not count.
+    /// Discards earlier authorization decisions before the call is evaluated on a newer state.
     pub(crate) fn clear_rulings(&self) {
         self.decided().clear();
     }
 
-    /// Remembers what was decided.
+    /// Records an authorization decision for the audit trail and the guard.
     pub(crate) fn record_ruling(&self, ruling: &Arc<Ruling>) {
         self.decided().push(Arc::clone(ruling));
     }
 
-    /// What was decided about this call last.
+    /// The authorization decisions of the latest attempt.
     pub(crate) fn decided(&self) -> MutexGuard<'_, Vec<Arc<Ruling>>> {
         self.rulings.lock().unwrap_or_else(PoisonError::into_inner)
     }

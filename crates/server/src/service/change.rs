@@ -1,7 +1,7 @@
-//! Carrying out one change: authorize, decide, propose, and again while the state changes underneath.
+//! Commits one change: authorizes it, builds the command and proposes it, retrying if the guard goes stale.
 //!
-//! What must never happen here: that a caller is told that nothing was done once something may have been. As soon as
-//! one proposal has no known outcome, or has been applied, every failure is [`OperationError::Unknown`].
+//! A caller must never be told that nothing happened if the change may have been applied. Once a proposal has
+//! been applied or has an unknown outcome, every later failure is reported as [`OperationError::Unknown`].
 
 use super::authorization::{Asked, AuthorizedKey};
 use super::call::{Call, RequestId};
@@ -19,13 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Attempts to propose one change. Each failed one found the state changed underneath.
+/// The maximum number of proposals for one change. A retry follows a stale guard or an unknown outcome.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// Pause before proposing again after an outcome that is not known.
+/// The pause before retrying a proposal whose outcome is unknown.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// A change that a caller may make, and what it rests on.
+/// An authorized command, with the guard that must still hold when it is applied.
 #[derive(Debug)]
 pub struct Decided {
     guard: Guard,
@@ -33,7 +33,7 @@ pub struct Decided {
 }
 
 impl Decided {
-    /// A change under a right that was given on one copy of the state.
+    /// Combines a command with the guard of its authorization.
     pub fn new(allowed: &Authorized, command: Command) -> Self {
         Self {
             guard: allowed.guard().clone(),
@@ -41,22 +41,23 @@ impl Decided {
         }
     }
 
-    /// It carries material wrapped under this key, which must be the region's when it is made.
+    /// Requires that `wrapping_key`, which wraps the command's material, is still the region's current one.
     #[must_use]
     pub fn wrapped_under(mut self, wrapping_key: WrappingKeyId) -> Self {
         self.guard.wrapping_key = Some(wrapping_key);
         self
     }
 
-    /// It is made only while there is no such key.
+    /// Requires that `key` does not exist when the command is applied.
     #[must_use]
     pub fn while_absent(mut self, key: KeyName) -> Self {
         self.guard.keys.push((key, None));
         self
     }
 
-    /// It rests on the keys and aliases of another right, too: moving an alias needs the key from which it is taken. Absent keys are left out,
-    /// since a replica that is to be made is asked for under the name that its primary has here.
+    /// Adds the keys and aliases of another authorization of the same call. For example, updating an alias
+    /// also depends on the key that it currently points to. Absent keys are skipped, because ReplicateKey
+    /// authorizes the new replica under the name that the existing primary has in this region.
     fn extend_guard(&mut self, other: &Guard) {
         for key in other.keys.iter().filter(|(_, revision)| revision.is_some()) {
             if !self.guard.keys.contains(key) {
@@ -71,39 +72,39 @@ impl Decided {
     }
 }
 
-/// A change that was made, now or when the same request came before.
+/// A change that was applied, by this request or by an earlier attempt with the same request id.
 #[derive(Debug)]
 pub struct Changed<T> {
-    /// What the region answered.
+    /// The state machine's reply.
     pub reply: Reply,
-    /// What the caller was allowed.
+    /// The result of the authorization step.
     pub allowed: T,
-    /// The answer is from memory.
+    /// Whether the reply was stored by an earlier attempt.
     pub is_repeated: bool,
     view: Arc<View>,
 }
 
 impl<T> Changed<T> {
-    /// A state that contains the change.
+    /// A state that includes the change.
     pub fn state(&self) -> &State {
         &self.view.state
     }
 }
 
 impl Changed<AuthorizedKey> {
-    /// The key that was changed, as it is now, or as it was if it is gone since.
+    /// The changed key's current row, or its row before the change if it has since been deleted.
     pub fn key(&self) -> &Key {
         let now = self.state().key(&self.allowed.name());
         now.map_or(self.allowed.row(), |key| key)
     }
 }
 
-/// What tells a request from others, and recognizes its repetition.
+/// Builds the idempotency key that identifies retries of this request.
 pub(crate) fn request_key<A: Copy + Into<Action>>(call: &Call<A>, parameters: &impl Message) -> RequestKey {
     request_key_with(call, call.request_id.as_ref(), parameters)
 }
 
-/// The same for a request that is never the repetition of another.
+/// Builds a random idempotency key, for a request that must never be treated as a retry.
 pub(crate) fn unique_request_key<A: Copy + Into<Action>>(
     call: &Call<A>,
     parameters: &impl Message,
@@ -124,12 +125,12 @@ fn request_key_with<A: Copy + Into<Action>>(
     }
 }
 
-/// What a change asks of the region: to read and to propose. A door, so that failures at every step can be tested.
+/// The Raft operations that a change needs. This is a trait so that tests can inject a failure at each step.
 pub(crate) trait Region {
-    /// A view at least as new as this call.
+    /// Performs a linearizable read.
     fn read(&self, deadline: Instant) -> impl Future<Output = Result<Arc<View>, ReadError>> + Send;
 
-    /// The newest local view; it may be behind.
+    /// Returns the latest local view, which may be stale.
     fn view(&self) -> Arc<View>;
 
     /// Proposes through the leader and waits until the proposal is applied.
@@ -154,7 +155,7 @@ impl Region for Node {
     }
 }
 
-/// Who wants a change, and how it is told from its repetitions.
+/// The call that requests a change, with its idempotency key and deadline.
 pub(crate) struct Wanted<'a, A> {
     pub(crate) call: &'a Call<A>,
     pub(crate) request: RequestKey,
@@ -162,25 +163,27 @@ pub(crate) struct Wanted<'a, A> {
     pub(crate) now: &'a (dyn Fn() -> Timestamp + Sync),
 }
 
-/// How one attempt ended.
+/// The outcome of one attempt.
 enum Attempt<T> {
-    /// The request has been carried out or refused, now or when it came the first time.
+    /// The request was applied or rejected, by this attempt or by an earlier one.
     Completed(Result<Reply, KmsError>, T, ResultLocation),
-    /// The state changed between decision and effect; nothing was done.
+    /// The guard was stale, so nothing was changed.
     Stale,
     /// The proposal may still take effect.
     Unknown(String),
 }
 
-/// Where the answer is to be seen.
+/// Where the result is visible: in the view that held the stored reply, or from a log index onward.
 enum ResultLocation {
     In(Arc<View>),
     At(u64),
 }
 
-/// Authorizes, decides and proposes until there is an answer. `authorize` runs first and alone, so that a repeated
-/// request is authorized anew before its remembered answer is given. The answer comes with a view that contains the
-/// change.
+/// Authorizes, builds and proposes a change until it has a definite result, and returns that result with a
+/// view that includes the change.
+///
+/// `authorize` is a separate step so that a repeated request is authorized again before it receives the
+/// stored reply.
 pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
     region: &impl Region,
     change: &Wanted<'_, A>,
@@ -206,7 +209,7 @@ pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
                 });
             }
             Ok(Attempt::Stale) => {}
-            // The request key makes a second proposal of the same request harmless.
+            // The idempotency key makes it safe to propose the same request again.
             Ok(Attempt::Unknown(reason)) if Instant::now() + RETRY_PAUSE < deadline => {
                 unknown = Some(reason);
                 tokio::time::sleep(RETRY_PAUSE).await;
@@ -260,8 +263,8 @@ async fn attempt<A: Copy + Into<Action>, T>(
     }
 }
 
-/// A view that has applied `log_index`. The change is done by then, so that a failure to see it leaves the caller
-/// without an answer, not without the change.
+/// Returns a view that has applied `log_index`. The change is already committed, so a failure here is
+/// reported as an unknown outcome.
 async fn view_at(
     region: &impl Region,
     log_index: u64,

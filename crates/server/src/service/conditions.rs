@@ -1,17 +1,19 @@
-//! What conditions of policies may read of a request's parameters: taken from the messages of proto/ by the names that `kms-authz` lists.
+//! Extracts the values of condition keys from protobuf requests, using the member names that `kms-authz`
+//! lists.
 
 use kms_authz::{Parameter, Parameters, read_of};
 use kms_domain::Operation;
 use kms_proto::kms::v1;
 use std::collections::BTreeMap;
 
-/// A request whose members can be asked for by name.
+/// A request whose members can be looked up by name.
 pub(crate) trait Members {
-    /// The value of a member as conditions see it; `None` when it is absent, or nothing that they read.
+    /// Returns a member's value for conditions, or `None` if it is absent or of a type that conditions cannot
+    /// read.
     fn member(&self, name: &str) -> Option<Parameter>;
 }
 
-/// Reads those of an operation.
+/// Collects the condition key values of a request.
 pub(crate) fn parameters_of(operation: Operation, request: &impl Members) -> Parameters {
     let mut parameters = Parameters::default();
     for (key, member, default) in read_of(operation) {
@@ -23,7 +25,7 @@ pub(crate) fn parameters_of(operation: Operation, request: &impl Members) -> Par
     parameters
 }
 
-/// A member's value.
+/// Converts a request member to a condition key value.
 trait Value {
     fn text(&self) -> Option<String> {
         None
@@ -71,7 +73,7 @@ impl<T: Value> Value for Vec<T> {
     }
 }
 
-/// Blobs are nothing to compare.
+/// Conditions cannot read blobs.
 impl Value for u8 {}
 
 impl<V> Value for BTreeMap<String, V> {}
@@ -120,7 +122,7 @@ mod tests {
         );
     }
 
-    /// A typing error in the table would leave a condition key absent for ever.
+    /// A typo in the table would silently leave a condition key absent.
     #[test]
     fn every_condition_parameter_is_a_request_member() {
         macro_rules! operations {

@@ -1,4 +1,5 @@
-//! A change of what a key's copies have in common is told to be done when enough other regions have it ([`Confirmation`]).
+//! Delays the response to a change of a multi-Region key's shared state until enough other regions have
+//! acknowledged it to survive a failover ([`Confirmation`]).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,16 +19,16 @@ use tokio::time::Instant;
 
 use super::authorization::AuthorizedKey;
 
-/// Longest wait for other regions, and for how long one that was waited for in vain is not waited for again.
+/// The longest wait for other regions. A region that times out is also treated as unresponsive for this long.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Regions that were waited for in vain, and since when.
+/// The regions that recently timed out, with the time of each timeout.
 #[derive(Debug, Default)]
 pub(super) struct TimedOutRegions(Mutex<BTreeMap<RegionName, Instant>>);
 
-/// What a change was about, if it was one key.
+/// An authorization result that may identify the single key that a change affects.
 pub trait ChangeTarget {
-    /// That key.
+    /// The affected key, if any.
     fn changed_key(&self) -> Option<KeyName> {
         None
     }
@@ -39,11 +40,11 @@ impl ChangeTarget for AuthorizedKey {
     }
 }
 
-/// A right in an account: to what is not there yet, or is no key.
+/// Authorizes an account or an alias, so it identifies no existing key.
 impl ChangeTarget for Authorized {}
 
-/// Whether an operation changes what the copies of a key have in common, and gives somebody something: taking a right away waits
-/// for nobody.
+/// Whether the operation changes a key's shared state and must be confirmed. Operations that only revoke
+/// access never wait for other regions.
 const fn needs_confirmation(operation: Operation) -> bool {
     matches!(
         operation,
@@ -56,7 +57,8 @@ const fn needs_confirmation(operation: Operation) -> bool {
     )
 }
 
-/// The same of a linked key. These may as well take a right away, so that they are made even if nobody can confirm them.
+/// Whether the operation must be confirmed if the key is linked. These operations can also revoke access, so
+/// they are applied even when no region can confirm them.
 const fn needs_confirmation_if_linked(operation: Operation) -> bool {
     matches!(
         operation,
@@ -85,14 +87,15 @@ impl TimedOutRegions {
 }
 
 impl Service {
-    /// Refuses a change that nobody could confirm now, before it is made.
+    /// Rejects a change before it is proposed if too few regions are responsive to confirm it.
     pub(super) fn check_confirmable(
         &self,
         call: &Call,
         state: &State,
         target: &impl ChangeTarget,
     ) -> Result<(), OperationError> {
-        // Whether bytes are those that were imported before, and nobody else need know, is found out later.
+        // ImportKeyMaterial is exempt: a re-import needs no confirmation, and that case is only detected
+        // later.
         let needs_check = needs_confirmation(call.action) && call.action != Operation::ImportKeyMaterial;
         let copy = target.changed_key().filter(|_| needs_check);
         let copy = copy.and_then(|key| Some((key, state.key(&key)?.multi_region.as_ref()?)));
@@ -119,8 +122,9 @@ impl Service {
         }
     }
 
-    /// Waits until another region has answered what it was asked for, for a limited time: callers go on there at once. Gives what
-    /// is known then.
+    /// Waits a limited time until `has_responded` is true, and returns the latest state. Callers often
+    /// continue in `region` immediately, so the change should be visible there. Does not wait if `region`
+    /// recently timed out.
     pub(crate) async fn await_region(
         &self,
         call: &Call,
@@ -138,8 +142,8 @@ impl Service {
         Arc::clone(&self.node.view().state)
     }
 
-    /// Waits until enough other regions have the change. A repeated request waits, too: it must not be told from memory that
-    /// something is done which may still be undone.
+    /// Waits until enough other regions have acknowledged the change. A repeated request waits too, because
+    /// its stored reply must not report success for a change that may still be rolled back.
     pub(super) async fn confirm<T: ChangeTarget>(
         &self,
         call: &Call,
@@ -158,7 +162,8 @@ impl Service {
         let Some((key, copy)) = copy else {
             return Ok(());
         };
-        // Not all replies have a stamp, and by the time of a repetition the key may have been taken from this region, and even given back.
+        // Not every reply has a stamp, and the key may have failed over, or even failed back, before the
+        // request was repeated. In that case, check whether the change survived.
         let failed_over = copy
             .taken
             .iter()
@@ -181,7 +186,8 @@ impl Service {
         self.await_confirmation(call, confirmation).await
     }
 
-    /// Waits until a change is safe, or says why it is not.
+    /// Waits until a change is confirmed. Returns an error if it was rolled back or is still unconfirmed at
+    /// the timeout.
     pub(crate) async fn await_confirmation(
         &self,
         call: &Call,
@@ -212,8 +218,8 @@ impl Service {
     }
 }
 
-/// How long a call waits for other regions: the caller is to hear of it in time. And whether that is long enough to say that they are
-/// silent.
+/// Returns how long to wait for other regions, and whether that is long enough to mark them unresponsive. The
+/// wait is at most half of the remaining time, so that the caller receives the error before its deadline.
 fn wait_limit(call: &Call) -> (Duration, bool) {
     let left = call.deadline.saturating_duration_since(Instant::now());
     let max_wait = WAIT_MAX.min(left / 2);

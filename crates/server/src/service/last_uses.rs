@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The uses that this node has served and that some region has not recorded yet.
 #[derive(Default)]
 pub(crate) struct PendingUses {
-    /// Those for this region.
+    /// The uses that this region has not recorded yet.
     pub(crate) local: UseQueue,
     peers: Mutex<BTreeMap<RegionName, Arc<UseQueue>>>,
 }
@@ -30,8 +30,8 @@ impl PendingUses {
     }
 }
 
-/// The uses that wait for one region. It holds one for each authenticated identity, so the limits on access
-/// keys and roles bound it.
+/// The uses waiting to be sent to one region. It holds at most one per identity, so the quotas on access keys
+/// and roles bound its size.
 #[derive(Default)]
 pub(crate) struct UseQueue(Mutex<BTreeMap<IdentityId, LastUse>>);
 
@@ -89,7 +89,7 @@ impl Service {
 
     /// The newest use that this region has recorded or this node has served.
     pub(crate) fn last_use(&self, of: IdentityId) -> Option<LastUse> {
-        // In this order: a use leaves the queue only after it is in the state.
+        // Read the queue first: a use is removed from it only after it is in the state.
         let pending = self.pending_uses.local.uses().get(&of).cloned();
         let recorded = self
             .node

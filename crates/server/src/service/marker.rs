@@ -1,4 +1,4 @@
-//! Pagination markers: opaque, and of no use when altered or carried to another listing or caller.
+//! Opaque pagination markers. An HMAC binds each marker to its listing and account, and detects tampering.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,32 +8,32 @@ use kms_domain::vocabulary::AccountId;
 const TAG_BYTES: usize = 32;
 const MARKER_CHARS_MAX: usize = 1_024;
 
-/// Makes and checks markers with a key that all nodes of a region share, so any node continues any listing.
+/// Creates and verifies markers. All nodes of a region share the key, so any node can continue a listing.
 pub struct Markers {
     key: aws_lc_rs::hmac::Key,
 }
 
 impl Markers {
-    /// Markers under this 32-byte key.
+    /// Creates an instance that uses this HMAC key.
     pub fn new(key: &[u8; 32]) -> Self {
         Self {
             key: aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, key),
         }
     }
 
-    /// A marker after `position` in `listing` of `account`.
+    /// Creates the marker that continues `listing` for `account` after `position`.
     pub fn seal(&self, listing: &str, account: AccountId, position: &str) -> String {
         let mut bytes = self.tag(listing, account, position.as_bytes()).as_ref().to_vec();
         bytes.extend_from_slice(position.as_bytes());
         let marker = URL_SAFE_NO_PAD.encode(bytes);
-        // A command line would take it for an option.
+        // A command-line parser would treat a leading `-` as an option.
         match marker.strip_prefix('-') {
             Some(rest) => format!("+{rest}"),
             None => marker,
         }
     }
 
-    /// The position that a marker of this listing and account names.
+    /// Verifies that a marker belongs to this listing and account, and returns its position.
     pub fn open(&self, listing: &str, account: AccountId, marker: &str) -> Result<String, KmsError> {
         if marker.len() > MARKER_CHARS_MAX {
             return Err(KmsError::InvalidMarker);

@@ -1,11 +1,11 @@
-//! What is counted of each operation, whichever adapter it came through.
+//! Per-operation metrics, shared by the gRPC and HTTP APIs.
 
 use crate::errors::OperationError;
 use metrics::{Counter, Histogram};
 use std::future::Future;
 use std::time::Instant;
 
-/// What is counted of one operation. The handles are looked up once, because every call counts.
+/// The metrics of one operation. The handles are looked up once, because every call updates them.
 pub(crate) struct Measures {
     operation: &'static str,
     succeeded: Counter,
@@ -21,7 +21,7 @@ impl Measures {
         }
     }
 
-    /// Waits for an answer, and counts it.
+    /// Awaits an operation and records its duration and outcome.
     pub(crate) async fn count<R>(
         &self,
         answer: impl Future<Output = Result<R, OperationError>>,

@@ -1,4 +1,4 @@
-//! KeyMetadata: a key as callers see it.
+//! Builds the KeyMetadata structure that responses contain.
 
 use kms_domain::State;
 use kms_domain::key::{DeletionDeadline, Key};
@@ -7,7 +7,7 @@ use kms_domain::multi_region::{MultiRegion, Role, is_protected};
 use kms_domain::vocabulary::{AccountId, KeyArn, KeyId, KeySpec, RegionName, Timestamp};
 use kms_proto::kms::v1;
 
-/// A timestamp as protobuf carries it.
+/// Converts a timestamp to protobuf.
 pub fn timestamp(at: Timestamp) -> prost_types::Timestamp {
     prost_types::Timestamp {
         seconds: i64::try_from(at.0 / 1_000).unwrap_or(i64::MAX),
@@ -15,7 +15,7 @@ pub fn timestamp(at: Timestamp) -> prost_types::Timestamp {
     }
 }
 
-/// A key of this region.
+/// Builds the metadata of a key in this region.
 pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
     let key_state = key.state();
     let deletion = key.deletion.as_ref();
@@ -63,7 +63,8 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
     }
 }
 
-/// A replica as ReplicateKey answers it: Creating, and known only by what the primary knows.
+/// Builds the metadata that ReplicateKey returns for a new replica. It is derived from the primary and has
+/// the state Creating.
 pub fn replica_metadata(
     primary: &Key,
     primary_arn: &KeyArn,
@@ -131,7 +132,8 @@ fn multi_region_key(region: &RegionName, account: AccountId, key_id: KeyId) -> v
     }
 }
 
-/// The earliest end of any material that is imported into the key for good; `None` while there is none.
+/// The earliest expiry among the key's imported materials, excluding one that awaits rotation. Returns `None`
+/// if there are no such materials, and `Some(None)` if none of them expires.
 fn earliest_import_expiry(state: &State, key: &Key) -> Option<Option<Timestamp>> {
     let here = state.materials_of(key.name, 0).filter(|material| {
         material.wrapped.is_some() && Some(material.material_id) != key.imported_pending()
@@ -143,7 +145,7 @@ fn earliest_import_expiry(state: &State, key: &Key) -> Option<Option<Timestamp>>
     (!ends.is_empty()).then(|| ends.into_iter().flatten().min())
 }
 
-/// The service model's word for whether imported material expires.
+/// The `ExpirationModel` value for material with this expiry.
 pub fn expiration_model(expires: Option<Timestamp>) -> &'static str {
     match expires {
         Some(_) => "KEY_MATERIAL_EXPIRES",
@@ -151,12 +153,13 @@ pub fn expiration_model(expires: Option<Timestamp>) -> &'static str {
     }
 }
 
-/// Names as the service model spells them.
+/// Converts enum values to their AWS names.
 pub fn names<T: ToString>(values: &[T]) -> Vec<String> {
     values.iter().map(T::to_string).collect()
 }
 
-/// `CustomerMasterKeySpec`, the older name of `KeySpec`: it ends before Edwards25519 and the post-quantum specs.
+/// The deprecated `CustomerMasterKeySpec` value. It does not exist for Edwards25519 or the post-quantum
+/// specs.
 pub fn legacy_spec_name(spec: KeySpec) -> Option<String> {
     let newer = matches!(
         spec,

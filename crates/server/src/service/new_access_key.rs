@@ -1,5 +1,7 @@
-//! An access key that a call is making. Its secret is in one answer and nowhere else: what the region remembers of the request is the id
-//! alone, so that a repetition is told which access key there is, and that it must be deleted if nobody has its secret.
+//! Creates an access key whose secret is returned exactly once.
+//!
+//! The stored reply contains only the access key id. A repeated request therefore gets an error that gives
+//! the id and advises deleting the access key if the secret was lost.
 
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
@@ -9,14 +11,15 @@ use kms_domain::vocabulary::{AccessKeyId, AccountId};
 use kms_domain::{KmsError, Reply, State};
 use std::sync::{Mutex, PoisonError};
 
-/// Its id and secret are the same for every proposal of the call, so that whichever of them took effect is the one that is shown.
+/// An access key that is being created. Every proposal of the call uses the same id and secret, so the
+/// response is correct whichever proposal is applied.
 pub(crate) struct NewAccessKey {
     pub(crate) id: AccessKeyId,
     secret_pair: Mutex<Option<(SecretBytes, WrappedMaterial)>>,
 }
 
 impl NewAccessKey {
-    /// One with a random id.
+    /// Chooses a random access key id.
     pub(crate) fn new(keyring: &Keyring) -> Self {
         Self {
             id: AccessKeyId::from_random(keyring.random_bytes()),
@@ -24,8 +27,8 @@ impl NewAccessKey {
         }
     }
 
-    /// The secret wrapped under the region's present wrapping key. One that was wrapped under an earlier key was
-    /// refused with its proposal, and is made again.
+    /// Returns the secret wrapped under the region's current wrapping key. If that key has changed, the
+    /// earlier proposal was rejected, so a new secret is generated.
     pub(crate) fn secret_for(
         &self,
         keyring: &Keyring,
@@ -45,7 +48,7 @@ impl NewAccessKey {
         }
     }
 
-    /// The secret, if it is this call that made the access key.
+    /// Returns the plaintext secret, or an error if an earlier attempt of the request created the access key.
     pub(crate) fn shown_once(self, reply: &Reply) -> Result<String, OperationError> {
         let Reply::AccessKeyCreated { id } = reply else {
             return Err(KmsError::Internal("unexpected reply to CreateAccessKey".to_owned()).into());

@@ -1,4 +1,4 @@
-//! Pages of listings.
+//! Pagination for list operations.
 
 use super::Service;
 use super::validation::number_within;
@@ -7,13 +7,13 @@ use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
 use std::str::FromStr;
 
-/// One page: what fits, and the marker of the next.
+/// One page of results, with the marker for the next page if there is one.
 pub(crate) struct Page<T> {
     pub(crate) entries: Vec<T>,
     pub(crate) next_marker: Option<String>,
 }
 
-/// Which listing, of whom, and how much at once.
+/// The name, account and page size of a list request.
 pub(crate) struct Listing {
     pub(crate) name: &'static str,
     pub(crate) account: AccountId,
@@ -21,7 +21,8 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// A listing whose `limit` parameter is at most `max` entries and `default` when absent.
+    /// Validates the request's `limit`, which must be between 1 and `max`. If it is absent, `default` is
+    /// used.
     pub(crate) fn new(
         name: &'static str,
         account: AccountId,
@@ -39,7 +40,7 @@ impl Listing {
 }
 
 impl Service {
-    /// The position after which a page starts, of the kind that names the rows of this listing.
+    /// Verifies a marker and returns the position after which the page starts.
     pub(crate) fn position<T: FromStr>(
         &self,
         listing: &Listing,
@@ -53,7 +54,7 @@ impl Service {
         Ok(Some(position))
     }
 
-    /// Takes one page of `rows`; `position_of` names a row so that the next page can start after it.
+    /// Collects one page from `rows`. `position_of` gives the position of a row, for the next page's marker.
     pub(crate) fn page<R, T>(
         &self,
         listing: &Listing,

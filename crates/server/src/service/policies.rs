@@ -1,4 +1,4 @@
-//! Policies that requests give: read at once, kept as the region's state allows it.
+//! Validates the key policies in requests and converts them to their stored form.
 
 use super::Service;
 use super::authorization::Asked;
@@ -13,7 +13,7 @@ use kms_domain::{KmsError, State};
 use kms_policy::{Document, Kind};
 use serde_json::Value;
 
-/// A key policy that a request gives, well-formed.
+/// A well-formed key policy from a request.
 #[derive(Debug)]
 pub(crate) struct SubmittedPolicy {
     text: String,
@@ -22,8 +22,8 @@ pub(crate) struct SubmittedPolicy {
 }
 
 impl Service {
-    /// Whether policies keep sessions by the ids of their roles: once every region that they may reach has told this node that it reads that.
-    /// An older one would lose a denial.
+    /// Whether stored policies may refer to sessions by role id. This requires the feature level in this
+    /// region and in every peer, because an older region would fail to match a Deny statement.
     pub(crate) fn keeps_sessions_by_id(&self) -> bool {
         let state = &self.node.view().state;
         let reads = |level: Option<u32>| level.is_some_and(|level| level >= SESSIONS_BY_ID_LEVEL);
@@ -34,7 +34,7 @@ impl Service {
 }
 
 impl SubmittedPolicy {
-    /// Reads a key policy; `None` where none is given.
+    /// Validates and parses a key policy. Returns `None` if the request has none.
     pub(crate) fn read(text: Option<&str>, sessions_by_id: bool) -> Result<Option<Self>, KmsError> {
         let Some(text) = text else {
             return Ok(None);
@@ -60,7 +60,7 @@ impl SubmittedPolicy {
         }))
     }
 
-    /// The text that is kept with a key of `account`.
+    /// Returns the text to store with a key of `account`.
     pub(crate) fn stored_text(&self, state: &State, account: AccountId) -> Result<String, KmsError> {
         if !state.has_level(IAM_LEVEL) && !is_default(&self.text, account) {
             return Err(KmsError::UnsupportedOperation(format!(
@@ -72,13 +72,14 @@ impl SubmittedPolicy {
         policy_kept(state, &self.text, &self.document, self.sessions_by_id)
     }
 
-    /// Whether it gives the account everything and says nothing else, as the policy of a key does to which nobody gave one.
+    /// Whether the policy is equivalent to the default policy: it allows the account everything and has no
+    /// other effect.
     pub(crate) fn is_default(&self, account: AccountId) -> bool {
         is_default(&self.text, account)
     }
 }
 
-/// The policy that is kept where one may be given.
+/// Returns the text to store for an optional policy. An empty string stands for the default policy.
 pub(crate) fn stored_or_default(
     given: Option<&SubmittedPolicy>,
     state: &State,
@@ -88,7 +89,8 @@ pub(crate) fn stored_or_default(
 }
 
 impl Asked<'_> {
-    /// Refuses a policy under which the caller could not put another one, unless that is wanted.
+    /// The policy lockout safety check: rejects a policy that would deny the caller PutKeyPolicy, unless
+    /// `bypass` is set.
     pub(crate) fn check_lockout(
         &self,
         on: &Resource,

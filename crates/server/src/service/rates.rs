@@ -1,5 +1,5 @@
-//! How many calls a second this node takes from an account and from each of its callers, so that one runaway job does not take the region from
-//! all others. Without a configuration everybody may call as often as the node answers.
+//! Per-node rate limits for each account and each caller, so that one runaway client cannot starve the
+//! others. No limits apply unless they are configured.
 
 use super::call::Call;
 use crate::bucket::{Bucket, Rate};
@@ -12,18 +12,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// AWS KMS's words, which some tools look for.
+/// The message of AWS KMS, which some tools match on.
 const EXCEEDED: &str =
     "You have exceeded the rate at which you may call KMS. Reduce the frequency of your calls.";
 
-/// Accounts and callers that are remembered, and for how long after their last call: whoever has rested has all calls back.
+/// The maximum number of token buckets. An idle bucket is dropped, which is safe because it has refilled by
+/// then.
 const BUCKETS_MAX: u64 = 100_000;
 const BUCKET_IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// What is left to accounts and callers.
+/// The token buckets of accounts and callers.
 pub(crate) struct Rates {
     limits: Configured,
-    /// By name, and whether keys are used.
+    /// Indexed by account id or caller ARN, and by whether the operation is cryptographic.
     buckets: Cache<(String, bool), Arc<Mutex<Bucket>>>,
 }
 
@@ -36,10 +37,10 @@ impl Rates {
         Self { limits, buckets }
     }
 
-    /// Counts a call, once.
+    /// Counts a call against the limits. Counting the same call again has no effect.
     ///
     /// # Errors
-    /// [`OperationError::Throttled`] when its account or caller has called too often.
+    /// [`OperationError::Throttled`] if the account or the caller has exceeded its rate.
     pub(crate) fn count<A: Copy + Into<Action>>(&self, call: &Call<A>) -> Result<(), OperationError> {
         let uses_keys = matches!(call.action.into(), Action::Kms(operation) if operation.uses_keys());
         let (of_account, of_caller) = match uses_keys {
@@ -54,7 +55,7 @@ impl Rates {
         }
         let caller = || call.principal().arn().to_owned();
         let account = || call.account().to_string();
-        // Whoever has none left takes none of the account's.
+        // Check the caller first, so that a throttled caller does not consume the account's tokens.
         let is_enough =
             self.take((of_caller, uses_keys), caller) && self.take((of_account, uses_keys), account);
         match is_enough {
@@ -106,7 +107,7 @@ mod tests {
                 .filter(|_| rates.count(&call_as(&arn, operation)).is_ok())
                 .count()
         };
-        // A few come back while the others are counted.
+        // The buckets refill a little while the test runs.
         assert!((20..25).contains(&admitted("runaway", Operation::Encrypt)));
         assert!((10..15).contains(&admitted("orders", Operation::Decrypt)));
         assert!((5..8).contains(&admitted("runaway", Operation::ListKeys)));

@@ -1,5 +1,7 @@
-//! Temporary credentials: an access key, its secret, and a token that holds all that is to be known of the session. Nothing of it is in the state,
-//! and what ends the role or user ends its sessions.
+//! Issues and verifies temporary credentials: an access key id, a secret and a session token.
+//!
+//! The token contains the whole session, so nothing is stored in the replicated state. Deleting a role or
+//! user invalidates its sessions.
 
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
@@ -16,19 +18,20 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use zeroize::{Zeroize, Zeroizing};
 
-/// Bytes of a token, and the characters that they make in base64. Its header has to pass.
+/// The maximum size of a token before base64 encoding. The encoded token must fit in an HTTP header.
 const TOKEN_BYTES_MAX: usize = 7_500;
 pub(crate) const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
 
-/// Bytes of managed policies that a token carries for programs that do not know their ids. More would take the room of other regions: such
-/// programs are given [`DENY_ALL`] then.
+/// The maximum size of the managed policy texts that a token carries for older versions, which ignore the
+/// policy ids. More would leave too little space for the keys of peer regions, so older versions get
+/// [`DENY_ALL`] instead.
 const MANAGED_BYTES_MAX: usize = 1_024;
 const DENY_ALL: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
 
-/// The longest session: a user's.
+/// The maximum duration of any session (36 hours, for a user's session).
 pub(crate) const SESSION_SECONDS_MAX: u32 = 129_600;
 
-/// A session as its token holds it.
+/// The JSON payload that is encrypted in a token. The member names are part of the token format.
 #[derive(Serialize, Deserialize)]
 struct TokenPayload {
     principal: String,
@@ -36,11 +39,12 @@ struct TokenPayload {
     name: String,
     secret: String,
     policies: Vec<String>,
-    /// The last of `policies` are managed ones with these ids; their texts are for earlier programs.
+    /// The ids of the managed session policies. The last entries of `policies` hold their texts, for older
+    /// versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     managed: Vec<String>,
     tags: BTreeMap<String, String>,
-    /// The service that acts for the caller, and for what.
+    /// The name and source ARN of the service that acts on the caller's behalf.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     via: Option<(String, Option<String>)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +53,8 @@ struct TokenPayload {
     source_identity: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     transitive: Vec<String>,
-    /// Provider, subject, audience and methods of the web identity that has begun it.
+    /// The provider, subject, audience and authentication methods of the web identity that started the
+    /// session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     federated: Option<(String, String, String, Vec<String>)>,
     /// The ids in [`Lasting::origins`]. Tokens from earlier versions have none.
@@ -59,7 +64,7 @@ struct TokenPayload {
     issued_ms: u64,
     #[serde(rename = "ends")]
     expires_ms: u64,
-    /// The digest of the rest of its token; earlier programs have given none.
+    /// The SHA-256 digest of the rest of the token, in base64. Tokens from earlier versions have none.
     rest: Option<String>,
 }
 
@@ -69,7 +74,7 @@ impl Drop for TokenPayload {
     }
 }
 
-/// What the holder of a session signs with.
+/// The secret access key and session token returned to the caller.
 pub(crate) struct Credentials {
     pub(crate) secret: Zeroizing<String>,
     pub(crate) token: String,
@@ -78,8 +83,9 @@ pub(crate) struct Credentials {
 /// Creates the credentials of a session. The token is padded to at least `token_chars_min` characters.
 ///
 /// # Errors
-/// [`OperationError::SessionTooLarge`] when policies and tags make the token too long. [`KmsError::Fenced`]: the caller's access key or right may
-/// have been taken away since the backup, and the session would outlast the fence.
+/// - [`OperationError::SessionTooLarge`] if the policies and tags make the token too long.
+/// - [`KmsError::Fenced`] in a fenced region. The caller's access may have been revoked since the backup, and
+///   the session would outlive the fence.
 pub(crate) fn credentials(
     keyring: &Keyring,
     state: &State,
@@ -124,7 +130,7 @@ pub(crate) fn credentials(
         expires_ms: session.ends.0,
         rest: None,
     };
-    // A region vouches elsewhere only for those whose home it is.
+    // Other regions accept the token only if this region is the home of the role or user.
     let home = state.iam_resource(&session.of).map(|row| &row.home);
     let is_service_session = session.via.is_some();
     let everywhere = !is_service_session
@@ -152,11 +158,12 @@ pub(crate) fn credentials(
     }
 }
 
-/// The session that a token stands for, and the secret that its holder signs with.
+/// Decrypts and validates a token, and returns its session and secret access key.
 ///
 /// # Errors
-/// [`KmsError::AccessKeyEnded`], whatever is wrong but its age: an altered token, another access key's, or one of a region that is not the
-/// home of its role or user.
+/// - [`OperationError::SessionExpired`] if the token is valid but has expired.
+/// - [`KmsError::AccessKeyEnded`] if the token was altered, belongs to another access key, or was issued by a
+///   peer that is not the home region of its role or user.
 pub(crate) fn open(
     keyring: &Keyring,
     state: &State,
@@ -222,8 +229,9 @@ pub(crate) fn open(
     }
 }
 
-/// Whether another region is the home of a session's role or user, or was when the session began and has been named lost since. Whatever it
-/// says of times, its word ends with the longest session that could begin before that.
+/// Whether a peer region was entitled to issue this session: it is the home of the role or user, or it was
+/// the home when the session started and has since been declared lost. A lost region could forge the times,
+/// so its sessions must expire within the maximum session duration after the loss.
 fn may_issue_session(state: &State, region: &RegionName, session: &Session) -> bool {
     let Some(row) = state.iam_resource(&session.of) else {
         return false;

@@ -1,4 +1,4 @@
-//! Whether a key can do what is asked: its usage, its state and the algorithm, in this order.
+//! Checks that a key can perform an operation: first its usage, then its state, then the algorithm.
 
 use super::authorization::{Asked, AuthorizedKey};
 use super::validation::KeyForms;
@@ -11,11 +11,11 @@ use kms_domain::vocabulary::{
 use std::fmt::Display;
 use std::ops::Deref;
 
-/// A kind of algorithm: what a key has to be for, and which of them it offers.
+/// A family of algorithms, with the key usage that it requires.
 pub(crate) trait Algorithm: PartialEq + Display + Copy + 'static {
     const USAGE: KeyUsage;
 
-    /// Those of a key of this spec and usage.
+    /// The algorithms of this family that a key with this spec and usage supports.
     fn supported(spec: KeySpec, usage: KeyUsage) -> &'static [Self];
 }
 
@@ -41,7 +41,7 @@ algorithm!(
     encapsulation_algorithms
 );
 
-/// A key that the caller may use, in a state that allows it: what gives out key material asks for one.
+/// An authorized key whose state allows the operation. Functions that return key material require one.
 #[derive(Debug)]
 pub(crate) struct UsableKey(AuthorizedKey);
 
@@ -54,7 +54,7 @@ impl Deref for UsableKey {
 }
 
 impl Asked<'_> {
-    /// The key that a request names as `keyId`, if the caller may use it so and it can do so.
+    /// Authorizes the key in the request's `keyId` and checks that it can be used with `algorithm`.
     pub(crate) fn usable_key(
         &self,
         key_id: &str,
@@ -66,14 +66,14 @@ impl Asked<'_> {
 }
 
 impl AuthorizedKey {
-    /// The key, if its region uses keys and its state allows the operation.
+    /// Checks that the region is not fenced and that the key state allows the operation.
     pub(crate) fn into_usable(self) -> Result<UsableKey, KmsError> {
         self.state().check_fence()?;
         self.check_state()?;
         Ok(UsableKey(self))
     }
 
-    /// The key, if its usage is the one that the algorithm needs, its state allows the operation, and its spec offers it.
+    /// Like [`Self::into_usable`], but also checks that the key's usage and spec support `algorithm`.
     pub(crate) fn into_usable_with<A: Algorithm>(self, algorithm: A) -> Result<UsableKey, KmsError> {
         let (spec, usage) = (self.row().spec, self.row().usage);
         if usage != A::USAGE {

@@ -1,10 +1,9 @@
-//! When keys were last used: kept in memory, made known to the region in batches, so that a cryptographic call writes
-//! nothing.
+//! Tracks the last use of each key in memory and writes it to the log in batches, so that cryptographic calls
+//! need no log entry.
 //!
-//! What may be lost: a node that dies takes at most [`FLUSH_INTERVAL`] of uses with it; a node that stops in order
-//! takes none. Other nodes query newer uses when they need them (`unflushed_uses.rs`).
-//! Of more than `KEYS_MAX` keys used in between, some uses
-//! are not recorded, and counted in `kms_key_usages_dropped_total`.
+//! A crash loses at most [`FLUSH_INTERVAL`] of uses, and a clean shutdown loses none. Other nodes query
+//! unflushed uses when they need them (`unflushed_uses.rs`). If more than `KEYS_MAX` keys are used between
+//! flushes, the excess uses are dropped and counted in `kms_key_usages_dropped_total`.
 
 use kms_domain::Operation;
 use kms_domain::key::KeyName;
@@ -17,20 +16,20 @@ use std::ops::Bound;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Time between two batches.
+/// The time between flushes.
 pub const FLUSH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Keys whose use is remembered between two batches.
+/// The maximum number of keys with an unflushed use.
 const KEYS_MAX: usize = 20_000;
 
-/// The newest use of each key that this node has not made known yet.
+/// The latest unflushed use of each key on this node.
 #[derive(Default)]
 pub struct KeyUsages {
     newest: Mutex<BTreeMap<KeyName, KeyUsageRow>>,
 }
 
 impl KeyUsages {
-    /// Remembers a use.
+    /// Records a use, replacing any earlier one of the same key.
     pub fn record(&self, key: KeyName, operation: Operation, at: Timestamp, request_id: Option<&str>) {
         let mut newest = self.newest();
         let has_capacity = newest.len() < KEYS_MAX;
@@ -53,13 +52,13 @@ impl KeyUsages {
         }
     }
 
-    /// The newest use of a key that is not known to the region yet.
+    /// The latest unflushed use of a key.
     pub fn newest_of(&self, key: &KeyName) -> Option<KeyUsageRow> {
         self.newest().get(key).cloned()
     }
 
-    /// A batch to make known, beginning behind `after`; empty when there is nothing more to say. It stays remembered
-    /// until it is [`told`](Self::told).
+    /// Returns the next batch to flush, starting after the key `after`, or an empty batch at the end. The
+    /// uses stay pending until [`Self::told`] is called.
     pub fn batch(&self, after: Option<&KeyName>) -> Vec<KeyUsageRow> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let newest = self.newest();
@@ -67,7 +66,7 @@ impl KeyUsages {
         batch.take(KEY_USAGES_PER_COMMAND_MAX).cloned().collect()
     }
 
-    /// The region knows these: what is newer of the same keys stays remembered.
+    /// Removes a batch that has been committed. Newer uses of the same keys stay pending.
     pub fn told(&self, batch: &[KeyUsageRow]) {
         let mut newest = self.newest();
         for usage in batch {

@@ -1,7 +1,8 @@
-//! Parameters as the service model bounds them, parsed into the domain's types, with the messages AWS clients know.
+//! Validates request parameters against the AWS service model and parses them into domain types. The error
+//! messages match AWS's.
 //!
-//! Values are echoed only where a caller needs them to find the mistake, never blobs, and never more than 256
-//! characters of them.
+//! A message includes the invalid value only where that helps to find the mistake. It never includes a blob,
+//! or more than 256 characters.
 
 use crate::errors::OperationError;
 use kms_authz::key_policy::POLICY_NAME;
@@ -15,7 +16,7 @@ use std::str::FromStr;
 pub(crate) const ECHO_CHARS_MAX: usize = 256;
 const KEY_ID_CHARS_MAX: usize = 2_048;
 
-/// "1 validation error detected: …" for one member that breaks one constraint of the service model.
+/// Builds AWS's "1 validation error detected" error for a member that violates a constraint.
 pub fn constraint(member: &str, value: &str, constraint: &str) -> KmsError {
     let echo: String = value.chars().take(ECHO_CHARS_MAX).collect();
     KmsError::Validation(format!(
@@ -23,9 +24,9 @@ pub fn constraint(member: &str, value: &str, constraint: &str) -> KmsError {
     ))
 }
 
-/// A text within its length bounds, in characters.
+/// Checks the length of a string, in characters.
 pub fn text_within(member: &str, text: &str, min_chars: usize, max_chars: usize) -> Result<(), KmsError> {
-    // Bytes bound characters from above, so that a huge text is not walked.
+    // A character has 1 to 4 bytes, so the byte length avoids scanning a huge string.
     if text.len() > max_chars && (text.len() > 4 * max_chars || text.chars().count() > max_chars) {
         let limit = format!("Member must have length less than or equal to {max_chars}");
         return Err(constraint(member, text, &limit));
@@ -37,7 +38,7 @@ pub fn text_within(member: &str, text: &str, min_chars: usize, max_chars: usize)
     Ok(())
 }
 
-/// A blob within its length bounds, in bytes; its bytes are never echoed.
+/// Checks the length of a blob, in bytes. The error never includes its contents.
 pub fn blob_within(member: &str, blob: &[u8], min_bytes: usize, max_bytes: usize) -> Result<(), KmsError> {
     let limit = match blob.len() {
         length if length > max_bytes => format!("less than or equal to {max_bytes}"),
@@ -49,7 +50,7 @@ pub fn blob_within(member: &str, blob: &[u8], min_bytes: usize, max_bytes: usize
     )))
 }
 
-/// A number within its bounds.
+/// Checks that a number is within `min..=max`.
 pub fn number_within(member: &str, number: i32, min: u32, max: u32) -> Result<u32, KmsError> {
     match u32::try_from(number) {
         Ok(n) if (min..=max).contains(&n) => Ok(n),
@@ -64,7 +65,7 @@ pub fn number_within(member: &str, number: i32, min: u32, max: u32) -> Result<u3
     }
 }
 
-/// A value of a closed set, spelled as in the service model.
+/// Parses an enum value. The error lists `all` valid values.
 pub fn one_of<T: FromStr<Err = Malformed> + Copy>(
     member: &str,
     text: &str,
@@ -81,16 +82,16 @@ pub fn one_of<T: FromStr<Err = Malformed> + Copy>(
     })
 }
 
-/// Which forms of key identifier an operation takes.
+/// The forms of key identifier that an operation accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyForms {
     /// Key id or key ARN.
     IdOrArn,
-    /// Those, or an alias name or alias ARN.
+    /// Key id, key ARN, alias name or alias ARN.
     Any,
 }
 
-/// A `KeyId` parameter.
+/// Parses a `KeyId` parameter.
 pub fn key_reference(member: &str, text: &str, forms: KeyForms) -> Result<KeyReference, OperationError> {
     text_within(member, text, 1, KEY_ID_CHARS_MAX)?;
     let echo = || text.chars().take(ECHO_CHARS_MAX).collect::<String>();
@@ -108,7 +109,7 @@ pub fn key_reference(member: &str, text: &str, forms: KeyForms) -> Result<KeyRef
     Ok(reference)
 }
 
-/// An alias name that is to be made, moved or removed.
+/// Parses the name of an alias to create, update or delete.
 pub fn alias_name(text: &str) -> Result<AliasName, OperationError> {
     text_within("aliasName", text, 1, 256)?;
     if !text.starts_with("alias/") {
@@ -120,7 +121,7 @@ pub fn alias_name(text: &str) -> Result<AliasName, OperationError> {
         .into());
     }
     let name: AliasName = text.parse().map_err(|_| {
-        // Its pattern has the colon, which no alias has.
+        // AWS's pattern allows a colon, but AWS then rejects it with a different message.
         let of_pattern = |c: char| c.is_ascii_alphanumeric() || matches!(c, ':' | '/' | '_' | '-');
         match text.contains(':') && text.chars().all(of_pattern) {
             true => KmsError::Validation(format!("{text} contains invalid characters for an alias")),
@@ -134,7 +135,7 @@ pub fn alias_name(text: &str) -> Result<AliasName, OperationError> {
     Ok(name)
 }
 
-/// The key that an alias is to name.
+/// Checks that `TargetKeyId` is not an alias name. Returns the member name and the value.
 pub fn target_key(text: &str) -> Result<(&'static str, &str), KmsError> {
     match text.starts_with("alias/") {
         true => Err(KmsError::Validation(
@@ -144,7 +145,7 @@ pub fn target_key(text: &str) -> Result<(&'static str, &str), KmsError> {
     }
 }
 
-/// A region parameter.
+/// Parses a region parameter.
 pub fn region_name(member: &str, text: &str) -> Result<RegionName, KmsError> {
     text_within(member, text, 1, 32)?;
     text.parse().map_err(|_| {
@@ -156,14 +157,15 @@ pub fn region_name(member: &str, text: &str) -> Result<RegionName, KmsError> {
     })
 }
 
-/// An encryption context.
+/// Validates an encryption context for decryption.
 pub fn encryption_context(pairs: BTreeMap<String, String>) -> Result<EncryptionContext, KmsError> {
     let pairs: BTreeMap<String, String> = pairs.into_iter().collect();
     EncryptionContext::new(pairs)
         .map_err(|e| KmsError::Validation(format!("Invalid encryption context: {e}")))
 }
 
-/// An encryption context of a new ciphertext. Older ones may have empty values, which AWS KMS does not take.
+/// Validates the encryption context of a new ciphertext. Like AWS KMS, this rejects empty values, although
+/// existing ciphertexts may have them.
 pub fn new_encryption_context(pairs: BTreeMap<String, String>) -> Result<EncryptionContext, KmsError> {
     if pairs.values().any(String::is_empty) {
         return Err(KmsError::Validation("Invalid EncryptionContext".into()));
@@ -171,7 +173,8 @@ pub fn new_encryption_context(pairs: BTreeMap<String, String>) -> Result<Encrypt
     encryption_context(pairs)
 }
 
-/// Grant tokens: checked for form. A grant counts for its grantee as soon as it is made, so that a token conveys nothing.
+/// Checks the number and length of grant tokens. They are otherwise ignored, because grants take effect
+/// immediately.
 pub fn grant_tokens(tokens: &[String]) -> Result<(), KmsError> {
     if tokens.len() > kms_domain::limits::GRANT_TOKENS_MAX {
         return Err(constraint(
@@ -185,7 +188,7 @@ pub fn grant_tokens(tokens: &[String]) -> Result<(), KmsError> {
         .try_for_each(|token| text_within("grantTokens", token, 1, 8_192))
 }
 
-/// A recipient enclave is refused until attestation is supported.
+/// Rejects the `Recipient` parameter, because enclave attestation is not supported.
 pub fn reject_recipient(recipient: Option<&v1::RecipientInfo>) -> Result<(), KmsError> {
     match recipient {
         None => Ok(()),
@@ -195,7 +198,8 @@ pub fn reject_recipient(recipient: Option<&v1::RecipientInfo>) -> Result<(), Kms
     }
 }
 
-/// There are no grants for services. Without such a member a grant, or a list of them, would be wider than its caller wants.
+/// Rejects a parameter that is specific to grants for services, which are not supported. Ignoring it would
+/// make a grant or a listing broader than the caller intended.
 pub fn reject_service_member(member: &str, given: Option<&String>) -> Result<(), KmsError> {
     match given {
         None => Ok(()),
@@ -205,7 +209,8 @@ pub fn reject_service_member(member: &str, given: Option<&String>) -> Result<(),
     }
 }
 
-/// Tags in the caller's order, within the lengths of the service model; their other rules are the state machine's.
+/// Checks the lengths of tags and returns them in request order. The state machine enforces the other tag
+/// rules.
 pub fn tags(tags: Vec<v1::Tag>) -> Result<Vec<(String, String)>, KmsError> {
     for (position, tag) in tags.iter().enumerate() {
         let member = format!("tags.{}.member", position + 1);
@@ -220,7 +225,7 @@ pub fn tags(tags: Vec<v1::Tag>) -> Result<Vec<(String, String)>, KmsError> {
     Ok(tags.into_iter().map(|tag| (tag.tag_key, tag.tag_value)).collect())
 }
 
-/// Tag keys, as [`tags`].
+/// Checks the lengths of tag keys.
 pub fn tag_keys(keys: &[String]) -> Result<(), KmsError> {
     for (position, key) in keys.iter().enumerate() {
         text_within(
@@ -233,7 +238,7 @@ pub fn tag_keys(keys: &[String]) -> Result<(), KmsError> {
     Ok(())
 }
 
-/// The one name that a policy has.
+/// Checks that a `PolicyName` parameter is absent or `default`.
 pub fn policy_name(name: Option<&str>) -> Result<(), OperationError> {
     match name {
         None | Some(POLICY_NAME) => Ok(()),
@@ -241,7 +246,7 @@ pub fn policy_name(name: Option<&str>) -> Result<(), OperationError> {
     }
 }
 
-/// The end of a dry run that found nothing wrong.
+/// Returns DryRunOperationException if this is a dry run. Call it after all other checks have passed.
 pub fn stop_if_dry_run(dry_run: Option<bool>) -> Result<(), KmsError> {
     match dry_run {
         Some(true) => Err(KmsError::DryRun),

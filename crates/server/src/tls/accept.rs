@@ -1,5 +1,5 @@
-//! Accepting connections: bounded in number and in time, admitted by certificate, and handed to tonic with the
-//! peer's identity in every request's extensions.
+//! Accepts TLS connections, limits their number and handshake time, and authenticates their certificates.
+//! Accepted connections go to tonic, which adds the peer's identity to every request.
 
 use super::coalesce::CoalescingStream;
 use super::lifetime::CertificateBoundStream;
@@ -23,17 +23,17 @@ use tonic::codegen::tokio_stream::Stream;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-/// Connections that have been admitted and that tonic has not taken yet.
+/// The maximum number of accepted connections waiting for tonic.
 const ADMITTED_QUEUE_MAX: usize = 64;
 
-/// How long accepting rests when the operating system has no socket to give.
+/// The pause after `accept` fails, for example because no file descriptor is available.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Decides from a verified chain, shown from this address, who the peer is, or why it is not admitted.
+/// Determines a peer's identity from its verified chain and address, or returns the reason for rejecting it.
 pub type Identify<I> =
     Arc<dyn Fn(&ReloadingTls, &[CertificateDer<'_>], SocketAddr) -> Result<I, IdentityError> + Send + Sync>;
 
-/// An admitted connection. Its permit is the peer's place among the listener's connections.
+/// An authenticated connection. It counts against the listener's connection limit until it is dropped.
 pub struct Connection<I> {
     stream: CoalescingStream<CertificateBoundStream<TlsStream<TcpStream>>>,
     identity: I,
@@ -84,7 +84,7 @@ impl<I: Unpin> AsyncWrite for Connection<I> {
     }
 }
 
-/// One listener's way of admitting connections.
+/// The settings and limits of one listener's accept loop.
 struct Acceptor<I> {
     name: &'static str,
     tls: Arc<ReloadingTls>,
@@ -96,7 +96,8 @@ struct Acceptor<I> {
     admitted: mpsc::Sender<io::Result<Connection<I>>>,
 }
 
-/// Admitted connections of `listener`, for tonic to serve. Accepting ends when the stream is dropped.
+/// Returns the authenticated connections of `listener` as a stream for tonic. Dropping the stream stops the
+/// accept loop.
 pub fn incoming<I>(
     name: &'static str,
     listener: TcpListener,
@@ -139,7 +140,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
         }
     }
 
-    /// Starts a handshake if there is a place for it; otherwise the socket closes at once.
+    /// Starts a handshake, or closes the socket immediately if the connection or handshake limit is reached.
     fn start_handshake(self: &Arc<Self>, socket: TcpStream, address: SocketAddr) {
         let permit = Arc::clone(&self.connections).try_acquire_owned();
         let handshake = Arc::clone(&self.handshakes).try_acquire_owned();
@@ -153,7 +154,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
             match acceptor.admit(socket, address, permit).await {
                 Ok(connection) => {
                     drop(handshake);
-                    // The receiver is gone at shutdown only; the connection then closes.
+                    // Sending fails only at shutdown, which closes the connection.
                     let _ = acceptor.admitted.send(Ok(connection)).await;
                 }
                 Err(reason) => {

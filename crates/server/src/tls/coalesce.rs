@@ -1,9 +1,9 @@
-//! Answers that are ready at about the same time leave together. HTTP/2 flushes after every answer, and each flush would
-//! be a TLS record, a system call and a reader woken.
+//! Coalesces responses that become ready together into one write. HTTP/2 flushes after every response, and
+//! each flush would otherwise cost a TLS record, a system call and a wakeup of the reader.
 //!
-//! What is written waits in a buffer. A flush only has the connection's task polled once more: what else is ready runs
-//! first, and adds its answers. The poll that follows reads, as every poll of an HTTP/2 connection does, and sends what
-//! waits before it reads. So an answer waits for its turn on the processor, never for time.
+//! Writes go into a buffer. A flush only schedules the connection's task again, so that other ready tasks can
+//! add their responses first. Every poll of an HTTP/2 connection reads, and `poll_read` sends the buffer
+//! before reading. A response therefore waits only for the scheduler, never for a timer.
 
 use std::io;
 use std::pin::Pin;
@@ -11,27 +11,28 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use zeroize::{Zeroize, Zeroizing};
 
-/// What waits at the most, the payload of a TLS record; more is sent at once.
+/// The buffer size, which is the maximum payload of a TLS record. A full buffer is sent before the next
+/// write.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
 
-/// A stream of an HTTP/2 connection, which gathers what is written to it.
+/// Wraps the stream of an HTTP/2 connection and coalesces its writes.
 pub(super) struct CoalescingStream<S> {
     stream: S,
-    /// Written by the connection; plaintexts may be among it. Has its whole size from the first write on, so that it
-    /// never moves.
+    /// Buffered bytes, which may include plaintext. The first write allocates the full capacity, so no
+    /// reallocation leaves a copy that is not zeroized.
     pending: Zeroizing<Vec<u8>>,
-    /// Of these so many have been sent.
+    /// The number of bytes of `pending` that have been sent.
     sent: usize,
     flush_state: FlushState,
 }
 
-/// What the stream owes to what was written.
+/// The progress of a requested flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FlushState {
     Idle,
-    /// A flush was asked for; the next poll sends.
+    /// A flush was requested, and the next poll sends the buffer.
     Sending,
-    /// Everything was handed to the stream below, which has not flushed it.
+    /// The buffer was written to the inner stream, which has not been flushed yet.
     Flushing,
 }
 
@@ -45,7 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingStream<S> {
         }
     }
 
-    /// Sends everything that waits.
+    /// Writes all pending bytes and flushes the inner stream.
     fn send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.pending.get(self.sent..).filter(|rest| !rest.is_empty()) {
             let count = ready!(Pin::new(&mut self.stream).poll_write(cx, rest))?;
@@ -67,7 +68,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingStream<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Room in the buffer, made by sending if there is none.
+    /// Returns the free space in the buffer, sending its contents first if it is full.
     fn poll_free_space(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.pending.len() >= BUFFER_BYTES_MAX {
             ready!(self.send(cx))?;
@@ -85,7 +86,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for CoalescingStream<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // What cannot be sent yet wakes this task when it can be; reading goes on meanwhile.
+        // If the write would block, it wakes this task later. Reading continues in the meantime.
         if self.flush_state != FlushState::Idle
             && let Poll::Ready(Err(error)) = self.send(cx)
         {
@@ -122,7 +123,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
         true
     }
 
-    /// Ready at once: what waits is sent by the task's next poll.
+    /// Returns immediately. The task's next poll sends the buffer.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.flush_state != FlushState::Sending && !self.pending.is_empty() {
             self.flush_state = FlushState::Sending;
@@ -143,7 +144,7 @@ mod tests {
     use std::future::poll_fn;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
-    /// A stream that counts what is written to it.
+    /// A stream that counts its writes.
     struct Counting {
         stream: DuplexStream,
         writes: usize,
@@ -187,7 +188,7 @@ mod tests {
         (CoalescingStream::new(counting), there)
     }
 
-    /// Polls for reading once, as a connection does on every poll; nothing is there to read.
+    /// Polls once for reading, as an HTTP/2 connection does on every poll, and expects no data.
     async fn polled<S: AsyncRead + Unpin>(stream: &mut S) {
         let nothing = poll_fn(|cx| {
             let mut byte = [0];

@@ -1,4 +1,4 @@
-//! What one listener's certificate files hold, checked and made into rustls configurations.
+//! Loads and validates a listener's certificate files, and builds rustls configurations from them.
 
 use super::revocation::{self, RevocationList};
 use crate::config::Listener;
@@ -16,52 +16,53 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use x509_parser::prelude::{FromDer, Validity, X509Certificate};
 
-/// Organization in the subject of a CA that the local cluster's script makes; production refuses such a CA.
+/// The subject organization that marks a development CA. Production mode rejects such a CA.
 pub const DEVELOPMENT_CA_ORGANIZATION: &str = "Concord KMS development";
 
-/// Why certificate files cannot be used. The text names files, never key bytes.
+/// The reason that certificate files cannot be used. Messages never contain key bytes.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file cannot be read or is not PEM of the right kind.
+    /// A file cannot be read or has invalid contents.
     #[error("{path}: {problem}")]
     File {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// The files do not fit together.
+    /// rustls rejected the combination of files, for example because the key does not match the certificate.
     #[error("{path}: {source}")]
     Mismatch {
         /// The certificate file.
         path: PathBuf,
-        /// What rustls said.
+        /// The error from rustls.
         source: rustls::Error,
     },
-    /// A production node was given a CA that was made for development.
+    /// A node in production mode was given a development CA.
     #[error("{0} contains a development CA, which is not allowed in production mode")]
     DevelopmentCa(PathBuf),
 }
 
-/// A CA that may issue to peers, and the standard verifier that trusts nothing else.
+/// A trusted CA, with a verifier that trusts only this CA.
 struct Issuer {
     certificate: CertificateDer<'static>,
     spki_sha256: [u8; 32],
     verifier: Arc<dyn ClientCertVerifier>,
 }
 
-/// The files of one listener.
+/// The paths of one listener's TLS files.
 #[derive(Debug, Clone)]
 pub struct TlsFiles {
-    /// Certificate chain in PEM, the server's own first.
+    /// The certificate chain in PEM, leaf first.
     pub certificate: PathBuf,
     /// Private key in PEM, mode 0600.
     pub key: PathBuf,
-    /// The CAs of those who may connect. Without it anybody may, and is known by other means than a certificate.
+    /// The CAs that issue client certificates. If this is `None`, any client may connect and must
+    /// authenticate in another way.
     pub ca: Option<PathBuf>,
-    /// What these CAs have revoked, in PEM.
+    /// The revocation lists of these CAs, in PEM.
     pub crl: Option<PathBuf>,
-    /// The URI that the certificate must have, if other nodes refuse it otherwise.
+    /// The URI that the listener's own certificate must have, on listeners where other nodes check it.
     pub uri: Option<String>,
 }
 
@@ -77,7 +78,7 @@ impl From<&Listener> for TlsFiles {
     }
 }
 
-/// When a peer's certificate expires, the first of its chain.
+/// The expiry time of a chain's leaf certificate.
 pub(super) fn expires_at(chain: &[CertificateDer<'_>]) -> Option<SystemTime> {
     let (_, certificate) = X509Certificate::from_der(chain.first()?).ok()?;
     Some(end_of(certificate.validity()))
@@ -98,11 +99,11 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Reads and checks a listener's files.
+    /// Reads and validates a listener's files.
     ///
     /// # Errors
-    /// When a file is missing, malformed, empty, or a private key that others may read, and when the certificate names
-    /// somebody else.
+    /// If a file is missing, malformed or empty, the private key is accessible to other users, or the
+    /// certificate does not have the expected URI.
     pub fn load(files: &TlsFiles) -> Result<Self, TlsError> {
         let chain = certificates(&files.certificate)?;
         let validity = parsed(&files.certificate, &chain[0])?.validity().clone();
@@ -118,7 +119,7 @@ impl Credentials {
         })
     }
 
-    /// Refuses a CA whose subject says that it was made for development.
+    /// Checks that none of the CAs is a development CA.
     ///
     /// # Errors
     /// [`TlsError::DevelopmentCa`].
@@ -129,10 +130,10 @@ impl Credentials {
         }
     }
 
-    /// Refuses a certificate that nobody accepts at this time.
+    /// Checks that the listener's own certificate is currently valid.
     ///
     /// # Errors
-    /// Says when it is valid.
+    /// If it has expired or is not valid yet. The message gives the validity period.
     pub fn check_validity_period(&self) -> Result<(), TlsError> {
         let Validity {
             not_before,
@@ -154,11 +155,11 @@ impl Credentials {
         end_of(&self.validity)
     }
 
-    /// The accepting side: shows this certificate, and requires one of any of the CAs and HTTP/2; without CAs it asks for
-    /// no certificate, and speaks HTTP/1.1, too.
+    /// Builds the server configuration. With CAs, it requires a client certificate and HTTP/2. Without CAs,
+    /// it requests no certificate and also offers HTTP/1.1.
     ///
     /// # Errors
-    /// When certificate and key do not belong together.
+    /// If the key does not match the certificate.
     pub fn server_config(&self) -> Result<ServerConfig, TlsError> {
         let builder = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
@@ -179,17 +180,18 @@ impl Credentials {
             None => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
             Some(_) => vec![b"h2".to_vec()],
         };
-        // A resumed session would skip the verifier: a certificate that expired or whose CA was removed would go on.
+        // Disable session resumption. It skips the verifier, so an expired certificate or a removed CA would
+        // stay usable.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config)
     }
 
-    /// The dialling side: shows this certificate, trusts the CAs that `trusts` accepts by the SHA-256 of their
-    /// SubjectPublicKeyInfo.
+    /// Builds the client configuration, which presents this certificate. `trusts` selects the trusted CAs by
+    /// the SHA-256 of their SubjectPublicKeyInfo.
     ///
     /// # Errors
-    /// When no CA is accepted, or certificate and key do not belong together.
+    /// If `trusts` selects no CA, or the key does not match the certificate.
     pub fn client_config(&self, trusts: impl Fn(&[u8; 32]) -> bool) -> Result<ClientConfig, TlsError> {
         let trusted: Vec<_> = self.issuers.iter().filter(|i| trusts(&i.spki_sha256)).collect();
         if trusted.is_empty() {
@@ -210,9 +212,11 @@ impl Credentials {
         Ok(config)
     }
 
-    /// SHA-256 of the SubjectPublicKeyInfo of the CA that vouches for a chain which the TLS layer has verified: the
-    /// one CA under which it verifies when that is the only one trusted. What the peer sends beside its own
-    /// certificate proves nothing about who issued it. `None` when its CA has revoked it.
+    /// Identifies the CA that issued a peer's chain, by the SHA-256 of its SubjectPublicKeyInfo. Returns
+    /// `None` if the certificate is revoked, expired or not issued by a trusted CA.
+    ///
+    /// The chain is verified against each CA separately, because the extra certificates that a peer sends do
+    /// not prove who issued its leaf.
     pub fn issuer_spki_sha256(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Option<[u8; 32]> {
         let (own, intermediates) = chain.split_first()?;
         self.issuers
@@ -221,13 +225,13 @@ impl Credentials {
             .map(|i| i.spki_sha256)
     }
 
-    /// SHA-256 of the SubjectPublicKeyInfo of the CA that issued this listener's own certificate, if it is among the
-    /// CAs.
+    /// The SHA-256 of the SubjectPublicKeyInfo of the CA that issued this listener's own certificate, if that
+    /// CA is trusted.
     pub fn own_issuer_spki_sha256(&self) -> Option<[u8; 32]> {
         self.issuer_spki_sha256(&self.chain, UnixTime::now())
     }
 
-    /// The file of the CAs, or of the certificate where there are none.
+    /// The CA file, or the certificate file if there is none. Used in error messages.
     fn ca_file(&self) -> &Path {
         self.files.ca.as_deref().unwrap_or(&self.files.certificate)
     }
@@ -240,7 +244,7 @@ impl Credentials {
     }
 }
 
-/// Whether a CA's subject carries the mark of the local cluster's script.
+/// Whether a CA's subject has the organization [`DEVELOPMENT_CA_ORGANIZATION`].
 pub fn is_development_ca(certificate: &CertificateDer<'_>) -> bool {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
         return false;
@@ -271,7 +275,7 @@ fn client_verifier(
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider())
         .with_crls(revoked)
-        // A CA without a list has revoked nothing.
+        // A CA without a revocation list has revoked nothing.
         .allow_unknown_revocation_status()
         .build()
         .map_err(|error| error.to_string())
@@ -321,7 +325,8 @@ pub(super) fn parsed<'a>(
     Ok(parsed)
 }
 
-/// Other nodes refuse a certificate that names somebody else, and nobody would know why.
+/// Checks that the certificate identifies this node. Otherwise other nodes would reject it, and the cause
+/// would be hard to find.
 fn check_own_uri(files: &TlsFiles, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
     let Some(expected) = &files.uri else {
         return Ok(());
@@ -349,7 +354,7 @@ pub(super) fn read_pem<T: PemObject>(path: &Path, kind: &str) -> Result<Vec<T>, 
     }
 }
 
-/// A private key that others can read is not private any more.
+/// Rejects a private key file that the group or other users can access.
 fn check_key_permissions(path: &Path) -> Result<(), TlsError> {
     let metadata = std::fs::metadata(path).map_err(|e| file(path, e.to_string()))?;
     let mode = metadata.permissions().mode() & 0o777;

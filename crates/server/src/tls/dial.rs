@@ -1,5 +1,7 @@
-//! Dialling nodes of this region and of others: mutual TLS, with the peer's name checked by the standard verifier
-//! and its URI after it. Channels connect when first used, reconnect by themselves, and take new certificates then.
+//! Outbound mutual TLS connections to nodes of this region and of peer regions.
+//!
+//! The standard verifier checks the peer's DNS name, and this module then checks its URI. Channels connect on
+//! first use and reconnect automatically, using the certificates that are current at that time.
 
 use super::lifetime::CertificateBoundStream;
 use super::reload::ReloadingTls;
@@ -18,11 +20,12 @@ use tokio_rustls::client::TlsStream;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
-/// Time for finding a peer's addresses, and for TCP and TLS together with each of them.
+/// The timeout for DNS resolution, and separately for connecting to each address, including the TLS
+/// handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A peer in this region that is silent for this long is asked for a sign of life.
+/// The interval between HTTP/2 keepalive pings.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// How long that sign may take before the connection is given up.
+/// The connection is closed if a ping is not acknowledged within this time.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Dials the raft listeners of this region's nodes.
@@ -34,7 +37,7 @@ pub struct NodeDialler {
 }
 
 impl NodeDialler {
-    /// Dials with the raft listener's certificate.
+    /// Creates a dialler that presents the Raft listener's certificate.
     pub fn new(tls: Arc<ReloadingTls>, cluster: &str, region: RegionName) -> Self {
         Self {
             tls,
@@ -43,10 +46,10 @@ impl NodeDialler {
         }
     }
 
-    /// A channel to `node` at `authority` (`host:port`).
+    /// Returns a lazily connected channel to `node` at `authority` (`host:port`).
     ///
     /// # Errors
-    /// When the address does not parse.
+    /// If the address is malformed.
     pub fn channel_to(&self, node: NodeId, authority: &str) -> Result<Channel, String> {
         self.target(node).channel(authority)
     }
@@ -71,7 +74,7 @@ pub struct RegionDialler {
 }
 
 impl RegionDialler {
-    /// Dials with the replication listener's certificate.
+    /// Creates a dialler that presents the replication listener's certificate.
     pub fn new(tls: Arc<ReloadingTls>, cluster: &str) -> Self {
         Self {
             tls,
@@ -79,10 +82,11 @@ impl RegionDialler {
         }
     }
 
-    /// A channel to a node of `region` at `authority` (`host:port`) whose certificate was issued by the pinned CA.
+    /// Returns a lazily connected channel to a node of `region` at `authority` (`host:port`). The node's
+    /// certificate must be issued by the pinned CA.
     ///
     /// # Errors
-    /// When the address does not parse.
+    /// If the address is malformed.
     pub fn channel_to(
         &self,
         region: &RegionName,
@@ -101,7 +105,7 @@ impl RegionDialler {
     }
 }
 
-/// Who must be at the other end.
+/// The identity that the remote node must present.
 pub(super) struct Target {
     tls: Arc<ReloadingTls>,
     dns_name: String,
@@ -113,7 +117,7 @@ pub(super) struct Target {
 
 impl Target {
     fn channel(self, authority: &str) -> Result<Channel, String> {
-        // tonic would put TLS of its own on https; here TLS is the connector's.
+        // The connector provides TLS. With `https`, tonic would add a second TLS layer.
         let endpoint = Endpoint::from_shared(format!("http://{authority}"))
             .map_err(|e| format!("address {authority:?}: {e}"))?
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
@@ -130,13 +134,14 @@ impl Target {
 
     async fn connect(&self, uri: Uri) -> io::Result<CertificateBoundStream<TlsStream<TcpStream>>> {
         let host = uri.host().unwrap_or_default();
-        // An IPv6 address is in brackets in a URI and without them in a socket address.
+        // A URI has brackets around an IPv6 address, but `lookup_host` expects none.
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let addresses = tokio::net::lookup_host((host, uri.port_u16().unwrap_or(443)));
         self.connect_to_any(with_connect_timeout(addresses).await?).await
     }
 
-    /// Tries one address after the other, each with a time of its own, so that a dead one hides no living one.
+    /// Tries the addresses in order, each with its own timeout, so that an unresponsive one does not block
+    /// the rest.
     pub(super) async fn connect_to_any(
         &self,
         addresses: impl Iterator<Item = SocketAddr>,
@@ -182,7 +187,8 @@ impl Target {
             .map_err(io::Error::other)
     }
 
-    /// The DNS name has been verified; the URI must say the same.
+    /// Checks that the certificate's URI identifies the expected node and that the certificate is not
+    /// revoked.
     fn check(&self, chain: &[CertificateDer<'_>]) -> io::Result<()> {
         let (region, node) = identity::node(&self.cluster, chain).map_err(io::Error::other)?;
         if region != self.region || self.node.is_some_and(|expected| expected != node) {

@@ -1,6 +1,8 @@
-//! How long a connection lasts: as long as its peer's certificate is accepted. Those between nodes stay open for months, and a
-//! client that is asked to leave need not. (tonic's `max_connection_age_grace` is no help: with it, tonic 0.14 asks nobody and
-//! cuts off calls that are under way.)
+//! Closes a connection when the peer's certificate expires, is revoked, or loses its trusted CA.
+//!
+//! Connections between nodes stay open for months, and a client can ignore GOAWAY. tonic's
+//! `max_connection_age_grace` does not help: with it, tonic 0.14 sends no GOAWAY and aborts calls in
+//! progress.
 
 use super::credentials;
 use super::reload::ReloadingTls;
@@ -14,23 +16,23 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A peer's certificate is looked at again whenever other files are in use, when it expires, and this often, since its CA may
-/// have expired or the clock been set.
+/// The interval for rechecking a peer's certificate, in case its CA has expired or the clock has changed. It
+/// is also rechecked on every reload and at its expiry.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// A certificate is still valid in the second that it names as its last.
+/// A certificate is still valid during its `notAfter` second.
 const LAST_SECOND: Duration = Duration::from_secs(1);
 
-/// A connection that ends with its term.
+/// A stream whose reads fail once the peer's certificate is no longer accepted.
 pub(super) struct CertificateBoundStream<S> {
     stream: S,
-    /// Ends when the peer has to go. As a set, of this one alone, because a set polls what has been woken, and not for every
-    /// packet.
+    /// Completes when the certificate is no longer accepted. The single future is in a `FuturesUnordered` so
+    /// that it is polled only when woken, not for every packet.
     rejected: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 impl<S> CertificateBoundStream<S> {
-    /// Ends `stream` when `tls` does not accept `chain` any more, which the peer has shown.
+    /// Wraps `stream`, whose peer presented `chain`.
     pub(super) fn new(stream: S, tls: Arc<ReloadingTls>, chain: Vec<CertificateDer<'static>>) -> Self {
         let expires_at = credentials::expires_at(&chain);
         let rejected = async move {
@@ -39,7 +41,7 @@ impl<S> CertificateBoundStream<S> {
                 if tls.issuer_spki_sha256(&chain).is_none() {
                     return;
                 }
-                // Either way it is time to look.
+                // Both a reload and a timeout lead to another check.
                 let _ = tokio::time::timeout(time_to_next_check(expires_at), changed).await;
             }
         };
@@ -50,7 +52,7 @@ impl<S> CertificateBoundStream<S> {
     }
 }
 
-/// The time until a certificate that expires at this moment is to be looked at again.
+/// The time until the next check of a certificate that expires at `expires_at`.
 fn time_to_next_check(expires_at: Option<SystemTime>) -> Duration {
     let left = expires_at.map(|at| at.duration_since(SystemTime::now()).unwrap_or_default());
     left.map_or(RECHECK_INTERVAL, |left| RECHECK_INTERVAL.min(left + LAST_SECOND))

@@ -1,5 +1,7 @@
-//! Telling a peer why it is not admitted. Its certificate is good, and names nobody who has business on this listener, or was
-//! revoked. A closed connection would leave it guessing, and trying again; so every call on it is answered with the reason.
+//! Reports the reason for a rejection to a peer whose certificate is revoked or not allowed on this listener.
+//!
+//! Closing the connection would give the peer no diagnosis and make it retry, so every request gets an error
+//! instead.
 
 use http::{Request, Response};
 use http_body_util::Empty;
@@ -14,14 +16,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::server::TlsStream;
 use tonic::Status;
 
-/// Peers that are told at the same time on one listener; others are only closed.
+/// The maximum number of rejected connections that one listener responds to at a time. Others are just
+/// closed.
 pub(super) const CONCURRENT_REJECTIONS_MAX: usize = 32;
 
-/// How long a peer may listen.
+/// How long a rejected connection stays open.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Answers all calls on `stream` with `reason` until the peer leaves or its time is over. It holds one of the places for those
-/// who are told.
+/// Responds to every request on `stream` with PERMISSION_DENIED and `reason`, until the peer disconnects or
+/// [`REJECTION_TIMEOUT`] passes.
 pub(super) async fn serve_rejection(
     stream: TlsStream<TcpStream>,
     reason: String,
@@ -33,6 +36,6 @@ pub(super) async fn serve_rejection(
     });
     let connection =
         http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service);
-    // How it ends is the peer's affair.
+    // The outcome is irrelevant, because the connection closes either way.
     let _ = tokio::time::timeout(REJECTION_TIMEOUT, connection).await;
 }

@@ -1,5 +1,7 @@
-//! Taking over changed certificate files without a restart. Files that could not be used, or not any more, leave the old
-//! ones in their place. Open connections keep what they were opened with, for as long as it is accepted ([`super::lifetime`]).
+//! Reloads changed certificate files without a restart.
+//!
+//! If the new files are invalid or expired, the previous ones stay in use. An open connection continues for
+//! as long as its peer's certificate is accepted (`lifetime.rs`).
 
 use super::credentials::{Credentials, TlsError, TlsFiles};
 use crate::config::Mode;
@@ -10,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 
-/// The files' modification times and sizes; another stamp means that they are worth reading again.
+/// The modification time and size of each file, used to detect changes.
 type Stamp = [Option<(SystemTime, u64)>; 4];
 
 struct Loaded {
@@ -18,26 +20,26 @@ struct Loaded {
     server: Arc<ServerConfig>,
 }
 
-/// One listener's certificates, as its files hold them now.
+/// One listener's TLS credentials, reloaded when its files change.
 pub struct ReloadingTls {
     name: &'static str,
     files: TlsFiles,
     mode: Mode,
     loaded: watch::Sender<(Stamp, Arc<Loaded>)>,
-    /// Why the files could not be used at the last look, so that it is said once.
+    /// The error of the last failed reload, so that each error is logged only once.
     last_error: Mutex<String>,
 }
 
 impl ReloadingTls {
-    /// Loads the files of the listener `name` for the first time.
+    /// Loads the files of the listener `name` at startup.
     ///
     /// # Errors
-    /// When they cannot be used, or the mode refuses them.
+    /// If the files are invalid or not allowed in `mode`.
     pub fn load(name: &'static str, files: impl Into<TlsFiles>, mode: Mode) -> Result<Self, TlsError> {
         let files = files.into();
         let stamp = stamp(&files);
         let loaded = load(&files, mode)?;
-        // There are no others to keep, and the clock may be what is wrong.
+        // Only log this: there is no earlier certificate to fall back to, and the clock may be wrong.
         if let Err(error) = loaded.credentials.check_validity_period() {
             tracing::error!(listener = name, %error, "peers will reject this listener's certificate");
         }
@@ -55,15 +57,15 @@ impl ReloadingTls {
         self.name
     }
 
-    /// What to accept connections with, now.
+    /// The current configuration for accepting connections.
     pub fn server_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current().server)
     }
 
-    /// What to dial with, now; see [`Credentials::client_config`].
+    /// Builds a client configuration from the current credentials. See [`Credentials::client_config`].
     ///
     /// # Errors
-    /// When no CA is accepted by `trusts`.
+    /// If `trusts` selects no CA.
     pub fn client_config(&self, trusts: impl Fn(&[u8; 32]) -> bool) -> Result<ClientConfig, TlsError> {
         self.current().credentials.client_config(trusts)
     }
@@ -84,7 +86,8 @@ impl ReloadingTls {
         self.current().credentials.expires_at()
     }
 
-    /// Reads the files again if they have changed. Files that cannot be used are reported once and the old ones stay.
+    /// Reloads the files if they have changed. If they are invalid, logs the error once and keeps the
+    /// previous credentials.
     pub fn reload(&self) {
         let stamp = stamp(&self.files);
         if self.loaded.borrow().0 == stamp {
@@ -97,7 +100,7 @@ impl ReloadingTls {
                 last_error.clear();
                 tracing::info!(listener = self.name, "certificates reloaded");
             }
-            // The stamp stays old: files that are being replaced one by one are read again at the next look.
+            // Keep the old stamp, so that files which are being replaced one by one are read again next time.
             Err(error) if error.to_string() != *last_error => {
                 tracing::warn!(listener = self.name, %error, "cannot use the changed certificate files; keeping the previous ones");
                 *last_error = error.to_string();
@@ -106,11 +109,11 @@ impl ReloadingTls {
         }
     }
 
-    /// Returns after the next change of what is in use.
+    /// Completes after the next successful reload.
     pub(super) fn changed(&self) -> impl Future<Output = ()> + use<> {
         let mut loaded = self.loaded.subscribe();
         async move {
-            // It fails when nothing can change any more.
+            // This fails only if the sender was dropped.
             let _ = loaded.changed().await;
         }
     }
@@ -129,10 +132,10 @@ fn load(files: &TlsFiles, mode: Mode) -> Result<Loaded, TlsError> {
     Ok(Loaded { credentials, server })
 }
 
-/// Checks a listener's files as a start and a reload do.
+/// Validates a listener's files as a reload would.
 ///
 /// # Errors
-/// What is wrong with them.
+/// The first problem found.
 pub fn check(files: &TlsFiles, mode: Mode) -> Result<(), TlsError> {
     load_valid(files, mode).map(drop)
 }
@@ -151,7 +154,7 @@ fn stamp(files: &TlsFiles) -> Stamp {
     })
 }
 
-/// Looks at the files of all listeners every `period`, and at SIGHUP, for ever.
+/// Checks the files of all listeners for changes every `period` and on SIGHUP. Never returns.
 pub async fn reload_periodically(all: Vec<Arc<ReloadingTls>>, period: Duration, mut hangup: Signal) {
     let mut tick = tokio::time::interval(period);
     loop {

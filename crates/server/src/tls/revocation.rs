@@ -1,7 +1,7 @@
-//! What CAs have revoked: lists in PEM (CRL, RFC 5280), of as many of a listener's CAs as have one.
+//! Loads certificate revocation lists (CRLs, RFC 5280) from PEM. A CA need not have a list.
 //!
-//! One that is out of date goes on counting: what it revokes stays revoked, and nobody else is kept out. One that none of the
-//! CAs has signed makes the files unusable, since whoever put it there believes that it keeps somebody out.
+//! An outdated list still applies: it rejects the certificates that it lists, and no others. A list that none
+//! of the CAs signed is an error, because the operator expects it to have an effect.
 
 use super::credentials::{TlsError, certificates, file, parsed, provider, read_pem};
 use rustls_pki_types::CertificateRevocationListDer;
@@ -9,16 +9,16 @@ use std::cmp::Reverse;
 use std::path::Path;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-/// A revocation list that a CA has signed.
+/// A revocation list signed by one of the listener's CAs.
 pub(super) struct RevocationList {
     pub(super) der: CertificateRevocationListDer<'static>,
-    /// The CA's name, as it is encoded.
+    /// The DER-encoded name of the issuing CA.
     issuer: Vec<u8>,
     issued_at: i64,
 }
 
-/// The lists in `path`, which the CAs in `ca` have signed. The newest comes first, because the first one that fits a
-/// certificate decides about it.
+/// Loads the lists in `path` and checks that a CA in `ca` signed each one. They are sorted newest first,
+/// because the verifier uses the first list that matches a certificate.
 pub(super) fn load(path: &Path, ca: &Path) -> Result<Vec<RevocationList>, TlsError> {
     let mut lists = read_pem(path, "revocation list")?
         .into_iter()
@@ -56,8 +56,8 @@ fn read(path: &Path, der: CertificateRevocationListDer<'static>) -> Result<Revoc
 }
 
 impl RevocationList {
-    /// Whether the list has a say where this CA alone is trusted. That of another CA with the same name, as a renewed one
-    /// often has it, would keep everybody out.
+    /// Whether to give this list to the verifier for `authority`. A list from another CA with the same name,
+    /// which is common after a CA is renewed, would make the verifier reject every certificate.
     pub(super) fn applies_to(&self, authority: &X509Certificate<'_>) -> bool {
         self.issuer != authority.subject().as_raw() || self.is_signed_by(authority)
     }

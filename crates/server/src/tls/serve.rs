@@ -1,18 +1,18 @@
-//! HTTP/2 as every listener speaks it.
+//! The HTTP/2 settings shared by all gRPC listeners.
 
 use crate::config::Limits;
 use std::time::Duration;
 use tonic::transport::Server;
 
-/// A silent connection is asked for a sign of life this often.
+/// The interval between keepalive pings.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// How long that sign may take.
+/// The connection is closed if a ping is not acknowledged within this time.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A client is asked to connect anew after this long, so that it shows its new certificate before the old one expires. If it
-/// does not, its connection ends with the certificate ([`super::lifetime`]).
+/// After this time the server sends GOAWAY, so that the client reconnects with its renewed certificate. If
+/// the client stays, the connection closes when its certificate expires ([`super::lifetime`]).
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(3_600);
 
-/// A tonic server with the limits of every listener.
+/// Creates a tonic server with the configured limits.
 pub fn http2_server(limits: &Limits) -> Server {
     Server::builder()
         .max_concurrent_streams(limits.streams_per_connection_max)

@@ -1,4 +1,4 @@
-//! Who is let in, who is refused, and whom a node dares to dial.
+//! Tests of the certificate checks on inbound and outbound connections.
 
 mod failures;
 mod revocation;
@@ -34,7 +34,7 @@ fn loaded(folder: &Path, name: &str, issued: &Issued, ca_pem: &str) -> Arc<Reloa
     Arc::new(ReloadingTls::load("test", &listener, Mode::Development).unwrap())
 }
 
-/// Serves health to nodes of the cluster `local`; answers the address.
+/// Serves the health service to nodes of the cluster `local`, and returns its address.
 async fn serve(tls: Arc<ReloadingTls>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -56,13 +56,13 @@ async fn serve(tls: Arc<ReloadingTls>) -> String {
     address
 }
 
-/// Dials the node that is taken for node 1 at `address`.
+/// Connects to `address`, expecting node 1.
 fn dial(tls: &Arc<ReloadingTls>, address: &str) -> HealthClient<Channel> {
     let dialler = NodeDialler::new(Arc::clone(tls), "local", region());
     HealthClient::new(dialler.channel_to(1, address).unwrap())
 }
 
-/// Whether `dialler` reaches the node that it takes for node 1 at `address`.
+/// Whether a health check of node 1 at `address` succeeds with these credentials.
 async fn reaches(dialler: &Arc<ReloadingTls>, address: &str) -> bool {
     let check = HealthCheckRequest {
         service: String::new(),
@@ -125,7 +125,8 @@ async fn peer_without_a_certificate_is_rejected() {
     config.alpn_protocols = vec![b"h2".to_vec()];
     let socket = tokio::net::TcpStream::connect(&address).await.unwrap();
     let name = node_dns_name("local", &region(), 1).try_into().unwrap();
-    // With TLS 1.3 the client's handshake ends before the server has looked; the refusal is the first thing read.
+    // In TLS 1.3 the client's handshake completes before the server checks it, so the rejection arrives on
+    // the first read.
     let stream = tokio_rustls::TlsConnector::from(Arc::new(config))
         .connect(name, socket)
         .await;
@@ -207,7 +208,7 @@ async fn region_certificate_must_come_from_the_pinned_ca() {
     let (pinned, other) = (Authority::new("eu-west-1"), Authority::new("ap-southeast-1"));
     let bundle = format!("{}{}", pinned.pem(), other.pem());
     let dns = region_dns_name("local", &region());
-    // The other region's CA issues a certificate in the pinned region's name.
+    // The other region's CA issues a certificate with the pinned region's name.
     let impostor = loaded(folder.path(), "impostor", &other.issue(&dns, &[NODE_1]), &bundle);
     let genuine = loaded(folder.path(), "genuine", &pinned.issue(&dns, &[NODE_1]), &bundle);
     let pin = genuine.own_issuer_spki_sha256().unwrap();
@@ -301,7 +302,8 @@ fn malformed_certificate_uri_is_rejected() {
         "spiffe://local/operator/olga?x",
         "spiffe://local/account/11112222333/user/alice",
         "spiffe://local/account/11112222333a/user/alice",
-        // Found by fuzzing: it was taken for the user "x:user/alice" of an account that the URI does not name.
+        // Regression case from fuzzing: this must not parse as the user "x:user/alice" of account
+        // 111122223333.
         "spiffe://local/account/111122223333:x/user/alice",
         "spiffe://local/account/111122223333/user/",
         "spiffe://local/account/111122223333/role/alice",

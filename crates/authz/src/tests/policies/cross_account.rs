@@ -1,4 +1,5 @@
-//! A key that does not let a caller of another account in is to that caller like none: the same words, after the same work.
+//! Tests that a caller from another account cannot distinguish a forbidden key from a missing one, by either
+//! the error message or the work done.
 
 use super::{Account, ENCRYPT};
 use crate::facts::QUERIED_KEYS;
@@ -13,7 +14,8 @@ use std::sync::Arc;
 
 const OWNER: &str = "444455556666";
 
-/// What strangers may write for themselves. The last would make a decision the longer if it could see the key's tag.
+/// Policies that the caller could give itself. The last one would take longer to evaluate if it could see the
+/// key's tag.
 const OWN_POLICIES: [&str; 4] = [
     r#"{"Effect":"Allow","Action":"*","Resource":"*"}"#,
     r#"{"Effect":"Allow","Action":"iam:*","Resource":"*"}"#,
@@ -22,7 +24,7 @@ const OWN_POLICIES: [&str; 4] = [
         "StringEquals":{"aws:ResourceTag/Team":"payroll"},"StringLike":{"aws:username":"*a*"}}}"#,
 ];
 
-/// So many statements that ask for the caller's account, and want another one.
+/// A policy with `count` statements whose condition on the caller's account does not match.
 fn policy(effect: &str, principal: &str, count: usize) -> String {
     let statement = format!(
         r#"{{"Effect":"{effect}","Principal":{{"AWS":"{principal}"}},"Action":"kms:*","Resource":"*",
@@ -31,7 +33,7 @@ fn policy(effect: &str, principal: &str, count: usize) -> String {
     format!(r#"{{"Statement":[{}]}}"#, vec![statement; count].join(","))
 }
 
-/// A key like the account's own, of another account.
+/// A copy of the account's key that belongs to another account.
 fn foreign_key(account: &Account, policy: &str) -> Resource {
     let own = account
         .state()
@@ -48,7 +50,7 @@ fn foreign_key(account: &Account, policy: &str) -> Resource {
     })
 }
 
-/// What the account's user is told, and what conditions have asked until then.
+/// Returns the error that the user receives and the condition keys that were queried.
 fn refused(account: &Account, action: Action, resource: &Resource) -> (KmsError, Vec<String>) {
     let (state, context) = (Arc::new(account.state().clone()), context(&account.caller()));
     QUERIED_KEYS.take();

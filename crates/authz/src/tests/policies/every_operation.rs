@@ -1,4 +1,4 @@
-//! Every operation of KMS under every kind of policy: one table, and a test that fails when an operation is missing in it.
+//! Tests every KMS operation under every type of policy. One test fails if the table omits an operation.
 
 use super::{Account, account};
 use crate::{Action, Caller, Resource, Session, Verdict, evaluate};
@@ -9,19 +9,20 @@ use kms_domain::{Command, Operation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What an operation is done to, and who but its owner can be let in
-/// (<https://docs.aws.amazon.com/kms/latest/developerguide/kms-api-permissions-reference.html>).
+/// An operation's target, and how principals other than the owner can get access. See
+/// <https://docs.aws.amazon.com/kms/latest/developerguide/kms-api-permissions-reference.html>.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum On {
-    /// All that an account has in the region: identity-based policies decide.
+    /// The account. Only identity-based policies apply.
     Account,
-    /// A key, for its own account only.
+    /// A key, without cross-account access.
     Key,
-    /// A key, also for other accounts, by its policy. A grant lets nobody do it, or, as with CreateGrant, not everything.
+    /// A key, with cross-account access through the key policy. A grant cannot allow the operation or, for
+    /// CreateGrant, allows it only in part.
     KeyAcross,
-    /// A key, also for other accounts, by its policy or a grant.
+    /// A key, with cross-account access through the key policy or a grant.
     KeyByGrant,
-    /// A grant, which no key policy lets anybody retire.
+    /// A grant. A key policy cannot allow retiring it.
     Grant,
 }
 
@@ -115,7 +116,7 @@ fn document(statements: &str) -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#)
 }
 
-/// Names whom the key's policy lets in.
+/// A key policy statement that allows `principal` everything.
 fn key_policy(principal: &str) -> String {
     format!(r#"{{"Effect":"Allow","Principal":{{"AWS":"{principal}"}},"Action":"kms:*","Resource":"*"}}"#)
 }
@@ -139,7 +140,7 @@ impl Account {
         evaluate(self.state(), &authz_request).verdict == Verdict::Allow
     }
 
-    /// Whatever the caller may do is what `expected` says of each operation.
+    /// Asserts that the caller is allowed exactly the operations for which `expected` is true.
     fn expect(&self, what: &str, caller: &Caller, expected: impl Fn(On) -> bool) {
         for (on, operations) in TABLE {
             for operation in *operations {

@@ -1,4 +1,5 @@
-//! What happens between a decision and its commit: the evaluator's guard before the real state machine.
+//! Tests that the state machine rejects a change whose permission was revoked between authorization and
+//! commit.
 
 use super::Account;
 use crate::tests::{USER, access_key_id, context, request};
@@ -29,7 +30,8 @@ fn allowing(action: &str) -> PolicyText {
 }
 
 impl Account {
-    /// Its user has no right to the key. A managed policy has every right, in the first of two versions, and by it a group and a role.
+    /// The user has no permission on the key. A managed policy allows everything in the first of its two
+    /// versions, and is attached to a group and a role.
     fn with_fixtures() -> Self {
         let mut account = Self::new();
         account.restrict(SOMETHING_ELSE);
@@ -105,7 +107,7 @@ impl Account {
             .run(Command::CreateGrant(self.numbered_grant(number)));
     }
 
-    /// CreateGrant is a change that every kind of right can allow, a grant too.
+    /// Uses CreateGrant because every source of permission can allow it, including another grant.
     fn decide_grant(&self, caller: &Caller) -> (Decision, Command) {
         let key = self
             .state()
@@ -147,7 +149,7 @@ impl Account {
 
 type Step = fn(&mut Account);
 
-/// The change is applied if a grant is added meanwhile, and is not if the right is taken away.
+/// Asserts that the change is applied after an unrelated grant is added, and rejected after `revoke`.
 fn race(what: &str, (permit, revoke): (Step, Step), decide: impl Fn(&Account) -> (Decision, Command)) {
     let decided = || {
         let mut account = Account::with_fixtures();
@@ -177,7 +179,7 @@ const JOIN: Step = |it| it.edit(it.user().id, |user| user.groups = [id(Group)].i
 const OTHER_VERSION: Step = |it| it.edit(id(Policy), |policy| policy.default_version = 2);
 const BY_TAG: Step = |it| it.allow_if(r#"{"StringEquals":{"aws:ResourceTag/Team":"payroll"}}"#);
 
-/// How a user comes by a right, and how it loses it.
+/// Ways to give a user a permission and then to revoke it.
 const REVOCATIONS: &[(&str, Step, Step)] = &[
     ("inline policy", BY_TAG, |it| it.restrict(SOMETHING_ELSE)),
     ("detached", ATTACH, |it| {

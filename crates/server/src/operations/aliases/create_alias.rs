@@ -1,4 +1,4 @@
-//! CreateAlias: gives a key a name.
+//! The CreateAlias operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, alias_name, target_key};
@@ -8,7 +8,7 @@ use kms_domain::command::SetAlias;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// CreateAlias: gives a key a name.
+    /// Creates an alias for a key. The caller needs permission on both the alias and the key.
     pub async fn create_alias(
         &self,
         call: &Call,

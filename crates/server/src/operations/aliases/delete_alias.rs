@@ -1,4 +1,4 @@
-//! DeleteAlias: removes a name; the key stays.
+//! The DeleteAlias operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
@@ -11,7 +11,7 @@ use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Removes a name; the key stays.
+    /// Deletes an alias without affecting its key. The caller needs permission on both.
     pub async fn delete_alias(
         &self,
         call: &Call,

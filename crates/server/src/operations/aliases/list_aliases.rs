@@ -1,4 +1,4 @@
-//! ListAliases: the account's aliases, or those of one key.
+//! The ListAliases operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
@@ -11,7 +11,7 @@ use kms_domain::vocabulary::{AliasArn, AliasName, RegionName};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The account's aliases in this region, or those of one key, in order of name.
+    /// Lists the account's aliases in this region, or those of one key, sorted by name.
     pub async fn list_aliases(
         &self,
         call: &Call,

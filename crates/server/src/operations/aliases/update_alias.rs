@@ -1,4 +1,4 @@
-//! UpdateAlias: moves an alias to another key of the same type and usage.
+//! The UpdateAlias operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, alias_name, target_key};
@@ -8,7 +8,8 @@ use kms_domain::command::SetAlias;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// UpdateAlias: moves an alias to another key of the same type and usage.
+    /// Points an alias to another key of the same type and usage. The caller needs permission on the alias
+    /// and on both keys.
     pub async fn update_alias(
         &self,
         call: &Call,

@@ -1,5 +1,6 @@
-//! Sealing and opening under a key that the caller may use: what Encrypt, Decrypt, ReEncrypt and the data key
-//! operations share. Symmetric keys seal into the service's envelope, RSA keys into plain RSA-OAEP.
+//! Key lookup, encryption and decryption, shared by Encrypt, Decrypt, ReEncrypt and the data key operations.
+//!
+//! Symmetric keys produce this service's ciphertext format. RSA keys produce plain RSA-OAEP.
 
 use crate::errors::OperationError;
 use crate::service::authorization::{Asked, AuthorizedKey};
@@ -22,20 +23,20 @@ use tokio::time::Instant;
 const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key that does not exist, does not exist in this \
                                   region, or you are not allowed to access.";
 
-/// The one modifier of dry runs.
+/// The only valid value in `DryRunModifiers`.
 const IGNORE_CIPHERTEXT: &str = "IGNORE_CIPHERTEXT";
 
-/// A new ciphertext, and under what it was made.
+/// A new ciphertext and the key that encrypted it.
 pub(super) struct Encrypted {
     pub(super) ciphertext: Vec<u8>,
     pub(super) key: KeyName,
     pub(super) key_arn: String,
-    /// Of symmetric keys only.
+    /// Present only for symmetric keys.
     pub(super) material_id: Option<MaterialId>,
 }
 
-/// A key that a decision has found fit to seal or open, and its opened material. What it does may take its time: the
-/// decision is looked at again if that is long.
+/// An authorized, usable key with its unwrapped material. It may outlive the view that authorized it, because
+/// the service authorizes again if an operation takes too long.
 pub(super) struct EncryptionKey {
     pub(super) key: KeyName,
     pub(super) key_arn: String,
@@ -60,22 +61,23 @@ impl EncryptionKey {
         }
     }
 
-    /// Which material seals or opens; shown of symmetric keys only.
+    /// The id of the material in use. Responses include it only for symmetric keys.
     pub(super) fn material_id(&self) -> Option<MaterialId> {
         (self.algorithm == EncryptionAlgorithm::SymmetricDefault).then_some(self.name.material_id)
     }
 }
 
-/// The key for a ciphertext, unless its material is not here.
+/// The key for a ciphertext, or `Err` if this region does not have the material that the ciphertext refers
+/// to.
 pub(super) type DecryptionKeyLookup = Result<EncryptionKey, Box<UnknownMaterial>>;
 
-/// A material that a ciphertext names, of a key that the caller may use.
+/// A material id in a ciphertext that this region's copy of the authorized key does not have.
 pub(super) struct UnknownMaterial {
     key: UsableKey,
     id: MaterialId,
 }
 
-/// A ciphertext to open, with what its caller says about it.
+/// A ciphertext and the request parameters needed to decrypt it.
 pub(super) struct DecryptionInput<'a> {
     pub(super) ciphertext: &'a [u8],
     pub(super) algorithm: EncryptionAlgorithm,
@@ -84,7 +86,8 @@ pub(super) struct DecryptionInput<'a> {
     pub(super) key_id: Option<&'a str>,
 }
 
-/// An encryption algorithm parameter; SYMMETRIC_DEFAULT when absent. RSA has nothing to authenticate a context with.
+/// Parses an encryption algorithm parameter, which defaults to SYMMETRIC_DEFAULT. Rejects an encryption
+/// context with RSA, which cannot authenticate one.
 pub(super) fn algorithm(
     member: &str,
     text: Option<&str>,
@@ -107,7 +110,7 @@ pub(super) fn algorithm(
     Ok(algorithm)
 }
 
-/// A ciphertext parameter within the bounds of the service model.
+/// Checks that `CiphertextBlob` is present and has a valid length.
 pub(super) fn ciphertext_parameter(blob: Option<&[u8]>) -> Result<&[u8], KmsError> {
     let Some(blob) = blob else {
         return Err(KmsError::Validation(
@@ -121,7 +124,7 @@ pub(super) fn ciphertext_parameter(blob: Option<&[u8]>) -> Result<&[u8], KmsErro
 }
 
 impl Service {
-    /// The current material of a key that was found usable with this algorithm.
+    /// Loads the current material of a key that has been checked for use with `algorithm`.
     pub(super) fn encryption_key(
         &self,
         key: &UsableKey,
@@ -131,7 +134,7 @@ impl Service {
         Ok(EncryptionKey::new(key, algorithm, row, material))
     }
 
-    /// Encrypts. RSA's public operation is quick.
+    /// Encrypts `plaintext`. This runs inline, because the RSA public key operation is fast.
     pub(super) fn encrypt_bytes(
         &self,
         key: &EncryptionKey,
@@ -152,8 +155,8 @@ impl Service {
         })
     }
 
-    /// Finds the key that opens a ciphertext and checks what the caller may do with it. In this order: parse, authorize,
-    /// IncorrectKey, state.
+    /// Finds and authorizes the key that decrypts a ciphertext. Errors take precedence in this order:
+    /// parsing, authorization, IncorrectKeyException, key state.
     pub(super) fn decryption_key(
         &self,
         authorizer: &Asked<'_>,
@@ -180,7 +183,8 @@ impl Service {
         let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
         let key = match (named, header) {
             (Some(key), Some(header)) if key.name().key_id != header.key_id => {
-                // Material ids are random. If the key has this one, the header's key id is damaged.
+                // Material ids are random, so if the named key has this material, the key id in the header is
+                // corrupt.
                 return Err(match key.state().material(&key.name(), &header.material_id) {
                     Some(_) => KmsError::InvalidCiphertext.into(),
                     None => KmsError::IncorrectKey.into(),
@@ -190,7 +194,7 @@ impl Service {
             (None, Some(header)) => named_by_ciphertext(authorizer, &header)?,
             (None, None) => return Err(KmsError::InvalidCiphertext.into()),
         };
-        // Of an RSA key, whose ciphertexts need their algorithm.
+        // Probably an RSA ciphertext, for which the caller must specify the algorithm.
         let needs_algorithm = header.is_none() && key.row().spec.is_rsa();
         if needs_algorithm && key.row().usage == KeyUsage::EncryptDecrypt {
             return Err(KmsError::InvalidCiphertext.into());
@@ -207,8 +211,9 @@ impl Service {
         })
     }
 
-    /// The key that opens a ciphertext, or why there is none. It is invalid only if no other copy of the key has its material either; if one
-    /// has, or does not say, the caller is to try again.
+    /// Returns the key from `lookup`, or the error for missing material. The ciphertext is invalid only if no
+    /// other region has the material either. If another region has it or does not respond, the error is
+    /// KeyUnavailableException, so that the caller retries.
     pub(super) async fn require_material(
         &self,
         call: &Call,
@@ -222,9 +227,9 @@ impl Service {
             .into_iter()
             .cloned()
             .collect();
-        // The caller is to hear of it in time.
+        // Wait at most half of the remaining time, so that the caller receives the error before its deadline.
         let max_wait = call.deadline.saturating_duration_since(Instant::now()) / 2;
-        // On the heap: every call that opens something would carry this future.
+        // Box this rarely used future, which would otherwise enlarge the future of every decryption.
         match others.is_empty()
             || Box::pin(self.replication.all_lack(&others, &key.name(), &id, max_wait)).await
         {
@@ -233,7 +238,7 @@ impl Service {
         }
     }
 
-    /// RSA ciphertexts name no key, so the caller must.
+    /// An RSA ciphertext does not identify its key, so the request must.
     fn rsa_decryption_key(
         &self,
         authorizer: &Asked<'_>,
@@ -252,7 +257,7 @@ impl Service {
         Ok(EncryptionKey::new(&key, request.algorithm, row, material))
     }
 
-    /// Decrypts. Every cryptographic failure is the same refusal.
+    /// Decrypts the ciphertext. Every cryptographic failure becomes the same InvalidCiphertextException.
     pub(super) async fn decrypt_bytes(
         &self,
         call: &Call,
@@ -275,7 +280,7 @@ impl Service {
     }
 }
 
-/// AWS KMS names the limit, which callers meet before any other of RSA-OAEP.
+/// Converts an RSA-OAEP error. As in AWS KMS, the message for an oversized plaintext gives the limit.
 fn oaep_error(key: &EncryptionKey, error: CryptoError) -> OperationError {
     match error {
         CryptoError::OaepPlaintextLength { max_bytes } => KmsError::Validation(format!(
@@ -288,14 +293,15 @@ fn oaep_error(key: &EncryptionKey, error: CryptoError) -> OperationError {
     }
 }
 
-/// The key that a ciphertext of a symmetric key names.
+/// Returns a reference to the key in the header of a symmetric ciphertext.
 pub(super) fn key_of_ciphertext(authorizer: &Asked<'_>, ciphertext: &[u8]) -> Option<KeyReference> {
     let header = symmetric::CiphertextHeader::parse(ciphertext).ok()?;
     Some(authorizer.key_with_id(header.key_id).0)
 }
 
-/// The key that a ciphertext names by its id, whoever owns it. If it is gone, or another account's that does not let the caller in, its
-/// bearer is told no more than that.
+/// Authorizes the key in a ciphertext's header, in whichever account it is. A missing key and a forbidden key
+/// of another account give the same error. If the key id is one bit away from an accessible key that has the
+/// material, the ciphertext is reported as invalid instead.
 fn named_by_ciphertext(
     authorizer: &Asked<'_>,
     header: &symmetric::CiphertextHeader,
@@ -312,7 +318,7 @@ fn named_by_ciphertext(
     }
 }
 
-/// The key ids that one flipped bit in a ciphertext's header turns into `key_id`.
+/// The key ids that differ from `key_id` by one bit in a ciphertext's header.
 fn one_bit_away(key_id: KeyId) -> impl Iterator<Item = KeyId> {
     let kind = match key_id.kind {
         KeyIdKind::Uuid => KeyIdKind::MultiRegion,
@@ -325,7 +331,7 @@ fn one_bit_away(key_id: KeyId) -> impl Iterator<Item = KeyId> {
     flipped.chain([KeyId { kind, ..key_id }])
 }
 
-/// Whether a dry run is only to say if the caller may use the keys, and brings no ciphertext.
+/// Validates `DryRunModifiers` and returns whether the dry run checks only the keys, without a ciphertext.
 pub(super) fn ignores_ciphertext(modifiers: &[String], dry_run: Option<bool>) -> Result<bool, KmsError> {
     if let Some(unknown) = modifiers.iter().find(|modifier| *modifier != IGNORE_CIPHERTEXT) {
         return Err(KmsError::Validation(format!(
@@ -343,7 +349,7 @@ pub(super) fn ignores_ciphertext(modifiers: &[String], dry_run: Option<bool>) ->
     }
 }
 
-/// A key that must be named, because no ciphertext names it.
+/// Requires a key id parameter, for a dry run that has no ciphertext to identify the key.
 pub(super) fn named_key<'a>(member: &str, key_id: Option<&'a str>) -> Result<&'a str, KmsError> {
     let missing = || {
         KmsError::Validation(format!(

@@ -1,4 +1,5 @@
-//! Data keys: made for a caller, sealed under a KMS key, never stored. Shared by the GenerateDataKey operations, pairs included.
+//! Code shared by the GenerateDataKey and GenerateDataKeyPair operations. A data key is encrypted under a KMS
+//! key and returned to the caller. It is never stored.
 
 use super::cipher::{Encrypted, EncryptionKey};
 use crate::errors::OperationError;
@@ -12,14 +13,14 @@ use kms_domain::KmsError;
 use kms_domain::limits::RANDOM_BYTES_MAX;
 use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext};
 
-/// Under which key a data key or data key pair is made.
+/// The KMS key and encryption context under which a data key or key pair is encrypted.
 pub(super) struct DataKeyTarget<'a> {
     pub(super) key_id: &'a str,
     pub(super) context: &'a EncryptionContext,
     pub(super) dry_run: Option<bool>,
 }
 
-/// A length from `NumberOfBytes` or `KeySpec`, of which exactly one must be given.
+/// Determines the data key length from `NumberOfBytes` or `KeySpec`. Exactly one must be given.
 pub(super) fn length(
     number_of_bytes: Option<i32>,
     key_spec: Option<&str>,
@@ -39,14 +40,14 @@ pub(super) fn length(
     }
 }
 
-/// A `NumberOfBytes` parameter.
+/// Validates a `NumberOfBytes` parameter.
 pub(super) fn number_of_random_bytes(number: i32) -> Result<NumberOfBytes, KmsError> {
     let number = number_within("numberOfBytes", number, 1, RANDOM_BYTES_MAX)?;
     NumberOfBytes::new(number).map_err(|e| KmsError::Internal(e.to_string()))
 }
 
 impl Service {
-    /// A fresh data key and its ciphertext.
+    /// Generates a data key and returns it with its ciphertext.
     pub(super) async fn data_key(
         &self,
         call: &Call,
@@ -63,7 +64,7 @@ impl Service {
         .await
     }
 
-    /// The key that seals what is made for the caller, if they may use it so. A dry run ends here.
+    /// Authorizes and loads the KMS key that encrypts a data key. A dry run stops here.
     pub(super) fn data_key_encryption_key(
         &self,
         authorizer: &Asked<'_>,

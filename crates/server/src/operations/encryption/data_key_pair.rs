@@ -1,5 +1,5 @@
-//! Data key pairs: made for a caller, the private key sealed under a KMS key, never stored. Shared by both
-//! GenerateDataKeyPair operations.
+//! Code shared by both GenerateDataKeyPair operations. The private key is encrypted under a KMS key and is
+//! never stored.
 
 use super::cipher::Encrypted;
 use super::data_key::DataKeyTarget;
@@ -12,7 +12,7 @@ use kms_domain::KmsError;
 use kms_domain::vocabulary::DataKeyPairSpec;
 use std::sync::Arc;
 
-/// A `KeyPairSpec` parameter.
+/// Parses a `KeyPairSpec` parameter.
 pub(super) fn key_pair_spec(text: &str) -> Result<DataKeyPairSpec, KmsError> {
     if text == "SM2" {
         return Err(KmsError::UnsupportedOperation(
@@ -23,8 +23,8 @@ pub(super) fn key_pair_spec(text: &str) -> Result<DataKeyPairSpec, KmsError> {
 }
 
 impl Service {
-    /// A fresh pair, and its private key's ciphertext. The caller's right is looked at before anything is made, and
-    /// again when it is ready.
+    /// Generates a key pair and encrypts its private key. Generation can be slow, so the caller is authorized
+    /// both before and after it.
     pub(super) async fn data_key_pair(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! Decrypt: opens what Encrypt, GenerateDataKey or ReEncrypt made.
+//! The Decrypt operation.
 
 use super::cipher::{DecryptionInput, algorithm, ciphertext_parameter, ignores_ciphertext, named_key};
 use crate::errors::OperationError;
@@ -9,7 +9,8 @@ use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Opens a ciphertext. The key of a symmetric one is found from the ciphertext itself.
+    /// Decrypts a ciphertext. `KeyId` is optional for symmetric keys, because the ciphertext identifies its
+    /// key.
     pub async fn decrypt(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! Encrypt: 1 to 4,096 bytes under a key.
+//! The Encrypt operation.
 
 use super::cipher::algorithm;
 use crate::errors::OperationError;
@@ -9,7 +9,7 @@ use kms_proto::kms::v1;
 use zeroize::Zeroizing;
 
 impl Service {
-    /// Encrypts under the key's current material.
+    /// Encrypts 1 to 4,096 bytes under the key's current material.
     pub async fn encrypt(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! GenerateDataKey: a data key, in plaintext and encrypted.
+//! The GenerateDataKey operation.
 
 use super::data_key::{DataKeyTarget, length};
 use crate::errors::OperationError;
@@ -7,7 +7,7 @@ use crate::service::{Call, Service};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A fresh data key, in plaintext and encrypted.
+    /// Generates a data key and returns it both in plaintext and encrypted.
     pub async fn generate_data_key(
         &self,
         call: &Call,

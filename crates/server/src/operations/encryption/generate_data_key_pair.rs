@@ -1,4 +1,4 @@
-//! GenerateDataKeyPair: a data key pair, the private key in plaintext and encrypted.
+//! The GenerateDataKeyPair operation.
 
 use super::data_key::DataKeyTarget;
 use super::data_key_pair::key_pair_spec;
@@ -8,7 +8,7 @@ use crate::service::{Call, Service};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A fresh data key pair, its private key in plaintext and encrypted.
+    /// Generates a data key pair and returns the private key both in plaintext and encrypted.
     pub async fn generate_data_key_pair(
         &self,
         call: &Call,

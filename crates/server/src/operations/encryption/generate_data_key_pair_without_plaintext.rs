@@ -1,4 +1,4 @@
-//! GenerateDataKeyPairWithoutPlaintext: a data key pair, the private key encrypted only.
+//! The GenerateDataKeyPairWithoutPlaintext operation.
 
 use super::data_key::DataKeyTarget;
 use super::data_key_pair::key_pair_spec;
@@ -8,7 +8,7 @@ use crate::service::{Call, Service};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A fresh data key pair, its private key encrypted only.
+    /// Generates a data key pair and returns the private key only in encrypted form.
     pub async fn generate_data_key_pair_without_plaintext(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! GenerateDataKeyWithoutPlaintext: a data key, encrypted only.
+//! The GenerateDataKeyWithoutPlaintext operation.
 
 use super::data_key::{DataKeyTarget, length};
 use crate::errors::OperationError;
@@ -7,7 +7,7 @@ use crate::service::{Call, Service};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A fresh data key, encrypted only.
+    /// Generates a data key and returns it only in encrypted form.
     pub async fn generate_data_key_without_plaintext(
         &self,
         call: &Call,

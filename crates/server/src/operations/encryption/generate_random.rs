@@ -1,4 +1,4 @@
-//! GenerateRandom: random bytes, under no key.
+//! The GenerateRandom operation.
 
 use super::data_key::number_of_random_bytes;
 use crate::errors::OperationError;
@@ -9,7 +9,7 @@ use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// 1 to 1,024 random bytes.
+    /// Returns 1 to 1,024 random bytes. No KMS key is involved.
     pub async fn generate_random(
         &self,
         call: &Call,

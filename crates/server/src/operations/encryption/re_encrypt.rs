@@ -1,4 +1,4 @@
-//! ReEncrypt: opens under one key and seals under another, without showing the plaintext.
+//! The ReEncrypt operation.
 
 use super::cipher::{
     DecryptionInput, algorithm, ciphertext_parameter, ignores_ciphertext, key_of_ciphertext, named_key,
@@ -15,7 +15,8 @@ use kms_domain::vocabulary::{EncryptionAlgorithm, KeyReference};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Opens under the source key and seals under the destination key; both are authorized before anything opens.
+    /// Decrypts under the source key and encrypts under the destination key, without returning the plaintext.
+    /// Both keys are authorized before anything is decrypted.
     pub async fn re_encrypt(
         &self,
         call: &Call,
@@ -117,7 +118,7 @@ impl Service {
     }
 }
 
-/// What conditions read of either half.
+/// The condition key values for the source or the destination half of the operation.
 fn parameters(algorithm: EncryptionAlgorithm, is_same_key: bool) -> Parameters {
     let mut parameters = Parameters::default();
     parameters.add(

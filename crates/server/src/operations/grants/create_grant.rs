@@ -1,4 +1,4 @@
-//! CreateGrant: lets somebody use a key, from the moment on at which it answers.
+//! The CreateGrant operation.
 
 use super::format::token_of;
 use crate::errors::OperationError;
@@ -17,11 +17,13 @@ use kms_policy::SessionArn;
 use kms_proto::kms::v1;
 use std::collections::BTreeSet;
 
-/// All names and values of a constraint. No encryption context is nearly as large, and the image takes rows of 90 KiB.
+/// The maximum total size of a constraint's keys and values. This exceeds any encryption context, and keeps
+/// the grant below the image's row limit of 90 KiB.
 const CONSTRAINT_BYTES_MAX: usize = 65_536;
 
 impl Service {
-    /// Makes a grant, or finds the one that the same words under the same name have made.
+    /// Creates a grant, which takes effect before the response is sent. If an identical grant with the same
+    /// name exists, returns that one.
     pub async fn create_grant(
         &self,
         call: &Call,
@@ -52,7 +54,8 @@ impl Service {
         }
         let id = GrantId(self.keyring.random_bytes());
         let now = self.clock.now();
-        // Also when its grantee is not known, and there is no grant to ask.
+        // Set this key here as well, because no grant can be built to supply it if the grantee does not
+        // exist.
         let mut parameters = call.parameters.clone();
         if let Some(limits) = &limits {
             parameters.add("kms:grantconstrainttype", Parameter::type_of(limits));
@@ -141,7 +144,8 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
     }))
 }
 
-/// Whoever an ARN names. Tools try again on exactly this refusal: somebody made a moment ago may not be known here yet.
+/// Resolves the ARN of a grantee or retiring principal. An unknown principal gives InvalidArnException, on
+/// which tools retry, because a new user or role may not have been replicated yet.
 fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError> {
     text_within("granteePrincipal", arn, 1, 256)?;
     let unknown = || OperationError::from(KmsError::InvalidArn(arn.chars().take(256).collect()));
@@ -175,7 +179,7 @@ fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError>
     Ok(GrantPrincipal { arn, id })
 }
 
-/// A grant allows only what its key can do.
+/// Checks that a key with this spec and usage supports every operation of the grant.
 fn check_operations(
     operations: &BTreeSet<GrantOperation>,
     spec: KeySpec,

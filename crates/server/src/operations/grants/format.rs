@@ -1,4 +1,4 @@
-//! Grants as they are shown, and the tokens that name them.
+//! Formats grants for listings, and creates and parses grant tokens.
 
 use crate::errors::OperationError;
 use crate::service::marker::Markers;
@@ -12,7 +12,8 @@ use kms_proto::kms::v1;
 
 const TOKENS: &str = "grant token";
 
-/// A grant as lists show it. Whoever is named by its unique id is shown as it is called now; tools wait for an ARN.
+/// Builds the list entry of a grant. Principals stored by unique id are shown by their current ARN, which
+/// tools poll for.
 pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::GrantListEntry {
     let arn = KeyArn {
         region: region.clone(),
@@ -48,7 +49,7 @@ pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::Gr
     }
 }
 
-/// Whoever is gone is shown by the unique id, since the name may be somebody else's.
+/// A deleted principal is shown by its unique id, because its name may have been reused.
 fn display_principal(state: &State, principal: &GrantPrincipal) -> String {
     let row = principal.id.and_then(|id| state.iam_resource(&id));
     match row {
@@ -58,12 +59,12 @@ fn display_principal(state: &State, principal: &GrantPrincipal) -> String {
     }
 }
 
-/// Names a grant to RetireGrant. It gives nobody anything: a grant counts for its grantee without it.
+/// Creates a grant token. It only identifies the grant to RetireGrant and carries no permissions.
 pub(super) fn token_of(markers: &Markers, key: &KeyName, id: &GrantId) -> String {
     markers.seal(TOKENS, AccountId::FIRST, &format!("{key}/{id}"))
 }
 
-/// The grant that a token names.
+/// Verifies a grant token and returns its key and grant id.
 pub(super) fn parse_token(markers: &Markers, token: &str) -> Result<(KeyName, GrantId), OperationError> {
     let invalid = || OperationError::InvalidGrantToken;
     let position = markers

@@ -1,4 +1,4 @@
-//! ListGrants: the grants on a key.
+//! The ListGrants operation.
 
 use super::format::entry;
 use crate::errors::OperationError;
@@ -12,7 +12,7 @@ use kms_proto::kms::v1;
 use std::sync::Arc;
 
 impl Service {
-    /// The grants on a key, or those of one grantee or id.
+    /// Lists the grants on a key, optionally filtered by grantee or grant id.
     pub async fn list_grants(
         &self,
         call: &Call,
@@ -53,7 +53,7 @@ impl Service {
     }
 }
 
-/// The id of a grant.
+/// Parses a `GrantId` parameter.
 pub(super) fn grant_id(text: &str) -> Result<GrantId, OperationError> {
     text.parse().map_err(|_| OperationError::InvalidGrantId)
 }

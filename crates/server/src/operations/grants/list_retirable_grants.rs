@@ -1,4 +1,4 @@
-//! ListRetirableGrants: the grants that somebody may retire because they say so.
+//! The ListRetirableGrants operation.
 
 use super::format::entry;
 use crate::errors::OperationError;
@@ -13,7 +13,8 @@ use kms_proto::kms::v1;
 use std::sync::Arc;
 
 impl Service {
-    /// The grants that name somebody of the caller's account for their retiring principal, whoever owns their keys.
+    /// Lists the grants with a given retiring principal, on keys of any account. The principal must belong to
+    /// the caller's account.
     pub async fn list_retirable_grants(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! RetireGrant: ends a grant, by those for whom it was.
+//! The RetireGrant operation, with which a grantee or retiring principal deletes a grant.
 
 use super::format::parse_token;
 use super::list_grants::grant_id;
@@ -12,7 +12,7 @@ use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Ends the grant that a token names, or a key's ARN and a grant id.
+    /// Deletes the grant identified by a grant token, or by a key ARN and a grant id.
     pub async fn retire_grant(
         &self,
         call: &Call,

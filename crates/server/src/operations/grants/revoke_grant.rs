@@ -1,4 +1,4 @@
-//! RevokeGrant: ends a grant, by whoever administers the key.
+//! The RevokeGrant operation, with which a key's administrator deletes a grant.
 
 use super::list_grants::grant_id;
 use crate::errors::OperationError;
@@ -9,7 +9,7 @@ use kms_domain::command::EndGrant;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Ends a grant; what it allowed is refused from now on.
+    /// Deletes a grant, with immediate effect.
     pub async fn revoke_grant(
         &self,
         call: &Call,

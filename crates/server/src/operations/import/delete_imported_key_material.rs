@@ -1,4 +1,4 @@
-//! DeleteImportedKeyMaterial: the bytes go, what recognizes them stays.
+//! The DeleteImportedKeyMaterial operation.
 
 use super::import_key_material::{material_id, symmetric_only, visible_material_id};
 use crate::errors::OperationError;
@@ -9,8 +9,8 @@ use kms_domain::{Command, KmsError, Reply};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Deletes imported material, the current one unless another is named. The key cannot be used until the same bytes
-    /// are imported again.
+    /// Deletes imported material, by default the current one. The key is unusable until the same bytes are
+    /// imported again. The commitment that identifies those bytes is kept.
     pub async fn delete_imported_key_material(
         &self,
         call: &Call,
@@ -23,7 +23,8 @@ impl Service {
                 &request,
                 |authorizer| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn),
                 |key| {
-                    // Behind the fence the caller may have a right that was taken away since, and nothing can be imported again.
+                    // In a fenced region the caller's permission may be out of date, and the material could
+                    // not be imported again.
                     key.state().check_fence()?;
                     key.check_state()?;
                     symmetric_only("KeyMaterialId", named.is_some(), key)?;

@@ -1,4 +1,4 @@
-//! GetParametersForImport: a public key to wrap material with, and a token that says which.
+//! The GetParametersForImport operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::{Asked, AuthorizedKey};
@@ -15,7 +15,8 @@ use kms_proto::kms::v1;
 use sha2::{Digest, Sha256};
 
 impl Service {
-    /// Makes an import wrapping key, good for one import into this key within 24 hours, on any node of the region.
+    /// Generates an RSA key pair for wrapping key material, and returns its public key with an import token.
+    /// They are valid for one import into this key within 24 hours, on any node of the region.
     pub async fn get_parameters_for_import(
         &self,
         call: &Call,
@@ -28,7 +29,7 @@ impl Service {
             key.check_state()?;
             check_fits(key.row().spec, algorithm, spec)
         };
-        // Nothing is made for a caller who may not have it.
+        // Authorize before spending time on an RSA key pair.
         self.look(call, |authorizer| Ok(check(&authorize(authorizer)?)?))
             .await?;
         let pair = self.spare_pairs.take(call, &self.generation, spec).await?;
@@ -36,8 +37,8 @@ impl Service {
             id: ImportTokenId(self.keyring.random_bytes()),
             expires: self.clock.now().plus_ms(IMPORT_TOKEN_VALIDITY_MS),
         };
-        // Nothing but this call knows the pair, so that a repeated request cannot be given the answer of the first: it
-        // gets parameters of its own.
+        // Only this call holds the public key, so a retry cannot reuse the stored reply of an earlier
+        // attempt. Each attempt gets its own parameters.
         let once = unique_request_key(call, &request);
         let changed = self
             .change_as(call, once, authorize, |key| {
@@ -73,7 +74,8 @@ impl Service {
     }
 }
 
-/// RSAES_PKCS1_V1_5 is in the service model and no longer offered; SM2 exists in other partitions only.
+/// Parses `WrappingAlgorithm`. The service model lists RSAES_PKCS1_V1_5, but AWS no longer supports it.
+/// SM2PKE exists only in other AWS partitions.
 fn wrapping_algorithm(text: &str) -> Result<WrappingAlgorithm, KmsError> {
     if matches!(text, "RSAES_PKCS1_V1_5" | "SM2PKE") {
         return Err(KmsError::UnsupportedOperation(format!(
@@ -102,7 +104,8 @@ fn wrapping_key_spec(text: &str) -> Result<WrappingKeySpec, KmsError> {
     )
 }
 
-/// RSA private keys are too long for RSA-OAEP alone, and a P-521 key is for an RSA-2048 wrapping key.
+/// Rejects material that is too long for plain RSA-OAEP: any RSA private key, or a P-521 key with an RSA-2048
+/// wrapping key.
 fn check_fits(
     spec: KeySpec,
     algorithm: WrappingAlgorithm,

@@ -1,4 +1,4 @@
-//! ImportKeyMaterial: a caller's own key material, wrapped on the way here.
+//! The ImportKeyMaterial operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::{Asked, AuthorizedKey};
@@ -20,18 +20,18 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// What the caller asked for, parsed.
+/// The parsed request parameters.
 struct ImportOptions {
     expires: Option<Timestamp>,
     import_type: Option<ImportType>,
     description: Option<String>,
     material_id: Option<MaterialId>,
-    /// Tells this request from others by the same token.
+    /// Distinguishes a retry of this request from another request that uses the same import token.
     request_sha256: [u8; 32],
 }
 
 impl ImportOptions {
-    /// The key's state allows an import, and its spec knows what was given.
+    /// Checks that the key state allows an import and that the key spec supports the given parameters.
     fn check(&self, key: &AuthorizedKey) -> Result<(), KmsError> {
         key.check_state()?;
         symmetric_only("ImportType", self.import_type.is_some(), key)?;
@@ -41,7 +41,8 @@ impl ImportOptions {
 }
 
 impl Service {
-    /// Imports material for the first time, again, or for the next rotation.
+    /// Imports a key's first material, re-imports existing material, or imports material for the next
+    /// rotation.
     pub async fn import_key_material(
         &self,
         call: &Call,
@@ -57,7 +58,8 @@ impl Service {
         let options = self.parse_import(&request)?;
         let new_id = MaterialId(self.keyring.random_bytes());
         let authorize = |authorizer: &Asked<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
-        // Unwrapping, and above all checking an RSA key, is work; it is done once, for a caller who may import here.
+        // Unwrapping and validating the material is expensive, especially for RSA. Do it once, after
+        // authorization and outside the retry loop.
         let found = self
             .look(call, |authorizer| {
                 let key = authorize(authorizer)?;
@@ -116,8 +118,8 @@ impl Service {
         })
     }
 
-    /// The row that a token names, while it is valid. A token without a row is gone with it; one that has served another
-    /// import serves no second.
+    /// Verifies an import token and returns its stored parameters. Fails if the token has expired, its
+    /// parameters were deleted, or a different request has used it.
     fn parameters_of(
         &self,
         key: &AuthorizedKey,
@@ -207,7 +209,7 @@ impl Service {
         Ok(decided.wrapped_under(wrapping_key))
     }
 
-    /// Which material of the key these bytes are.
+    /// Finds the key's existing material with the same bytes, by comparing commitments.
     fn find_matching_material(
         &self,
         state: &State,
@@ -237,7 +239,7 @@ fn material_name(key: &Key, material_id: MaterialId) -> MaterialName {
     }
 }
 
-/// A `KeyMaterialId` parameter: 64 lower-case hex digits.
+/// Parses a `KeyMaterialId` parameter, which is 64 lower-case hex digits.
 pub(super) fn material_id(text: Option<&str>) -> Result<Option<MaterialId>, KmsError> {
     text.map(|text| {
         text.parse().map_err(|_| {
@@ -248,7 +250,7 @@ pub(super) fn material_id(text: Option<&str>) -> Result<Option<MaterialId>, KmsE
     .transpose()
 }
 
-/// Refuses a parameter that only symmetric encryption keys know.
+/// Rejects a parameter that is valid only for symmetric encryption keys, if the key is of another type.
 pub(super) fn symmetric_only(member: &str, given: bool, key: &AuthorizedKey) -> Result<(), KmsError> {
     let spec = key.row().spec;
     if !given || spec == KeySpec::SymmetricDefault {
@@ -259,12 +261,12 @@ pub(super) fn symmetric_only(member: &str, given: bool, key: &AuthorizedKey) -> 
     )))
 }
 
-/// Material ids are shown of symmetric encryption keys only.
+/// Responses include the material id only for symmetric encryption keys.
 pub(super) fn visible_material_id(key: &AuthorizedKey, id: MaterialId) -> Option<String> {
     (key.row().spec == KeySpec::SymmetricDefault).then(|| id.to_string())
 }
 
-/// When the material expires, by `ExpirationModel` and `ValidTo`, which must agree.
+/// Determines the material's expiry from `ExpirationModel` and `ValidTo`, which must be consistent.
 fn expiry(
     model: Option<&str>,
     valid_to: Option<&prost_types::Timestamp>,
@@ -291,7 +293,7 @@ fn expiry(
     }
 }
 
-/// Milliseconds since the epoch; `None` for times that have none.
+/// Converts a protobuf timestamp. Returns `None` if it is negative, malformed or out of range.
 fn millis(at: &prost_types::Timestamp) -> Option<Timestamp> {
     let seconds = u64::try_from(at.seconds).ok()?;
     let nanos = u64::try_from(at.nanos)

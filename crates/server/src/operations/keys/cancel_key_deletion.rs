@@ -1,4 +1,4 @@
-//! CancelKeyDeletion: ends a waiting period; the key is Disabled afterwards.
+//! The CancelKeyDeletion operation.
 
 use crate::errors::OperationError;
 use crate::service::{Call, Service};
@@ -6,7 +6,7 @@ use kms_domain::Command;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Ends a waiting period; the key is Disabled afterwards.
+    /// Cancels a scheduled deletion and leaves the key disabled.
     pub async fn cancel_key_deletion(
         &self,
         call: &Call,

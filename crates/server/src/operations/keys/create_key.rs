@@ -1,4 +1,4 @@
-//! CreateKey: makes a KMS key in this region.
+//! The CreateKey operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::{Asked, region_of};
@@ -18,7 +18,7 @@ use kms_domain::vocabulary::{KeyArn, KeyId, KeyOrigin, KeySpec, KeyUsage, Materi
 use kms_domain::{Command, KmsError, Operation, Reply};
 use kms_proto::kms::v1;
 
-/// What the caller asked for, parsed.
+/// The parsed request parameters.
 struct KeyOptions {
     spec: KeySpec,
     usage: KeyUsage,
@@ -30,7 +30,7 @@ struct KeyOptions {
 }
 
 impl Service {
-    /// Makes a key and its first material.
+    /// Creates a key and, unless it is to be imported, its first material.
     pub async fn create_key(
         &self,
         call: &Call,
@@ -77,8 +77,9 @@ impl Service {
         })
     }
 
-    /// The key's first material, unless it is to be imported, or the key was made when the same request came before. It is
-    /// made for callers who may make keys, and RSA material away from the async workers.
+    /// Generates the key's first material, or returns `None` for an imported key. RSA generation is
+    /// expensive, so it is preceded by an authorization check and skipped for a request that has already been
+    /// applied.
     async fn first_material(
         &self,
         call: &Call,
@@ -141,7 +142,7 @@ impl Service {
     }
 }
 
-/// Whoever gives a new key tags needs the right to that, too.
+/// Authorizes CreateKey, and also TagResource if the request has tags.
 fn authorize_creation(
     authorizer: &Asked<'_>,
     name: KeyName,
@@ -207,7 +208,7 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOpti
     })
 }
 
-/// Material is made here or imported; custom key stores do not exist yet.
+/// Checks that the origin is supported for this spec. Custom key stores are not supported.
 fn check_origin(spec: KeySpec, origin: KeyOrigin) -> Result<(), KmsError> {
     match origin {
         KeyOrigin::AwsKms => Ok(()),
@@ -221,7 +222,7 @@ fn check_origin(spec: KeySpec, origin: KeyOrigin) -> Result<(), KmsError> {
     }
 }
 
-/// Version and variant bits of RFC 9562, so that clients which look at them find a random UUID.
+/// Sets the version and variant bits of a random UUID (RFC 9562), for clients that validate key ids.
 fn uuid_v4(mut bytes: [u8; 16]) -> [u8; 16] {
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;

@@ -1,4 +1,4 @@
-//! DescribeKey: a key's metadata.
+//! The DescribeKey operation.
 
 use crate::errors::OperationError;
 use crate::iam::make_service_key;
@@ -13,7 +13,8 @@ use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A key's metadata. As in AWS, describing the unused alias of a configured service creates its key.
+    /// Returns a key's metadata. As in AWS, describing the unused alias of a configured service creates its
+    /// key.
     pub async fn describe_key(
         &self,
         call: &Call,
@@ -34,7 +35,8 @@ impl Service {
         Ok(v1::DescribeKeyResponse { key_metadata })
     }
 
-    /// The configured service whose alias in the caller's account `key_id` names, and that alias.
+    /// If `key_id` is the alias of a configured service in the caller's account, returns the service and the
+    /// alias.
     fn service_alias(&self, call: &Call, key_id: &str) -> Option<(&str, AliasName)> {
         let alias = match key_id.parse().ok()? {
             KeyReference::Alias(alias) => alias,
@@ -49,7 +51,8 @@ impl Service {
         Some((service, alias))
     }
 
-    /// Creates a service's key and describes it. The audit trail records this as a CreateKey of the caller.
+    /// Creates a service's key and describes it. The audit trail records this as a CreateKey call by the
+    /// caller.
     async fn create_service_key(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! DisableKey: makes a key unusable in this region.
+//! The DisableKey operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::KeyForms;
@@ -7,7 +7,8 @@ use kms_domain::Command;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Makes a key unusable in this region. Answers when no node of this region decides on the earlier state any more.
+    /// Disables a key in this region. Every request that reaches any node of the region after the response
+    /// sees the change.
     pub async fn disable_key(
         &self,
         call: &Call,

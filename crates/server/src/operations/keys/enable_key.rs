@@ -1,4 +1,4 @@
-//! EnableKey: makes a disabled key usable.
+//! The EnableKey operation.
 
 use crate::errors::OperationError;
 use crate::service::{Call, Service};
@@ -6,7 +6,7 @@ use kms_domain::Command;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Makes a disabled key usable. Answers when no node of this region decides on the earlier state any more.
+    /// Enables a key. Every request that reaches any node of the region after the response sees the change.
     pub async fn enable_key(
         &self,
         call: &Call,

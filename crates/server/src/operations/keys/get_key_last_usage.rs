@@ -1,4 +1,4 @@
-//! GetKeyLastUsage: the last successful cryptographic use of a key in this region.
+//! The GetKeyLastUsage operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -9,7 +9,8 @@ use kms_domain::rows::KeyUsageRow;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The newest use in the state or on any reachable member.
+    /// Returns the key's last successful cryptographic use in this region, including uses that reachable
+    /// nodes have not flushed yet.
     pub async fn get_key_last_usage(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! ListKeys: the account's keys in this region.
+//! The ListKeys operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
@@ -9,7 +9,7 @@ use kms_domain::vocabulary::{KeyArn, KeyId};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The account's keys in this region, in order of key id.
+    /// Lists the account's keys in this region, sorted by key id.
     pub async fn list_keys(
         &self,
         call: &Call,

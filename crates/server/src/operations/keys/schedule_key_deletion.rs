@@ -1,4 +1,4 @@
-//! ScheduleKeyDeletion: starts the waiting period after which a key and its material are destroyed.
+//! The ScheduleKeyDeletion operation.
 
 use crate::errors::OperationError;
 use crate::service::metadata::timestamp;
@@ -10,7 +10,8 @@ use kms_domain::{Command, Reply};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Starts the waiting period. A primary with replicas waits for them first.
+    /// Starts the waiting period after which the key and its material are destroyed. For a primary key with
+    /// replicas, the period starts after the last replica is deleted.
     pub async fn schedule_key_deletion(
         &self,
         call: &Call,
@@ -34,7 +35,8 @@ impl Service {
                         .key("keyId", &request.key_id, KeyForms::IdOrArn)
                 },
                 |key| {
-                    // Behind the fence the caller may have a right that was taken away since, and nobody can cancel.
+                    // In a fenced region the caller's permission may be out of date, and the deletion could
+                    // not be cancelled.
                     key.state().check_fence()?;
                     Ok(key.decided(Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
                         key: key.name(),

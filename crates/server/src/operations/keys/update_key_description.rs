@@ -1,4 +1,4 @@
-//! UpdateKeyDescription: replaces a key's description.
+//! The UpdateKeyDescription operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::text_within;

@@ -1,4 +1,4 @@
-//! ReplicateKey: a replica of a multi-Region primary in another region.
+//! The ReplicateKey operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::AuthorizedKey;
@@ -20,7 +20,9 @@ use kms_domain::{Command, KmsError, Operation, Reply, State};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Adds a replica. The answer says Creating, although the replica's region knows it by then: outside a council, unless that is slow.
+    /// Creates a replica of a multi-Region primary key in another region. As in AWS, the response shows the
+    /// state Creating, although the replica normally exists by then. Without a council, the call does not
+    /// wait long for a slow region.
     pub async fn replicate_key(
         &self,
         call: &Call,
@@ -59,7 +61,8 @@ impl Service {
                     let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
                     let mut parameters = call.parameters.clone();
                     parameters.add_replica_of(key.row());
-                    // The other region has the same users and policies, and makes the key in this caller's name.
+                    // Authorize CreateKey here on behalf of the replica region, which has the same users and
+                    // policies.
                     let in_replica_region = authorizer.under(&replica_context).with_parameters(&parameters);
                     in_replica_region.to(Operation::CreateKey).account()?;
                     if !tags.is_empty() {
@@ -81,7 +84,7 @@ impl Service {
             Reply::SharedChanged(stamp) => state.confirmation_of_replica(&name, stamp, &region),
             _ => Confirmation::Safe,
         };
-        // A region that refuses is not silent.
+        // Stop waiting if the region has rejected the replica. The rejection is reported below.
         let confirmed_or_rejected = |state: &State| match rejection(state, &name, &region) {
             Some(_) => Confirmation::Safe,
             None => confirmation(state),
@@ -118,7 +121,8 @@ impl Service {
 }
 
 impl Service {
-    /// Programs from before there were policies would let everybody in whom this one shuts out.
+    /// Rejects a custom policy unless the replica region enforces key policies. An older version would allow
+    /// callers that the policy denies.
     fn check_region_enforces_policies(
         &self,
         region: &RegionName,
@@ -136,20 +140,20 @@ impl Service {
     }
 }
 
-/// What the replica's region has said against it last.
+/// The reason that the replica region gave when it last rejected this key's record.
 fn rejection<'a>(state: &'a State, key: &KeyName, region: &RegionName) -> Option<&'a StoredReason> {
     let outbox = state.outbox_row(region, &(*key).into())?;
     outbox.refusal.as_ref().map(|refusal| &refusal.reason)
 }
 
-/// Whether the primary does not count the replica any more.
+/// Whether the primary no longer lists a replica in `region`.
 fn is_abandoned(state: &State, key: &KeyName, region: &RegionName) -> bool {
     let primary = state.key(key).filter(|key| !key.is_replica());
     let copy = primary.and_then(|key| key.multi_region.as_ref());
     copy.is_some_and(|copy| !copy.replicas.contains_key(region))
 }
 
-/// Whether the replica's region knows it, or has refused it.
+/// Whether the replica region has acknowledged or rejected the replica.
 fn is_known(state: &State, key: &KeyName, region: &RegionName) -> bool {
     let copy = state.key(key).and_then(|key| key.multi_region.as_ref());
     let replica = copy.and_then(|copy| copy.replicas.get(region));

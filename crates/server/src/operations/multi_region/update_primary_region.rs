@@ -1,4 +1,4 @@
-//! UpdatePrimaryRegion: hands the primary role of a multi-Region key to one of its replicas.
+//! The UpdatePrimaryRegion operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, region_name};
@@ -11,8 +11,9 @@ use kms_domain::{Command, KmsError, State, command};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Begins the move, and waits for the other region's answer unless that is slow. Until it comes both show Updating, and
-    /// cryptography goes on.
+    /// Starts handing the primary role to a replica, and waits a limited time for that region's response.
+    /// Until the handover completes, both keys show the state Updating and cryptographic operations keep
+    /// working.
     pub async fn update_primary_region(
         &self,
         call: &Call,
@@ -55,7 +56,7 @@ impl Service {
             ..arn.clone()
         };
         match stayed.map(|copy| copy.replicas.get(&target).map(|replica| replica.declined.clone())) {
-            // It was deleted meanwhile.
+            // The replica was deleted in the meantime.
             Some(None) => Err(KmsError::KeyNotFound(replica).into()),
             Some(Some(Some(reason))) => Err(decline_error(replica, &reason).into()),
             _ => Ok(v1::UpdatePrimaryRegionResponse {}),
@@ -63,7 +64,7 @@ impl Service {
     }
 }
 
-/// What a replica's region has said, as if the replica had been asked.
+/// Converts the reason for which a replica declined the primary role into an error about that replica.
 fn decline_error(replica: KeyArn, reason: &StoredReason) -> KmsError {
     match reason.decline_reason() {
         Some(DeclineReason::Disabled) => KmsError::Disabled(replica),

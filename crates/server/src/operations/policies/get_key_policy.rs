@@ -1,4 +1,4 @@
-//! GetKeyPolicy: a key's policy, as it was given.
+//! The GetKeyPolicy operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, policy_name};
@@ -7,7 +7,7 @@ use kms_authz::key_policy::{POLICY_NAME, policy_shown};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A key's policy.
+    /// Returns a key's policy, with principals shown as ARNs.
     pub async fn get_key_policy(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! ListKeyPolicies: the names of a key's policies, of which there is one.
+//! The ListKeyPolicies operation.
 
 use crate::errors::OperationError;
 use crate::service::page::Listing;
@@ -8,14 +8,14 @@ use kms_authz::key_policy::POLICY_NAME;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The names of a key's policies.
+    /// Lists the names of a key's policies. The only name is `default`.
     pub async fn list_key_policies(
         &self,
         call: &Call,
         request: v1::ListKeyPoliciesRequest,
     ) -> Result<v1::ListKeyPoliciesResponse, OperationError> {
         let listing = Listing::new("ListKeyPolicies", call.account(), request.limit, 100, 1_000)?;
-        // Never given out, because one page holds all.
+        // This listing never issues a marker, so this rejects any marker that the caller sends.
         self.position::<String>(&listing, request.marker.as_deref())?;
         self.look(call, |authorizer| {
             authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;

@@ -1,4 +1,4 @@
-//! PutKeyPolicy: replaces a key's policy.
+//! The PutKeyPolicy operation.
 
 use crate::errors::OperationError;
 use crate::service::policies::SubmittedPolicy;
@@ -9,7 +9,7 @@ use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Replaces a key's policy, unless its caller could not do that again.
+    /// Replaces a key's policy, subject to the policy lockout safety check.
     pub async fn put_key_policy(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! DisableKeyRotation: turns automatic rotation off.
+//! The DisableKeyRotation operation.
 
 use crate::errors::OperationError;
 use crate::service::{Call, Service};
@@ -6,7 +6,8 @@ use kms_domain::Command;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Turns automatic rotation off. Answers when no node of this region decides on the earlier state any more.
+    /// Disables automatic rotation. Every request that reaches any node of the region after the response sees
+    /// the change.
     pub async fn disable_key_rotation(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! EnableKeyRotation: turns automatic rotation on, or changes its period.
+//! The EnableKeyRotation operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::number_within;
@@ -9,7 +9,7 @@ use kms_domain::limits::{ROTATION_PERIOD_DAYS, ROTATION_PERIOD_DAYS_DEFAULT};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Turns automatic rotation on, every 365 days unless another period is asked for.
+    /// Enables automatic rotation or changes its period, which defaults to 365 days.
     pub async fn enable_key_rotation(
         &self,
         call: &Call,

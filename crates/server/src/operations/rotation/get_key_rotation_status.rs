@@ -1,4 +1,4 @@
-//! GetKeyRotationStatus: the rotation setting and what comes next.
+//! The GetKeyRotationStatus operation.
 
 use crate::errors::OperationError;
 use crate::service::metadata::timestamp;
@@ -8,8 +8,8 @@ use kms_domain::key::RotationKind;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The rotation setting and what comes next. A key that cannot rotate does not; one that awaits its deletion does not while
-    /// it does.
+    /// Returns the rotation setting and the next rotation date. Rotation is reported as disabled for keys
+    /// that do not support it, and while a key is pending deletion.
     pub async fn get_key_rotation_status(
         &self,
         call: &Call,

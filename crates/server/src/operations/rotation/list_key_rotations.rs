@@ -1,4 +1,4 @@
-//! ListKeyRotations: a key's rotations, or all its materials.
+//! The ListKeyRotations operation.
 
 use crate::errors::OperationError;
 use crate::service::authorization::AuthorizedKey;
@@ -13,7 +13,8 @@ use kms_domain::{KmsError, State};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// A key's rotations, oldest first; with ALL_KEY_MATERIAL also its first and its pending material.
+    /// Lists a key's rotations, oldest first. ALL_KEY_MATERIAL also includes the first and any pending
+    /// material.
     pub async fn list_key_rotations(
         &self,
         call: &Call,
@@ -34,7 +35,7 @@ impl Service {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             key.check_state()?;
             if key.row().spec != KeySpec::SymmetricDefault {
-                // As AWS KMS answers every rotation of a key whose spec does not rotate.
+                // AWS KMS returns this error without a message for key specs that do not support rotation.
                 return Err(KmsError::UnsupportedOperation(String::new()).into());
             }
             let page = self.page(
@@ -79,14 +80,15 @@ fn entry(key: &AuthorizedKey, material: &Material) -> v1::RotationsListEntry {
     }
 }
 
-/// CURRENT encrypts; the others decrypt, or wait to become current.
+/// The `KeyMaterialState` of a material. Only the CURRENT material encrypts.
 fn material_state(state: &State, key: &Key, material: &Material) -> &'static str {
     let id = Some(material.material_id);
     if key.current_material == id {
         return "CURRENT";
     }
     if key.imported_pending() == id {
-        // A replica knows of itself only; so does a primary that has lost the bytes since.
+        // Material whose bytes are not in this region is not ready. A replica knows only its own import
+        // status.
         let here = material.wrapped.is_some() || key.multi_region.is_none();
         return if here && rotation_blocked_by(state, &key.name).is_empty() {
             "PENDING_ROTATION"

@@ -1,4 +1,4 @@
-//! RotateKeyOnDemand: new material now, old material kept.
+//! The RotateKeyOnDemand operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::KeyForms;
@@ -9,8 +9,9 @@ use kms_domain::{Command, check_on_demand_quota};
 use kms_proto::kms::v1;
 
 impl Service {
-    /// New material now, or for an imported key the material that was imported for it. With replicas it encrypts only when
-    /// every one of them holds it.
+    /// Rotates a key to newly generated material or, for an imported key, to its pending material. Earlier
+    /// material is kept for decryption. For a multi-Region key, the new material encrypts only after every
+    /// replica has it.
     pub async fn rotate_key_on_demand(
         &self,
         call: &Call,

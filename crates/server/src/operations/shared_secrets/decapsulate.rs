@@ -1,4 +1,4 @@
-//! Decapsulate: the shared secret that an encapsulation under an ML-KEM key stands for.
+//! The Decapsulate operation.
 
 use super::encapsulation::EncapsulationRequest;
 use crate::errors::OperationError;
@@ -9,7 +9,8 @@ use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Opens an encapsulation. One that was altered gives other bytes, not an error (FIPS 203, implicit rejection).
+    /// Recovers the shared secret from an ML-KEM ciphertext. An altered ciphertext yields a different secret
+    /// rather than an error (implicit rejection, FIPS 203).
     pub async fn decapsulate(
         &self,
         call: &Call,

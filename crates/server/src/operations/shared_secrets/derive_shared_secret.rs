@@ -1,4 +1,4 @@
-//! DeriveSharedSecret: elliptic curve Diffie-Hellman between a key and another party's public key.
+//! The DeriveSharedSecret operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::{blob_within, grant_tokens, one_of, reject_recipient, stop_if_dry_run};
@@ -9,7 +9,8 @@ use kms_domain::vocabulary::KeyAgreementAlgorithm;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The raw shared secret: the caller derives keys from it.
+    /// Performs ECDH with a KMS key and another party's public key. Returns the raw shared secret, from which
+    /// the caller must derive its keys.
     pub async fn derive_shared_secret(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! Encapsulate: a fresh shared secret, and its encapsulation under an ML-KEM key.
+//! The Encapsulate operation.
 
 use super::encapsulation::EncapsulationRequest;
 use crate::errors::OperationError;
@@ -8,7 +8,7 @@ use kms_crypto::encapsulation;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Makes a shared secret that only the holder of the key can make again.
+    /// Generates a shared secret and its ML-KEM ciphertext, which only the private key can decapsulate.
     pub async fn encapsulate(
         &self,
         call: &Call,

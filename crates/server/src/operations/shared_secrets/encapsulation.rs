@@ -1,4 +1,4 @@
-//! What Encapsulate and Decapsulate share: their parameters, and the key that may use them.
+//! Parameter validation and key lookup shared by Encapsulate and Decapsulate.
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -7,14 +7,14 @@ use crate::service::validation::one_of;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::EncapsulationAlgorithm;
 
-/// By which algorithm, under which key.
+/// The common parameters of Encapsulate and Decapsulate.
 pub(super) struct EncapsulationRequest<'a> {
     pub(super) key_id: &'a str,
     pub(super) algorithm: EncapsulationAlgorithm,
 }
 
 impl<'a> EncapsulationRequest<'a> {
-    /// Checks what can be checked without a key.
+    /// Performs the validation that does not depend on the key.
     pub(super) fn parse(key_id: &'a str, algorithm: &str) -> Result<Self, KmsError> {
         let algorithm = one_of(
             "encapsulationAlgorithm",
@@ -25,7 +25,7 @@ impl<'a> EncapsulationRequest<'a> {
         Ok(Self { key_id, algorithm })
     }
 
-    /// The key, if the caller may use it so.
+    /// Authorizes the key and checks that it supports the algorithm.
     pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<UsableKey, OperationError> {
         authorizer.usable_key(self.key_id, self.algorithm)
     }

@@ -1,4 +1,4 @@
-//! GenerateMac: a message authentication code under an HMAC key.
+//! The GenerateMac operation.
 
 use super::message_authentication::MacRequest;
 use crate::errors::OperationError;
@@ -9,7 +9,7 @@ use kms_proto::kms::v1;
 use zeroize::Zeroizing;
 
 impl Service {
-    /// Authenticates a message.
+    /// Computes the HMAC of a message.
     pub async fn generate_mac(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! GetPublicKey: the public half of an asymmetric key.
+//! The GetPublicKey operation.
 
 use crate::errors::OperationError;
 use crate::service::metadata::{legacy_spec_name, names};
@@ -8,7 +8,7 @@ use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// The public key, and what it may be used for.
+    /// Returns the public key of an asymmetric key, with its usage and supported algorithms.
     pub async fn get_public_key(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! What GenerateMac and VerifyMac share: their parameters, and the key that may use them.
+//! Parameter validation and key lookup shared by GenerateMac and VerifyMac.
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -8,7 +8,7 @@ use kms_domain::KmsError;
 use kms_domain::limits::MESSAGE_BYTES_MAX;
 use kms_domain::vocabulary::MacAlgorithm;
 
-/// What is authenticated, by which algorithm.
+/// The common parameters of GenerateMac and VerifyMac.
 pub(super) struct MacRequest<'a> {
     pub(super) key_id: &'a str,
     pub(super) message: &'a [u8],
@@ -16,7 +16,7 @@ pub(super) struct MacRequest<'a> {
 }
 
 impl<'a> MacRequest<'a> {
-    /// Checks what can be checked without a key.
+    /// Performs the validation that does not depend on the key.
     pub(super) fn parse(key_id: &'a str, message: &'a [u8], algorithm: &str) -> Result<Self, KmsError> {
         blob_within("message", message, 1, MESSAGE_BYTES_MAX)?;
         let algorithm = one_of("macAlgorithm", algorithm, MacAlgorithm::ALL, MacAlgorithm::as_str)?;
@@ -27,7 +27,7 @@ impl<'a> MacRequest<'a> {
         })
     }
 
-    /// The key, if the caller may use it so.
+    /// Authorizes the key and checks that it supports the algorithm.
     pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<UsableKey, OperationError> {
         authorizer.usable_key(self.key_id, self.algorithm)
     }

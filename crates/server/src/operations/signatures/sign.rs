@@ -1,4 +1,4 @@
-//! Sign: a digital signature under an asymmetric key.
+//! The Sign operation.
 
 use super::signing::SigningRequest;
 use crate::errors::OperationError;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 impl Service {
-    /// Signs a message, its digest, or its representative.
+    /// Signs a message, a digest or an ML-DSA message representative (external mu).
     pub async fn sign(
         &self,
         call: &Call,

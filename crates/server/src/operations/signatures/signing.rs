@@ -1,4 +1,4 @@
-//! What Sign and Verify share: their parameters, and the key that may use them.
+//! Parameter validation and key lookup shared by Sign and Verify.
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
@@ -8,7 +8,7 @@ use kms_domain::KmsError;
 use kms_domain::limits::MESSAGE_BYTES_MAX;
 use kms_domain::vocabulary::{MessageType, SigningAlgorithm};
 
-/// What is signed or verified, by which algorithm.
+/// The common parameters of Sign and Verify.
 pub(super) struct SigningRequest<'a> {
     pub(super) key_id: &'a str,
     pub(super) message: &'a [u8],
@@ -17,7 +17,7 @@ pub(super) struct SigningRequest<'a> {
 }
 
 impl<'a> SigningRequest<'a> {
-    /// Checks what can be checked without a key.
+    /// Performs the validation that does not depend on the key.
     pub(super) fn parse(
         key_id: &'a str,
         message: &'a [u8],
@@ -43,7 +43,8 @@ impl<'a> SigningRequest<'a> {
         })
     }
 
-    /// The key, if the caller may use it so. What does not fit the algorithm is told only after that.
+    /// Authorizes the key and checks that it supports the algorithm. The message type and length are checked
+    /// afterwards, so key errors take precedence.
     pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<UsableKey, OperationError> {
         let key = authorizer.usable_key(self.key_id, self.algorithm)?;
         self.check_message()?;

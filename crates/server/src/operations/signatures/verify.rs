@@ -1,4 +1,4 @@
-//! Verify: whether a signature is the key's. It answers yes or fails, never no.
+//! The Verify operation.
 
 use super::signing::SigningRequest;
 use crate::errors::OperationError;
@@ -10,7 +10,8 @@ use kms_proto::kms::v1;
 use zeroize::Zeroizing;
 
 impl Service {
-    /// Checks a signature that Sign made, or anyone with the private key.
+    /// Verifies a signature. As in AWS, an invalid signature gives an error, so `SignatureValid` is never
+    /// false.
     pub async fn verify(
         &self,
         call: &Call,

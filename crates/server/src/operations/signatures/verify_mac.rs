@@ -1,4 +1,4 @@
-//! VerifyMac: whether a message authentication code is the key's. It answers yes or fails, never no.
+//! The VerifyMac operation.
 
 use super::message_authentication::MacRequest;
 use crate::errors::OperationError;
@@ -10,7 +10,7 @@ use kms_proto::kms::v1;
 use zeroize::Zeroizing;
 
 impl Service {
-    /// Checks a code that GenerateMac made, or anyone with the key.
+    /// Verifies an HMAC. As in AWS, an invalid MAC gives an error, so `MacValid` is never false.
     pub async fn verify_mac(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! ListResourceTags: a key's tags.
+//! The ListResourceTags operation.
 
 use crate::errors::OperationError;
 use crate::service::page::Listing;
@@ -8,7 +8,7 @@ use kms_proto::kms::v1;
 use std::ops::Bound;
 
 impl Service {
-    /// A key's tags, in order of tag key.
+    /// Lists a key's tags, sorted by tag key.
     pub async fn list_resource_tags(
         &self,
         call: &Call,

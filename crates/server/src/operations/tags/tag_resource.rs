@@ -1,4 +1,4 @@
-//! TagResource: adds tags to a key or replaces their values.
+//! The TagResource operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, tags};

@@ -1,4 +1,4 @@
-//! UntagResource: removes tags from a key.
+//! The UntagResource operation.
 
 use crate::errors::OperationError;
 use crate::service::validation::tag_keys;
@@ -8,7 +8,7 @@ use kms_domain::command::UntagResource;
 use kms_proto::kms::v1;
 
 impl Service {
-    /// Removes tags from a key; one that it does not have is no error.
+    /// Removes tags from a key. Tags that the key does not have are ignored.
     pub async fn untag_resource(
         &self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! A change that needs several rights, and is overtaken on its way into the log.
+//! Tests a change that needs several permissions and races with a policy change.
 
 use super::{Decided, Region, Wanted, carry_out};
 use crate::errors::OperationError;
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The real state machine, to which something else happens before every proposal.
+/// A real state machine that applies the command `first` before every proposal.
 struct RacingRegion {
     state: Mutex<State>,
     first: Command,
@@ -78,7 +78,7 @@ fn create(name: KeyName) -> Command {
     }))
 }
 
-/// Deletes an alias, whose key is given a policy with this effect meanwhile.
+/// Deletes an alias while its key concurrently gets a policy with this `effect`.
 async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
     let call = call(Operation::DeleteAlias, Duration::from_secs(10));
     let (account, key_id) = (call.account(), KeyId::uuid([7; 16]));
@@ -115,7 +115,8 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
         &change,
         |authorizer| {
             authorizer.key_of_alias(&alias)?;
-            // As ReplicateKey asks for the tags of a replica.
+            // Authorize an absent key under the name of an existing one, as ReplicateKey does for a replica's
+            // tags.
             authorizer.new_key(key)?;
             authorizer.alias(&alias)
         },

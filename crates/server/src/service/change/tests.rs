@@ -1,4 +1,4 @@
-//! What a caller is told when a step of a change fails.
+//! Tests the error that a caller receives when each step of a change fails.
 
 use super::{Decided, Region, Wanted, carry_out};
 use crate::errors::OperationError;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A region that answers as told; what it was told last it repeats.
+/// A region that returns scripted results. The last result of each script repeats.
 struct Scripted {
     reads: Mutex<VecDeque<Result<u64, ReadError>>>,
     proposals: Mutex<VecDeque<Result<Applied, ProposeError>>>,
@@ -54,7 +54,7 @@ impl Region for Scripted {
     }
 }
 
-/// What a caller is told by a region with this script.
+/// Runs a change against a scripted region and returns the caller's result.
 async fn run_script(
     reads: Vec<Result<u64, ReadError>>,
     proposals: Vec<Result<Applied, ProposeError>>,

@@ -1,4 +1,4 @@
-//! Who is refused hears why, and a dead address is not the end.
+//! Tests of rejection messages and unresponsive addresses.
 
 use super::*;
 use tonic::Code;
@@ -17,7 +17,7 @@ async fn rejected_peer_receives_the_reason() {
     ] {
         let peer = loaded(folder.path(), name, &authority.issue(&dns, &[uri]), &pem);
         let mut client = dial(&peer, &address);
-        // Each call, not only the first.
+        // Every call gets the reason, not only the first.
         for _ in 0..2 {
             let status = client.check(HealthCheckRequest::default()).await.unwrap_err();
             assert_eq!(status.code(), Code::PermissionDenied, "{status}");
@@ -40,7 +40,7 @@ async fn dialler_tries_next_address_when_the_first_hangs() {
         &pem,
     ))
     .await;
-    // It takes connections and does nothing with them, as a stopped process does.
+    // This listener accepts connections but never responds, like a suspended process.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addresses = [silent.local_addr().unwrap(), responsive.parse().unwrap()];
     let member = loaded(folder.path(), "member", &node_certificate(&authority, 2), &pem);

@@ -1,4 +1,4 @@
-//! Whose right has ended does not get in, and does not stay; and what is of no use is not taken over.
+//! Tests of revoked and expired certificates, on new connections, open connections and reloads.
 
 use super::*;
 use crate::config::Listener;
@@ -6,12 +6,12 @@ use futures_util::FutureExt;
 use tonic::Streaming;
 use tonic_health::pb::HealthCheckResponse;
 
-/// Longer than anything here takes.
+/// A timeout that no passing test reaches.
 const SOON: Duration = Duration::from_secs(10);
-/// In seconds.
+/// One day in seconds.
 const DAY: i64 = 86_400;
 
-/// The files of `issued`, with a revocation list.
+/// Writes the listener files for `issued`, including a revocation list.
 fn files_with_list(folder: &Path, name: &str, issued: &Issued, ca_pem: &str, list: &str) -> Listener {
     let mut files = listener_files(folder, name, issued, ca_pem);
     std::fs::write(files.crl.insert(folder.join(format!("{name}-crl.pem"))), list).unwrap();
@@ -22,7 +22,7 @@ fn load(files: &Listener) -> Arc<ReloadingTls> {
     Arc::new(ReloadingTls::load("test", files, Mode::Development).unwrap())
 }
 
-/// A call that ends only with its connection, as between nodes.
+/// Starts a streaming call that lasts as long as its connection, like those between nodes.
 async fn watch(client: &mut HealthClient<Channel>) -> Streaming<HealthCheckResponse> {
     let mut stream = client
         .watch(HealthCheckRequest::default())
@@ -136,7 +136,7 @@ async fn crl_rejects_only_the_listed_certificates() {
     let (old, new, silent) = (Authority::new("a"), Authority::new("a"), Authority::new("b"));
     let all = format!("{}{}{}", old.pem(), new.pem(), silent.pem());
     let revoked = node_certificate(&new, 2);
-    // Out of date, and behind an older one.
+    // Both lists are outdated, and the newer one comes second in the file.
     let lists = format!("{}{}", new.revoke(&[], -2 * DAY), new.revoke(&[&revoked], -DAY));
     let files = files_with_list(folder.path(), "server", &node_certificate(&new, 1), &all, &lists);
     let address = serve(load(&files)).await;
