@@ -23,7 +23,7 @@ pub fn generate_access_key_secret(rng: &mut dyn CryptoRng) -> Result<SecretBytes
     let random = SecretBytes::random(RANDOM_BYTES, rng);
     let mut secret = SecretBytes::new(vec![0; ACCESS_KEY_SECRET_CHARS].into_boxed_slice());
     Base64::encode(random.expose(), secret.expose_mut())
-        .map_err(|_| CryptoError::Library("base64 did not encode"))?;
+        .map_err(|_| CryptoError::Library("base64 encoding failed"))?;
     Ok(secret)
 }
 

@@ -68,10 +68,10 @@ where
     let (private_key, public_key) = K::from_seed(&seed);
     let private_key_der = private_key
         .to_pkcs8_der()
-        .map_err(|_| CryptoError::Library("a private key was not written"))?;
+        .map_err(|_| CryptoError::Library("cannot encode a private key"))?;
     let public_key_der = public_key
         .to_public_key_der()
-        .map_err(|_| CryptoError::Library("a public key was not written"))?;
+        .map_err(|_| CryptoError::Library("cannot encode a public key"))?;
     Ok(DataKeyPair {
         private_key_der: SecretBytes::copy_of(private_key_der.as_bytes()),
         public_key_der: public_key_der.into_vec(),

@@ -48,7 +48,7 @@ impl EccMaterial {
         }
         let curve = Curve::of(spec)?;
         let pair = EcdsaKeyPair::generate(curve.signing)
-            .map_err(|_| CryptoError::Library("an elliptic-curve key was not generated"))?;
+            .map_err(|_| CryptoError::Library("elliptic-curve key generation failed"))?;
         Self::weierstrass(curve, WeierstrassKey::from_pair(curve, pair))
     }
 

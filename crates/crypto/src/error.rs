@@ -6,10 +6,10 @@ use kms_domain::vocabulary::{KeySpec, SigningAlgorithm};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CryptoError {
     /// Caller: a plaintext is not 1 to 4,096 bytes long.
-    #[error("a plaintext is 1 to 4096 bytes")]
+    #[error("the plaintext must be 1 to 4096 bytes")]
     PlaintextLength,
     /// Caller: a requested number of random bytes is not 1 to 1,024.
-    #[error("a number of bytes is 1 to 1024")]
+    #[error("the number of bytes must be 1 to 1024")]
     NumberOfBytes,
     /// Caller: a ciphertext does not open, whatever the reason: its length, its version, the key, the material,
     /// the account, the encryption context or any of its bytes.
@@ -28,7 +28,7 @@ pub enum CryptoError {
     #[error("Message representative mu is invalid length for algorithm {0}.")]
     MuLength(SigningAlgorithm),
     /// Caller: a plaintext is longer than RSA-OAEP can take under this key: `max_bytes`.
-    #[error("RSA-OAEP takes at most {max_bytes} bytes under this key")]
+    #[error("RSA-OAEP can encrypt at most {max_bytes} bytes with this key")]
     OaepPlaintextLength {
         /// Longest plaintext, in bytes.
         max_bytes: usize,
@@ -43,17 +43,17 @@ pub enum CryptoError {
     #[error("invalid import token")]
     ImportToken,
     /// Caller: wrapped bytes do not open under the import wrapping key, whatever the reason.
-    #[error("the encrypted key material does not open")]
+    #[error("cannot decrypt the imported key material")]
     ImportUnwrap,
     /// The material's kind cannot do what is asked; callers check usage, spec and algorithm before.
-    #[error("key spec {0} cannot do this")]
+    #[error("key spec {0} does not support this operation")]
     WrongSpec(KeySpec),
 
-    /// Stored data: wrapped bytes do not open under this key for this place and purpose.
-    #[error("wrapped bytes do not open under this key for this place and purpose")]
+    /// Stored data: cannot decrypt: the key is wrong, or the data was damaged or moved.
+    #[error("cannot decrypt: the key is wrong, or the data was damaged or moved")]
     Unwrap,
     /// Stored data: bytes that opened correctly are not well formed, or were written by a newer version.
-    #[error("stored bytes are malformed: {0}")]
+    #[error("stored data is malformed: {0}")]
     StoredFormat(&'static str),
 
     /// Operator: the root key's sealed form cannot be used.
@@ -61,16 +61,16 @@ pub enum CryptoError {
     RootKey(&'static str),
 
     /// Another region: a signature is not the pinned region's over these fields.
-    #[error("the signature is not the pinned region's")]
+    #[error("the signature does not match the region's pinned signing key")]
     PeerSignature,
     /// Another region: a frame is malformed, of another version or suite, or does not open for this place.
-    #[error("sealed material from another region does not open for this place")]
+    #[error("cannot decrypt data from a peer region: it is malformed or was encrypted for a different use")]
     PeerFrame,
     /// Another region: the material does not match the commitment that travelled with it.
-    #[error("key material from another region does not match its commitment")]
+    #[error("key material from a peer region does not match its commitment")]
     PeerCommitment,
     /// Another region: its HPKE public key is refused.
-    #[error("HPKE public key refused: {0}")]
+    #[error("HPKE public key rejected: {0}")]
     PeerKey(&'static str),
 
     /// This build: a key spec has no operations yet.

@@ -24,17 +24,17 @@ impl HmacMaterial {
 
     pub(crate) fn from_stored(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
         let refusal =
-            CryptoError::StoredFormat("an HMAC key is as long as its digest, or longer up to 128 bytes");
+            CryptoError::StoredFormat("an HMAC key must be between its digest length and 128 bytes");
         Self::of_allowed_length(spec, bytes, refusal)
     }
 
     /// Takes at least as many bytes as the digest has.
     pub(crate) fn import(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
         let refusal = match spec {
-            KeySpec::Hmac224 => "HMAC_224 key material is 28 to 128 bytes",
-            KeySpec::Hmac256 => "HMAC_256 key material is 32 to 128 bytes",
-            KeySpec::Hmac384 => "HMAC_384 key material is 48 to 128 bytes",
-            _ => "HMAC_512 key material is 64 to 128 bytes",
+            KeySpec::Hmac224 => "HMAC_224 key material must be 28 to 128 bytes",
+            KeySpec::Hmac256 => "HMAC_256 key material must be 32 to 128 bytes",
+            KeySpec::Hmac384 => "HMAC_384 key material must be 48 to 128 bytes",
+            _ => "HMAC_512 key material must be 64 to 128 bytes",
         };
         Self::of_allowed_length(spec, bytes, CryptoError::ImportedMaterial(refusal))
     }

@@ -83,7 +83,9 @@ impl KeyMaterial {
         match family(spec) {
             Family::Symmetric => SecretKey256::copy_of(bytes)
                 .map(|key| Self::Symmetric(SymmetricMaterial(key)))
-                .ok_or(CryptoError::StoredFormat("symmetric key material is 32 bytes")),
+                .ok_or(CryptoError::StoredFormat(
+                    "symmetric key material must be 32 bytes",
+                )),
             Family::Rsa => RsaMaterial::from_stored(spec, bytes).map(Self::Rsa),
             Family::Ecc => EccMaterial::from_stored(spec, bytes).map(Self::Ecc),
             Family::Hmac => HmacMaterial::from_stored(spec, bytes).map(Self::Hmac),
@@ -108,7 +110,7 @@ impl KeyMaterial {
             Family::Symmetric => SecretKey256::copy_of(bytes.expose())
                 .map(|key| Self::Symmetric(SymmetricMaterial(key)))
                 .ok_or(CryptoError::ImportedMaterial(
-                    "symmetric key material is 32 bytes",
+                    "symmetric key material must be 32 bytes",
                 )),
             Family::Rsa => RsaMaterial::import(spec, der().expose()).map(Self::Rsa),
             Family::Ecc => EccMaterial::import(spec, der().expose()).map(Self::Ecc),

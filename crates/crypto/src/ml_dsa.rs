@@ -34,8 +34,8 @@ impl MlDsaMaterial {
     }
 
     pub(crate) fn from_stored(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
-        let seed =
-            SecretKey256::copy_of(bytes).ok_or(CryptoError::StoredFormat("an ML-DSA seed is 32 bytes"))?;
+        let seed = SecretKey256::copy_of(bytes)
+            .ok_or(CryptoError::StoredFormat("an ML-DSA seed must be 32 bytes"))?;
         Self::from_seed(spec, seed)
     }
 
@@ -48,7 +48,7 @@ impl MlDsaMaterial {
         let der: PublicKeyX509Der<'_> = signing
             .public_key()
             .as_der()
-            .map_err(|_| CryptoError::Library("a public key was not written"))?;
+            .map_err(|_| CryptoError::Library("cannot encode a public key"))?;
         Ok(Self {
             spec,
             seed,
@@ -77,7 +77,7 @@ impl MlDsaMaterial {
         message: &[u8],
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        let failed = CryptoError::Library("ML-DSA did not sign");
+        let failed = CryptoError::Library("ML-DSA signing failed");
         match (message_type, message.try_into()) {
             (MessageType::Raw, _) => {
                 let mut signature = vec![0; self.signing.algorithm().signature_len()];
@@ -123,10 +123,10 @@ pub(crate) struct MlDsaVerifyingKey {
 impl MlDsaVerifyingKey {
     /// Takes the bytes of FIPS 204. An error says what is wrong.
     pub(crate) fn from_bytes(spec: KeySpec, bytes: &[u8]) -> Result<Self, &'static str> {
-        let (signing, verification) = algorithms(spec).map_err(|_| "not a key spec of ML-DSA")?;
+        let (signing, verification) = algorithms(spec).map_err(|_| "not an ML-DSA key spec")?;
         // AWS-LC would also take DER here.
         if bytes.len() != signing.public_key_len() {
-            return Err("an ML-DSA public key has another length");
+            return Err("an ML-DSA public key has the wrong length");
         }
         let whole = ParsedPublicKey::new(verification, bytes).map_err(|_| "ML-DSA refused a public key")?;
         Ok(Self {
@@ -172,7 +172,7 @@ fn expand<P: MlDsaParams + Send + Sync + 'static>(
     public_key: &[u8],
 ) -> Result<Box<dyn VerifyMu>, CryptoError> {
     let encoded = <&EncodedVerifyingKey<P>>::try_from(public_key)
-        .map_err(|_| CryptoError::Library("an ML-DSA public key has another length"))?;
+        .map_err(|_| CryptoError::Library("an ML-DSA public key has the wrong length"))?;
     Ok(Box::new(VerifyingKey::<P>::decode(encoded)))
 }
 

@@ -89,7 +89,7 @@ pub struct MlKemMaterial {
 impl MlKemMaterial {
     /// A new key, of AWS-LC's randomness.
     pub(crate) fn generate(spec: KeySpec, _: &mut dyn CryptoRng) -> Result<Self, CryptoError> {
-        let failed = |_| CryptoError::Library("an ML-KEM key was not generated");
+        let failed = |_| CryptoError::Library("ML-KEM key generation failed");
         let parameters = ParameterSet::of(spec)?;
         let generated = DecapsulationKey::generate(parameters.algorithm).map_err(failed)?;
         let decapsulation = generated.key_bytes().map_err(failed)?;
@@ -153,7 +153,7 @@ impl MlKemMaterial {
         let shared_secret = self
             .decapsulation_key
             .decapsulate(Ciphertext::from(ciphertext))
-            .map_err(|_| CryptoError::Library("ML-KEM did not decapsulate"))?;
+            .map_err(|_| CryptoError::Library("ML-KEM decapsulation failed"))?;
         Ok(SecretBytes::copy_of(shared_secret.as_ref()))
     }
 }
@@ -164,9 +164,9 @@ pub(crate) struct MlKemEncapsulationKey(EncapsulationKey);
 impl MlKemEncapsulationKey {
     /// Takes the bytes of FIPS 203. An error says what is wrong.
     pub(crate) fn from_bytes(spec: KeySpec, bytes: &[u8]) -> Result<Self, &'static str> {
-        let parameters = ParameterSet::of(spec).map_err(|_| "not a key spec of ML-KEM")?;
+        let parameters = ParameterSet::of(spec).map_err(|_| "not an ML-KEM key spec")?;
         if bytes.len() != parameters.encapsulation_key_bytes() {
-            return Err("an ML-KEM encapsulation key has another length");
+            return Err("an ML-KEM encapsulation key has the wrong length");
         }
         if !is_reduced(&bytes[..parameters.encoded_vector_bytes()]) {
             return Err("an ML-KEM encapsulation key has a coefficient above the modulus");
@@ -180,7 +180,7 @@ impl MlKemEncapsulationKey {
         let (ciphertext, shared_secret) = self
             .0
             .encapsulate()
-            .map_err(|_| CryptoError::Library("ML-KEM did not encapsulate"))?;
+            .map_err(|_| CryptoError::Library("ML-KEM encapsulation failed"))?;
         Ok(Encapsulated {
             shared_secret: SecretBytes::copy_of(shared_secret.as_ref()),
             ciphertext: ciphertext.as_ref().to_vec(),
@@ -191,7 +191,7 @@ impl MlKemEncapsulationKey {
 /// Splits the stored bytes into decapsulation and encapsulation key, and checks that they belong together.
 fn check_pair<'a>(parameters: &ParameterSet, bytes: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), &'static str> {
     if bytes.len() != parameters.decapsulation_key_bytes() + parameters.encapsulation_key_bytes() {
-        return Err("ML-KEM key material has another length");
+        return Err("ML-KEM key material has the wrong length");
     }
     let (dk, ek) = bytes.split_at(parameters.decapsulation_key_bytes());
     let (_, inside) = dk.split_at(parameters.encoded_vector_bytes());

@@ -24,7 +24,7 @@ use scheme::Scheme;
 use std::sync::OnceLock;
 
 const STORED_FORMAT: CryptoError =
-    CryptoError::StoredFormat("an RSA private key is PKCS#8 DER as this crate writes it, of its spec's size");
+    CryptoError::StoredFormat("an RSA private key must be canonical PKCS#8 DER and match its key spec");
 
 /// Makes a key pair that is handed out and not kept: the private half as DER of PKCS#8, the public half as DER of
 /// SubjectPublicKeyInfo.
@@ -88,11 +88,12 @@ impl RsaMaterial {
     }
 
     fn of(spec: KeySpec, key_pair: KeyPair) -> Result<Self, CryptoError> {
-        let not_written = |_| CryptoError::Library("AWS-LC did not write an RSA key");
+        let not_written = |_| CryptoError::Library("cannot encode an RSA key");
         let bytes = SecretBytes::copy_of(key_pair.as_der().map_err(not_written)?.as_ref());
         let public_key_der = key_pair.public_key().as_der().map_err(not_written)?;
-        let public_key = RsaPublicKey::from_der(spec, public_key_der.as_ref())
-            .ok_or(CryptoError::Library("an RSA key is not of its spec's size"))?;
+        let public_key = RsaPublicKey::from_der(spec, public_key_der.as_ref()).ok_or(
+            CryptoError::Library("the RSA key size does not match the key spec"),
+        )?;
         Ok(Self {
             spec,
             bytes,
@@ -130,7 +131,7 @@ impl RsaMaterial {
         let mut signature = vec![0; self.key_pair.public_modulus_len()];
         self.key_pair
             .sign_digest(scheme.signing, &digest, &mut signature)
-            .map_err(|_| CryptoError::Library("RSA did not sign"))?;
+            .map_err(|_| CryptoError::Library("RSA signing failed"))?;
         Ok(signature)
     }
 

@@ -54,7 +54,7 @@ impl SealKind {
             .and_then(|rest| rest.first_chunk::<2>())
             .ok_or(CryptoError::RootKey("not a sealed root key"))?;
         if version != VERSION {
-            return Err(CryptoError::RootKey("sealed by a newer version of this program"));
+            return Err(CryptoError::RootKey("sealed by a newer version of Concord"));
         }
         Self::from_byte(provider).ok_or(CryptoError::RootKey("unknown seal provider"))
     }
@@ -101,7 +101,7 @@ impl SealProvider for FileSeal {
 
     fn unseal(&self, sealed: &[u8]) -> Result<RootKey, CryptoError> {
         if SealKind::of(sealed)? != SealKind::File {
-            return Err(CryptoError::RootKey("sealed by another provider than file"));
+            return Err(CryptoError::RootKey("not sealed by the file provider"));
         }
         if sealed.len() != ROOT_FILE_BYTES {
             return Err(CryptoError::RootKey("the root key file has the wrong length"));
@@ -163,14 +163,14 @@ mod tests {
         newer[8] = 2;
         assert_eq!(
             SealKind::of(&newer),
-            Err(CryptoError::RootKey("sealed by a newer version of this program"))
+            Err(CryptoError::RootKey("sealed by a newer version of Concord"))
         );
         let mut other = file;
         other[9] = SealKind::Pkcs11 as u8;
         assert_eq!(SealKind::of(&other), Ok(SealKind::Pkcs11));
         assert_eq!(
             FileSeal.unseal(&other).err(),
-            Some(CryptoError::RootKey("sealed by another provider than file"))
+            Some(CryptoError::RootKey("not sealed by the file provider"))
         );
     }
 }

@@ -8,7 +8,7 @@ use pkcs8::spki::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 /// DER of a public key.
 pub(crate) fn write_public_key(oid: ObjectIdentifier, public_key: &[u8]) -> Result<Vec<u8>, CryptoError> {
-    let failed = |_| CryptoError::Library("a public key was not written");
+    let failed = |_| CryptoError::Library("cannot encode a public key");
     let info = SubjectPublicKeyInfo {
         algorithm: AlgorithmIdentifier::<AnyRef<'_>> {
             oid,

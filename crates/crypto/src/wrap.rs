@@ -34,7 +34,7 @@ fn parse_key_id<const N: usize>(kind: u8, wrapped: &[u8]) -> Result<[u8; N], Cry
         .and_then(|rest| rest.first_chunk::<N>())
         .copied()
         .ok_or(CryptoError::StoredFormat(
-            "not wrapped bytes of a known version and kind",
+            "the wrapped data has an unknown version or kind",
         ))
 }
 

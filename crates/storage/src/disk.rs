@@ -370,7 +370,8 @@ fn refuse_leftovers(path: &Path) -> Result<(), StorageError> {
         return Ok(());
     }
     Err(StorageError::Corrupt(format!(
-        "{} holds snapshots but {LOG_FILE} is missing; empty the folder and let the node rejoin as a new node",
+        "{} contains snapshots but {LOG_FILE} is missing; empty the folder and let the node rejoin as a \
+         new node",
         path.display()
     )))
 }
@@ -378,8 +379,10 @@ fn refuse_leftovers(path: &Path) -> Result<(), StorageError> {
 /// Only the owner may look inside (Unix mode 0700).
 fn restrict_to_owner(path: &Path) -> Result<(), StorageError> {
     use std::os::unix::fs::PermissionsExt;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o700))
-        .map_err(StorageError::io(format!("cannot restrict {}", path.display())))
+    fs::set_permissions(path, fs::Permissions::from_mode(0o700)).map_err(StorageError::io(format!(
+        "cannot set the permissions of {}",
+        path.display()
+    )))
 }
 
 #[cfg(test)]

@@ -148,7 +148,7 @@ pub(crate) struct Reserve {
 
 /// What a full disk means for the log.
 pub(crate) const FEWER_CHANGES: &str =
-    "the disk is full: only changes that take rights away are accepted, until there is space";
+    "the disk is full: only changes that revoke access are accepted until space is freed";
 
 impl Reserve {
     /// The reserve of a folder, filled up as far as the disk allows. One of no bytes makes no file and never runs short.
@@ -257,7 +257,7 @@ impl Reserve {
         };
         let left = held.saturating_sub(bytes);
         if let Err(error) = file.set_len(left) {
-            tracing::error!(%error, folder = %self.folder.display(), "the room kept aside cannot be used");
+            tracing::error!(%error, folder = %self.folder.display(), "cannot release reserved disk space");
             return false;
         }
         self.note(left);
@@ -273,11 +273,11 @@ impl Reserve {
             let step = STEP_BYTES.min(self.bytes_max - held);
             if let Err(error) = self.calls.allocate(file, held, step) {
                 if !is_full(&error) {
-                    tracing::warn!(%error, folder = %self.folder.display(), "no room can be kept aside");
+                    tracing::warn!(%error, folder = %self.folder.display(), "cannot reserve disk space");
                 }
                 // What came of the step is given back: the file's length says what is held.
                 if let Err(error) = file.set_len(held) {
-                    tracing::warn!(%error, folder = %self.folder.display(), "the room kept aside is not known");
+                    tracing::warn!(%error, folder = %self.folder.display(), "cannot truncate the reserve file");
                 }
                 break;
             }
@@ -305,7 +305,7 @@ impl Reserve {
                 kept_aside_bytes = held,
                 "{}", self.meaning
             ),
-            (true, false) => tracing::info!(%folder, "the disk has space again"),
+            (true, false) => tracing::info!(%folder, "the disk has free space again"),
             _ => {}
         }
     }
@@ -328,7 +328,7 @@ impl Keeper {
         let (stop, stopped) = mpsc::channel::<()>();
         let reserve = Arc::clone(reserve);
         let thread = std::thread::Builder::new()
-            .name("kms-disk-room".to_owned())
+            .name("kms-reserve".to_owned())
             .spawn(move || {
                 while stopped.recv_timeout(TOP_UP_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
                     if reserve.held() < reserve.bytes_max {
@@ -336,7 +336,9 @@ impl Keeper {
                     }
                 }
             })
-            .map_err(StorageError::io("cannot start the thread that keeps room aside"))?;
+            .map_err(StorageError::io(
+                "cannot start the thread that refills the disk reserve",
+            ))?;
         Ok(Self {
             stop: Some(stop),
             thread: Some(thread),
@@ -350,7 +352,7 @@ impl Drop for Keeper {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that keeps room aside panicked");
+            tracing::error!("the thread that refills the disk reserve panicked");
         }
     }
 }

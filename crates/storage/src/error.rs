@@ -24,10 +24,12 @@ pub enum StorageError {
     #[error("storage is damaged: {0}")]
     Corrupt(String),
     /// A sealed record does not open in the place where it was found: it was edited or moved there.
-    #[error("sealed record does not belong where it was found: {0}")]
+    #[error("{0} failed its integrity check: it was damaged, modified or moved")]
     Tampered(String),
     /// The data folder was written by a newer version of this program.
-    #[error("data format version {found} is newer than version {supported}, the newest this program reads")]
+    #[error(
+        "data format version {found} is newer than version {supported}, the newest that this binary reads"
+    )]
     NewerFormat {
         /// The version found on disk.
         found: u32,
@@ -35,7 +37,7 @@ pub enum StorageError {
         supported: u32,
     },
     /// The data folder belongs to another cluster, region or node.
-    #[error("data folder belongs to {what} {found:?}, but the configuration says {expected:?}")]
+    #[error("data folder belongs to {what} {found:?}, but this node is configured for {expected:?}")]
     IdentityMismatch {
         /// `cluster`, `region` or `node`.
         what: &'static str,
@@ -45,31 +47,29 @@ pub enum StorageError {
         found: String,
     },
     /// Another process has the data folder open.
-    #[error(
-        "data folder is in use by another process: {0}; end that one, or give this node a folder of its own"
-    )]
+    #[error("data folder is in use by another process: {0}; stop that process or use a different folder")]
     Locked(PathBuf),
     /// The folder was never formatted and formatting was not asked for.
     #[error("data folder is not formatted: {0}")]
     NotFormatted(PathBuf),
     /// The folder was to get a state from elsewhere, and that broke off.
-    #[error("a restore into data folder {0} broke off: run `kmsd restore` again")]
+    #[error("a restore into data folder {0} was interrupted: run `kmsd restore` again")]
     RestoreUnfinished(PathBuf),
     /// The folder is to get a state from elsewhere, and has one.
-    #[error("data folder {0} is not empty: a restore needs an empty one")]
+    #[error("data folder {0} is not empty: a restore needs an empty folder")]
     NotEmpty(PathBuf),
     /// The storage key does not come out of its wrapping: wrong root key or edited identity.
     #[error(
-        "this data folder was made with another root key than the one this node has ({0}); give the node the root key of \
-         its region, or a new id and an empty data folder"
+        "this data folder was created with a different root key than the configured one ({0}); configure \
+         the region's root key, or give the node a new id and an empty data folder"
     )]
     RootKey(String),
     /// A peer has seen a newer life of this node: the folder is an old copy of a disk, or was written before a newer
     /// disk took the node's place. What it forgot may have been promised, so it must never speak for its node again.
     #[error(
-        "this data folder is superseded, as node {by_node} said ({reason}): it is an old copy of the node's disk and is \
-         never used again; put the newest disk back, or remove this node and let it rejoin as a new node with a new id \
-         and an empty data folder"
+        "this data folder is superseded: node {by_node} identified it as an old copy of this node's disk \
+         ({reason}), so it cannot be used again; reattach the newest disk, or remove this node and let it \
+         rejoin as a new node with a new id and an empty data folder"
     )]
     Superseded {
         /// The peer that refused it.
@@ -78,10 +78,10 @@ pub enum StorageError {
         reason: String,
     },
     /// An earlier write failed, so that nothing more is acknowledged until the process restarts.
-    #[error("storage is poisoned by an earlier failure: {0}")]
+    #[error("storage accepts no writes after an earlier failure: {0}")]
     Poisoned(String),
     /// A limit of this layer was exceeded.
-    #[error("{what} has {bytes} bytes, at most {bytes_max} are allowed")]
+    #[error("{what} is {bytes} bytes, which exceeds the limit of {bytes_max}")]
     TooLarge {
         /// What is too large.
         what: &'static str,
@@ -91,7 +91,7 @@ pub enum StorageError {
         bytes_max: usize,
     },
     /// An append would leave a hole in the log or overwrite entries.
-    #[error("log entry {found} does not follow the last one, expected {expected}")]
+    #[error("cannot append log entry {found}: the next index must be {expected}")]
     OutOfOrder {
         /// The index that would have followed.
         expected: u64,
@@ -101,7 +101,8 @@ pub enum StorageError {
     /// The snapshot is unreadable and the log before it is gone, so this disk can no longer
     /// speak for its node.
     #[error(
-        "snapshot is unreadable ({reason}) and the log is purged up to index {purged_index}: remove this node and let it rejoin as a new node"
+        "snapshot is unreadable ({reason}) and the log is purged up to index {purged_index}: remove this \
+         node and let it rejoin as a new node"
     )]
     RejoinAsNewNode {
         /// Why the snapshot cannot be read.
@@ -118,10 +119,10 @@ fn advice(error: &io::Error) -> &'static str {
             "; the data folder and everything in it must belong to the user that runs the node"
         }
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "; make space on this disk, nothing that was acknowledged is lost"
+            "; free some space on this disk (no acknowledged data is lost)"
         }
         io::ErrorKind::ReadOnlyFilesystem => {
-            "; the file system is mounted read-only, perhaps because its disk fails: see the system's log"
+            "; the file system is mounted read-only, possibly because of a disk failure: check the system log"
         }
         _ => "",
     }

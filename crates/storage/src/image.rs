@@ -132,10 +132,10 @@ impl ImageStore {
                 // A new node has had none.
                 if snapshot.is_some() || disk.log().last().is_some() {
                     metrics::counter!("kms_image_rebuilds_total").increment(1);
-                    tracing::warn!(%reason, "the image of the applied state is rebuilt from snapshot and log");
+                    tracing::warn!(%reason, "rebuilding the state image from the snapshot and the log");
                 }
                 if let Err(reason) = place.wipe() {
-                    tracing::warn!(%reason, "an image of no use is still there");
+                    tracing::warn!(%reason, "cannot delete the unusable state image");
                 }
                 (Written::nothing(place), ImageOutcome::Rebuild { reason })
             }
@@ -195,7 +195,7 @@ impl Drop for Owner {
             && writer.thread().id() != std::thread::current().id()
             && writer.join().is_err()
         {
-            tracing::warn!("the image's writer thread panicked; the image is checked at the next start");
+            tracing::warn!("the image writer thread panicked; the image will be checked at the next start");
         }
     }
 }

@@ -349,7 +349,7 @@ impl LogStore {
     }
 
     fn writer_gone() -> StorageError {
-        StorageError::Poisoned("the writer ended before it answered".to_owned())
+        StorageError::Poisoned("the log writer stopped before completing the write".to_owned())
     }
 }
 

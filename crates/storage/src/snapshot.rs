@@ -114,7 +114,7 @@ impl SnapshotInfo {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
         let row = IndexRow::decode(bytes)
-            .map_err(|error| StorageError::Corrupt(format!("the snapshot index does not decode: {error}")))?;
+            .map_err(|error| StorageError::Corrupt(format!("cannot decode the snapshot index: {error}")))?;
         Ok(Self {
             last: LogMark::decode(&row.last)?,
             meta: row.meta.into(),
@@ -216,7 +216,7 @@ impl SnapshotStore {
         builder.finish_rows()?;
         if builder.state_hash() != state_hash {
             return Err(StorageError::Corrupt(format!(
-                "the rows of the snapshot hash to {}, but the state says {state_hash}",
+                "the rows of the snapshot hash to {}, but the state hash is {state_hash}",
                 builder.state_hash()
             )));
         }
@@ -229,7 +229,10 @@ impl SnapshotStore {
         let folder = &self.shared.folder;
         match self.shared.log.reserve().free_bytes() {
             Some(free) if free <= bytes => {
-                let what = format!("a snapshot of about {bytes} bytes in {}", folder.display());
+                let what = format!(
+                    "cannot write a snapshot of about {bytes} bytes to {}",
+                    folder.display()
+                );
                 Err(StorageError::io(what)(io::ErrorKind::StorageFull.into()))
             }
             _ => Ok(()),
@@ -315,7 +318,7 @@ impl SnapshotStore {
                 purged_index: purged.index,
             });
         }
-        tracing::warn!(snapshot = info.name(), %error, "snapshot is unreadable; the log still holds everything");
+        tracing::warn!(snapshot = info.name(), %error, "snapshot is unreadable; recovering from the log instead");
         self.shared.log.put_row_blocking(ROW_SNAPSHOT.to_owned(), None)
     }
 
@@ -326,7 +329,7 @@ impl SnapshotStore {
         let reason = match self.lock().as_ref() {
             Some(info) if info.last.index >= purged.index => return Ok(()),
             Some(info) => format!("it ends at index {}", info.last.index),
-            None => "there is none".to_owned(),
+            None => "no snapshot exists".to_owned(),
         };
         Err(StorageError::RejoinAsNewNode {
             reason,
@@ -343,7 +346,7 @@ impl SnapshotStore {
                 .is_some_and(|extension| extension == frame::EXTENSION)
         };
         if let Err(error) = self.delete_where(|path| old(path) && path != self.path_of(info)) {
-            tracing::warn!(%error, "an old snapshot is still there");
+            tracing::warn!(%error, "cannot delete an old snapshot");
         }
     }
 
@@ -358,7 +361,7 @@ impl SnapshotStore {
         for entry in fs::read_dir(folder).map_err(StorageError::io(cannot()))? {
             let path = entry.map_err(StorageError::io(cannot()))?.path();
             if delete(&path) {
-                tracing::info!(file = %path.display(), "deleting a snapshot file that no longer counts");
+                tracing::info!(file = %path.display(), "deleting an obsolete snapshot file");
                 fs::remove_file(&path).map_err(StorageError::io(cannot()))?;
             }
         }

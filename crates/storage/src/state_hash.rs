@@ -49,7 +49,7 @@ impl StateHash {
         let (parts, rest) = bytes.as_chunks::<8>();
         match <&[[u8; 8]; LANES]>::try_from(parts) {
             Ok(parts) if rest.is_empty() => Ok(Self(parts.map(u64::from_be_bytes))),
-            _ => Err(StorageError::Corrupt("a state hash has 32 bytes".to_owned())),
+            _ => Err(StorageError::Corrupt("a state hash must be 32 bytes".to_owned())),
         }
     }
 }
@@ -99,7 +99,7 @@ mod tests {
         assert_ne!(
             of(&[("ab", "c")]),
             of(&[("a", "bc")]),
-            "the border of key and value counts"
+            "the boundary between key and value affects the hash"
         );
     }
 

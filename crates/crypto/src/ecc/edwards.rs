@@ -24,7 +24,8 @@ pub(super) struct Ed25519Key {
 impl Ed25519Key {
     /// Takes a seed; any 32 bytes are one.
     pub(super) fn from_seed(seed: &[u8]) -> Result<Self, CryptoError> {
-        let seed = SecretKey256::copy_of(seed).ok_or(CryptoError::Library("an Ed25519 seed is 32 bytes"))?;
+        let seed =
+            SecretKey256::copy_of(seed).ok_or(CryptoError::Library("an Ed25519 seed must be 32 bytes"))?;
         let signing = Ed25519KeyPair::from_seed_unchecked(seed.expose())
             .map_err(|_| CryptoError::Library("Ed25519 refused a seed"))?;
         let verifying =
@@ -52,11 +53,11 @@ impl Ed25519Key {
     pub(super) fn to_spki(&self) -> Result<Vec<u8>, CryptoError> {
         let der: Result<PublicKeyX509Der<'_>, _> = self.signing.public_key().as_der();
         der.map(|der| der.as_ref().to_vec())
-            .map_err(|_| CryptoError::Library("a public key was not written"))
+            .map_err(|_| CryptoError::Library("cannot encode a public key"))
     }
 
     pub(super) fn sign(&self, algorithm: SigningAlgorithm, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
-        let failed = CryptoError::Library("Ed25519 did not sign");
+        let failed = CryptoError::Library("Ed25519 signing failed");
         match algorithm {
             SigningAlgorithm::Ed25519Sha512 => {
                 let signature = self.signing.try_sign(message).map_err(|_| failed)?;
@@ -88,7 +89,7 @@ impl Ed25519VerifyingKey {
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, &'static str> {
         let bytes: &[u8; ED25519_SEED_BYTES] = bytes
             .try_into()
-            .map_err(|_| "an Ed25519 public key is 32 bytes")?;
+            .map_err(|_| "an Ed25519 public key must be 32 bytes")?;
         let whole = ParsedPublicKey::new(&ED25519, bytes).map_err(|_| "Ed25519 refused a public key")?;
         let prehashed = VerifyingKey::from_bytes(bytes).map_err(|_| "Ed25519 refused a public key")?;
         Ok(Self { whole, prehashed })

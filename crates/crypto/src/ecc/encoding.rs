@@ -26,12 +26,12 @@ const ID_ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112")
 /// Length of an Ed25519 seed (RFC 8032), in bytes.
 pub(super) const ED25519_SEED_BYTES: usize = 32;
 
-const NOT_PKCS8: &str = "it is not PKCS#8 DER of one private key";
-const NOT_SEC1: &str = "its private key is not DER of ECPrivateKey";
-const ANOTHER_ALGORITHM: &str = "it is a key of another algorithm";
+const NOT_PKCS8: &str = "it is not a single DER-encoded PKCS#8 private key";
+const NOT_SEC1: &str = "its private key is not a DER-encoded ECPrivateKey";
+const ANOTHER_ALGORITHM: &str = "the key is for a different algorithm";
 const UNNAMED_CURVE: &str = "its curve is not named by an object identifier";
-const ANOTHER_CURVE: &str = "it is a key of another curve";
-const BAD_PUBLIC_KEY: &str = "its public key is not a string of whole bytes";
+const ANOTHER_CURVE: &str = "the key is on a different curve";
+const BAD_PUBLIC_KEY: &str = "its public key is not a whole number of bytes";
 
 /// An elliptic-curve private key as it was read; nothing about its numbers is checked.
 pub(super) struct ReadPrivateKey<'a> {
@@ -88,12 +88,12 @@ pub(super) fn read_ed25519_private_key(der: &[u8]) -> Result<ReadEd25519PrivateK
         return Err(ANOTHER_ALGORITHM);
     }
     if info.algorithm.parameters.is_some() {
-        return Err("Ed25519 has no parameters");
+        return Err("an Ed25519 key must not have parameters");
     }
     let seed = <&OctetStringRef>::from_der(info.private_key.as_bytes())
-        .map_err(|_| "its private key is not DER of CurvePrivateKey")?;
+        .map_err(|_| "its private key is not a DER-encoded CurvePrivateKey")?;
     if seed.as_bytes().len() != ED25519_SEED_BYTES {
-        return Err("an Ed25519 private key is 32 bytes");
+        return Err("an Ed25519 private key must be 32 bytes");
     }
     Ok(ReadEd25519PrivateKey {
         seed: seed.as_bytes(),
@@ -107,15 +107,15 @@ pub(super) fn write_ed25519_private_key(seed: &[u8]) -> Result<SecretBytes, Cryp
         oid: ID_ED25519,
         parameters: None,
     };
-    let seed = OctetStringRef::new(seed).map_err(|_| CryptoError::Library("DER was not written"))?;
+    let seed = OctetStringRef::new(seed).map_err(|_| CryptoError::Library("DER encoding failed"))?;
     write_pkcs8(algorithm, &encode(&seed)?)
 }
 
 /// Reads the point of a public key of this curve from DER of SubjectPublicKeyInfo. An error says what is wrong; whether
 /// the point is on the curve is not checked.
 pub(super) fn read_public_point<'a>(curve: &Curve, der: &'a [u8]) -> Result<&'a [u8], &'static str> {
-    let info =
-        SubjectPublicKeyInfoRef::from_der(der).map_err(|_| "it is not DER of one SubjectPublicKeyInfo")?;
+    let info = SubjectPublicKeyInfoRef::from_der(der)
+        .map_err(|_| "it is not a single DER-encoded SubjectPublicKeyInfo")?;
     check_named_curve(curve, &info.algorithm)?;
     whole_bytes(info.subject_public_key)
 }
@@ -143,14 +143,14 @@ fn write_pkcs8(
     private_key: &SecretBytes,
 ) -> Result<SecretBytes, CryptoError> {
     let private_key =
-        OctetStringRef::new(private_key.expose()).map_err(|_| CryptoError::Library("DER was not written"))?;
+        OctetStringRef::new(private_key.expose()).map_err(|_| CryptoError::Library("DER encoding failed"))?;
     let info: PrivateKeyInfoRef<'_> = PrivateKeyInfo::new(algorithm, private_key);
     encode(&info)
 }
 
 /// DER in a buffer of the right size from the start, so that no growing one leaves copies behind.
 fn encode(value: &impl Encode) -> Result<SecretBytes, CryptoError> {
-    let failed = |_| CryptoError::Library("DER was not written");
+    let failed = |_| CryptoError::Library("DER encoding failed");
     let length = value.encoded_len().and_then(usize::try_from).map_err(failed)?;
     let mut der = SecretBytes::new(vec![0; length].into_boxed_slice());
     value.encode_to_slice(der.expose_mut()).map_err(failed)?;

@@ -203,7 +203,10 @@ fn every_bit_flip_truncation_and_extension_of_a_stored_key_is_refused() {
 fn trailing_bytes_are_refused_by_name() {
     for spec in WEIERSTRASS.into_iter().chain([ED25519]) {
         let longer = [generated(spec).bytes(), &[0]].concat();
-        assert_eq!(refusal(spec, &longer), "it is not PKCS#8 DER of one private key");
+        assert_eq!(
+            refusal(spec, &longer),
+            "it is not a single DER-encoded PKCS#8 private key"
+        );
     }
     let (curve, scalar, ..) = a_key(KeySpec::EccNistP256);
     let key = EcPrivateKey {
@@ -219,7 +222,7 @@ fn trailing_bytes_are_refused_by_name() {
     let info = PrivateKeyInfoRef::new(algorithm, OctetStringRef::new(&longer).expect("short"));
     assert_eq!(
         refusal(KeySpec::EccNistP256, &info.to_der().expect("DER")),
-        "its private key is not DER of ECPrivateKey"
+        "its private key is not a DER-encoded ECPrivateKey"
     );
 }
 
@@ -251,8 +254,8 @@ fn scalars_out_of_range_are_refused_by_name_and_the_outermost_ones_are_not() {
 
 #[test]
 fn keys_of_another_curve_or_algorithm_are_refused_by_name() {
-    let another_curve = "it is a key of another curve";
-    let another_algorithm = "it is a key of another algorithm";
+    let another_curve = "the key is on a different curve";
+    let another_algorithm = "the key is for a different algorithm";
     for spec in WEIERSTRASS {
         for other in WEIERSTRASS.into_iter().filter(|other| *other != spec) {
             assert_eq!(
@@ -350,7 +353,7 @@ fn an_ed25519_key_is_imported_with_and_without_its_public_key() {
     }
     assert_eq!(
         refusal(ED25519, &ed25519_der(&private_key, Some(AnyRef::NULL), None)),
-        "Ed25519 has no parameters"
+        "an Ed25519 key must not have parameters"
     );
 }
 
@@ -359,13 +362,13 @@ fn an_ed25519_key_of_another_length_or_form_is_refused_by_name() {
     let not_wrapped = ed25519_der(&[7; 32], None, None);
     assert_eq!(
         refusal(ED25519, &not_wrapped),
-        "its private key is not DER of CurvePrivateKey"
+        "its private key is not a DER-encoded CurvePrivateKey"
     );
     for length in [0, 31, 33, 57, 64] {
         let seed = [&[0x04, length], vec![7; usize::from(length)].as_slice()].concat();
         assert_eq!(
             refusal(ED25519, &ed25519_der(&seed, None, None)),
-            "an Ed25519 private key is 32 bytes"
+            "an Ed25519 private key must be 32 bytes"
         );
     }
     let bytes = generated(ED25519).bytes().to_vec();

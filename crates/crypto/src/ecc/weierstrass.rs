@@ -74,7 +74,7 @@ impl WeierstrassKey {
     pub(super) fn to_spki(&self) -> Result<Vec<u8>, CryptoError> {
         self.verifying
             .key_der()
-            .map_err(|()| CryptoError::Library("a public key was not written"))
+            .map_err(|()| CryptoError::Library("cannot encode a public key"))
     }
 
     pub(super) fn sign(
@@ -95,7 +95,7 @@ impl WeierstrassKey {
         };
         signature
             .map(|signature| signature.as_ref().to_vec())
-            .map_err(|_| CryptoError::Library("ECDSA did not sign"))
+            .map_err(|_| CryptoError::Library("ECDSA signing failed"))
     }
 
     /// The x coordinate of the shared point, as long as the curve's field.
@@ -136,7 +136,7 @@ impl WeierstrassKey {
         self.signing
             .private_key()
             .as_be_bytes()
-            .map_err(|_| CryptoError::Library("a private key was not written"))
+            .map_err(|_| CryptoError::Library("cannot encode a private key"))
     }
 }
 
@@ -157,7 +157,7 @@ impl EcdsaVerifyingKey {
     /// Takes DER of SubjectPublicKeyInfo. An error says what is wrong.
     #[cfg(test)]
     pub(crate) fn from_spki(spec: kms_domain::vocabulary::KeySpec, der: &[u8]) -> Result<Self, &'static str> {
-        let curve = Curve::of(spec).map_err(|_| "not a curve of ECDSA")?;
+        let curve = Curve::of(spec).map_err(|_| "not an ECDSA curve")?;
         Self::from_point(curve, encoding::read_public_point(curve, der)?)
     }
 

@@ -138,13 +138,16 @@ fn a_compressed_point_is_the_same_point() {
 #[test]
 fn keys_of_another_curve_or_kind_are_refused_by_name() {
     let others = [
-        (KeySpec::EccNistP256, "it is a key of another curve"),
-        (KeySpec::EccNistP384, "it is a key of another curve"),
-        (KeySpec::EccNistP521, "it is a key of another curve"),
-        (KeySpec::EccSecgP256k1, "it is a key of another curve"),
-        (KeySpec::EccNistEdwards25519, "it is a key of another algorithm"),
-        (KeySpec::MlDsa44, "it is a key of another algorithm"),
-        (KeySpec::MlKem512, "it is a key of another algorithm"),
+        (KeySpec::EccNistP256, "the key is on a different curve"),
+        (KeySpec::EccNistP384, "the key is on a different curve"),
+        (KeySpec::EccNistP521, "the key is on a different curve"),
+        (KeySpec::EccSecgP256k1, "the key is on a different curve"),
+        (
+            KeySpec::EccNistEdwards25519,
+            "the key is for a different algorithm",
+        ),
+        (KeySpec::MlDsa44, "the key is for a different algorithm"),
+        (KeySpec::MlKem512, "the key is for a different algorithm"),
     ];
     for (spec, ..) in CURVES {
         let key = material(spec);
@@ -168,7 +171,7 @@ fn truncated_and_extended_public_keys_are_refused() {
         }
         assert_eq!(
             refusal(&key, &[peer.as_slice(), &[0]].concat()),
-            "it is not DER of one SubjectPublicKeyInfo"
+            "it is not a single DER-encoded SubjectPublicKeyInfo"
         );
     }
 }

@@ -50,7 +50,7 @@ fn only_32_bytes_are_a_seed() {
         for length in [0, 31, 33, 2_560, 4_032, 4_896] {
             assert_eq!(
                 MlDsaMaterial::from_stored(spec, &vec![1; length]).err(),
-                Some(CryptoError::StoredFormat("an ML-DSA seed is 32 bytes"))
+                Some(CryptoError::StoredFormat("an ML-DSA seed must be 32 bytes"))
             );
         }
     }

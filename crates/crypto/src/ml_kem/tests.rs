@@ -88,7 +88,7 @@ fn stored_keys_that_are_no_pair_are_refused_by_name() {
         let parameters = ParameterSet::of(spec).expect("an ML-KEM spec");
         let bytes = material(spec).bytes().to_vec();
         let dk_bytes = parameters.decapsulation_key_bytes();
-        let another_length = CryptoError::StoredFormat("ML-KEM key material has another length");
+        let another_length = CryptoError::StoredFormat("ML-KEM key material has the wrong length");
         for length in [0, 64, dk_bytes, bytes.len() - 1] {
             assert_eq!(refusal(spec, &bytes[..length]), another_length);
         }

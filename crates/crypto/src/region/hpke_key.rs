@@ -81,7 +81,7 @@ impl HpkeKeyPair {
     /// [`CryptoError::StoredFormat`] when it is not 32 bytes.
     pub fn from_private_bytes(id: HpkeKeyId, bytes: &SecretBytes) -> Result<Self, CryptoError> {
         let seed = SecretKey256::copy_of(bytes.expose())
-            .ok_or(CryptoError::StoredFormat("an HPKE private key is 32 bytes"))?;
+            .ok_or(CryptoError::StoredFormat("an HPKE private key must be 32 bytes"))?;
         Self::from_seed(id, seed)
     }
 
@@ -223,7 +223,9 @@ impl SignedHpkeKey {
         );
         owner.signing_key.verify(&statement, &self.signature)?;
         if self.public.id < id_min {
-            return Err(CryptoError::PeerKey("its counter is below one accepted before"));
+            return Err(CryptoError::PeerKey(
+                "its id is lower than that of a previously accepted key",
+            ));
         }
         if now < self.not_before {
             return Err(CryptoError::PeerKey("it is not valid yet"));
@@ -252,7 +254,7 @@ impl SignedHpkeKey {
     /// # Errors
     /// [`CryptoError::PeerKey`] when they are not a key of this version.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CryptoError> {
-        const MALFORMED: CryptoError = CryptoError::PeerKey("it is malformed or of another version");
+        const MALFORMED: CryptoError = CryptoError::PeerKey("it is malformed or has an unknown version");
         if bytes.len() != Self::BYTES {
             return Err(MALFORMED);
         }

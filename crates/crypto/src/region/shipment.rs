@@ -177,7 +177,7 @@ pub(super) fn seal_bound(
         &[],
         &mut rng,
     )
-    .map_err(|_| CryptoError::Library("HPKE did not seal"))?;
+    .map_err(|_| CryptoError::Library("HPKE encryption failed"))?;
     let enc = enc.to_bytes();
     let ct = [body.expose(), &tag.to_bytes()].concat();
     let signature = signing_key.sign(&signed_fields(cargo, &enc, &ct, info))?;

@@ -65,7 +65,7 @@ impl RegionSigningKey {
     /// [`CryptoError::StoredFormat`] when it is not 32 bytes.
     pub fn from_private_bytes(bytes: &SecretBytes) -> Result<Self, CryptoError> {
         let seed = SecretKey256::copy_of(bytes.expose())
-            .ok_or(CryptoError::StoredFormat("a region signing key is 32 bytes"))?;
+            .ok_or(CryptoError::StoredFormat("a region signing key must be 32 bytes"))?;
         Self::from_seed(seed)
     }
 
@@ -77,7 +77,7 @@ impl RegionSigningKey {
             .public_key()
             .as_ref()
             .try_into()
-            .map_err(|_| CryptoError::Library("an Ed25519 public key is 32 bytes"))?;
+            .map_err(|_| CryptoError::Library("an Ed25519 public key must be 32 bytes"))?;
         Ok(Self {
             seed,
             key_pair,
@@ -103,11 +103,11 @@ impl RegionSigningKey {
         let signature = self
             .key_pair
             .try_sign(fields.as_bytes())
-            .map_err(|_| CryptoError::Library("Ed25519 did not sign"))?;
+            .map_err(|_| CryptoError::Library("Ed25519 signing failed"))?;
         signature
             .as_ref()
             .try_into()
             .map(Signature)
-            .map_err(|_| CryptoError::Library("an Ed25519 signature is 64 bytes"))
+            .map_err(|_| CryptoError::Library("an Ed25519 signature must be 64 bytes"))
     }
 }

@@ -92,7 +92,7 @@ fn key_pair_of_factors(factor_bits: usize, numbers: &RsaPrivateKeyRef<'_>) -> Re
     if !is_prime(Flavor::Any, &p) || !is_prime(Flavor::Any, &q) {
         return Err(refused("one of its factors is not prime"));
     }
-    let not_rebuilt = CryptoError::Library("an RSA key was not rebuilt from its factors");
+    let not_rebuilt = CryptoError::Library("cannot rebuild an RSA key from its factors");
     let key = PrivateKey::from_p_q(p, q, BoxedUint::from(65_537_u64)).map_err(|_| not_rebuilt.clone())?;
     let der = key.to_pkcs8_der().map_err(|_| not_rebuilt.clone())?;
     KeyPair::from_pkcs8(der.as_bytes()).map_err(|_| not_rebuilt)

@@ -73,7 +73,7 @@ impl RsaPublicKey {
         let mut ciphertext = vec![0; self.encrypting.ciphertext_size()];
         self.encrypting
             .encrypt(digest.algorithm(), plaintext, &mut ciphertext, None)
-            .map_err(|_| CryptoError::Library("RSA-OAEP did not encrypt"))?;
+            .map_err(|_| CryptoError::Library("RSA-OAEP encryption failed"))?;
         Ok(ciphertext)
     }
 
@@ -83,7 +83,7 @@ impl RsaPublicKey {
             return Ok(key);
         }
         let key = ParsedPublicKey::new(scheme.verifying, &self.der)
-            .map_err(|_| CryptoError::Library("AWS-LC did not read an RSA public key again"))?;
+            .map_err(|_| CryptoError::Library("cannot parse an RSA public key"))?;
         Ok(parsed.get_or_init(|| key))
     }
 }

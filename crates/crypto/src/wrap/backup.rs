@@ -64,7 +64,7 @@ impl BackupKey {
     ) -> Result<Self, CryptoError> {
         let bytes = root.unwrap(PURPOSE, place(cluster, region, &id).as_bytes(), wrapped)?;
         let key = SecretKey256::copy_of(bytes.expose())
-            .ok_or(CryptoError::StoredFormat("a backup's key is 32 bytes"))?;
+            .ok_or(CryptoError::StoredFormat("a backup key must be 32 bytes"))?;
         Ok(Self { id, key })
     }
 

@@ -104,7 +104,7 @@ impl RootKey {
         let aad = wrapping_key_place(cluster, region, id);
         let bytes = self.unwrap(WRAPPING_KEY_PURPOSE, aad.as_bytes(), wrapped)?;
         let key = SecretKey256::copy_of(bytes.expose())
-            .ok_or(CryptoError::StoredFormat("a wrapping key is 32 bytes"))?;
+            .ok_or(CryptoError::StoredFormat("a wrapping key must be 32 bytes"))?;
         Ok(WrappingKey::from_parts(id, key))
     }
 

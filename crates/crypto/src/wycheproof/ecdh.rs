@@ -30,7 +30,7 @@ fn decision(test: &Test) -> bool {
     ];
     assert!(
         decided.iter().any(|flag| flags.contains(flag)),
-        "nobody decided vector {}",
+        "no expected result for vector {}",
         test.tc_id
     );
     flags.contains(&TestFlag::CompressedPoint)

@@ -26,7 +26,7 @@ impl Tally {
         let expected = match expected {
             TestResult::Valid => true,
             TestResult::Invalid => false,
-            TestResult::Acceptable => panic!("{} {vector}: nobody decided this vector", self.suite),
+            TestResult::Acceptable => panic!("{} {vector}: no expected result for this vector", self.suite),
         };
         self.decided(vector, expected, accepted);
     }
@@ -56,10 +56,7 @@ impl Tally {
     /// Prints the counts, and fails when fewer vectors than expected were within the parameters: a suite that is skipped
     /// proves nothing.
     #[track_caller]
-    #[expect(
-        clippy::print_stdout,
-        reason = "the counts are what a reader of the test's output asks for"
-    )]
+    #[expect(clippy::print_stdout, reason = "the counts belong in the test output")]
     pub(super) fn finish(self, accepted_min: usize, refused_min: usize) {
         println!(
             "wycheproof {}: {} accepted, {} refused, {} refused by parameter",

@@ -46,7 +46,7 @@ impl BootCounter {
     pub(super) fn open(log: &LogStore) -> Result<Self, StorageError> {
         let before = match log.row(ROW_BOOT)? {
             Some(row) => BootRow::decode(row)
-                .map_err(|error| StorageError::Corrupt(format!("the boot row does not decode: {error}")))?,
+                .map_err(|error| StorageError::Corrupt(format!("cannot decode the boot row: {error}")))?,
             None => BootRow::default(),
         };
         let boot = next(before.count);

@@ -122,7 +122,7 @@ fn read_clear(database: &Database, name: &str) -> Result<Vec<u8>, StorageError> 
 
 pub(super) fn read_identity_row(database: &Database) -> Result<IdentityRow, StorageError> {
     IdentityRow::decode(read_clear(database, ROW_IDENTITY)?.as_slice())
-        .map_err(|error| StorageError::Corrupt(format!("the identity row does not decode: {error}")))
+        .map_err(|error| StorageError::Corrupt(format!("cannot decode the identity row: {error}")))
 }
 
 /// Whom the folder belongs to, as it says itself.
@@ -145,7 +145,7 @@ pub(super) fn read_identity(
 ) -> Result<(StoreId, Zeroizing<[u8; 32]>), StorageError> {
     let version = read_clear(database, ROW_FORMAT)?;
     let version = <[u8; 4]>::try_from(version.as_slice())
-        .map_err(|_| StorageError::Corrupt("the data format version has 4 bytes".to_owned()))?;
+        .map_err(|_| StorageError::Corrupt("the data format version must be 4 bytes".to_owned()))?;
     let found = u32::from_be_bytes(version);
     if found > DATA_FORMAT_VERSION {
         return Err(StorageError::NewerFormat {
@@ -168,7 +168,7 @@ pub(super) fn read_identity(
     let mut storage_key = Zeroizing::new([0u8; 32]);
     if key.len() != storage_key.len() {
         return Err(StorageError::RootKey(format!(
-            "it has {} bytes instead of 32",
+            "the storage key is {} bytes instead of 32",
             key.len()
         )));
     }

@@ -29,7 +29,7 @@ impl StoreId {
         let bytes = bytes.try_into();
         bytes
             .map(Self)
-            .map_err(|_| StorageError::Corrupt("a store id has 16 bytes".to_owned()))
+            .map_err(|_| StorageError::Corrupt("a store id must be 16 bytes".to_owned()))
     }
 }
 

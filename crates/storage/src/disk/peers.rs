@@ -27,7 +27,7 @@ pub struct PeerPresence {
 #[derive(Debug, thiserror::Error)]
 pub enum PeerRefused {
     /// The node id is known with another disk.
-    #[error("node {node_id} came with store {found}, but its store is {expected}")]
+    #[error("node {node_id} presented store id {found}, but its known store id is {expected}")]
     OtherStore {
         /// Which node.
         node_id: u64,
@@ -38,7 +38,7 @@ pub enum PeerRefused {
     },
     /// It showed a boot count below the highest one seen: an old copy of its disk, or a call that
     /// was overtaken by its next raise (the peer repeats that one with its new count).
-    #[error("node {node_id} came with boot count {found}, but {highest} has been seen")]
+    #[error("node {node_id} presented boot count {found}, but it previously presented {highest}")]
     OlderBoot {
         /// Which node.
         node_id: u64,
@@ -49,7 +49,7 @@ pub enum PeerRefused {
     },
     /// Two different lives claim one boot count: copies of one disk are running.
     #[error(
-        "node {node_id} came with boot count {count} under another nonce: two copies of its disk are running"
+        "node {node_id} reused boot count {count} with a different nonce: two copies of its disk are running"
     )]
     OtherNonce {
         /// Which node.
@@ -58,7 +58,7 @@ pub enum PeerRefused {
         count: u64,
     },
     /// The change could not be remembered, so it must not be answered.
-    #[error("cannot remember node {node_id}: {source}")]
+    #[error("cannot store the boot count of node {node_id}: {source}")]
     Storage {
         /// Which node.
         node_id: u64,
@@ -88,7 +88,7 @@ impl PeerTable {
     pub(super) fn open(log: &LogStore) -> Result<Self, StorageError> {
         let mut known = BTreeMap::new();
         for (name, row) in log.rows(PREFIX)? {
-            let damaged = || StorageError::Corrupt(format!("row {name:?} does not decode"));
+            let damaged = || StorageError::Corrupt(format!("cannot decode row {name:?}"));
             let node_id = name
                 .strip_prefix(PREFIX)
                 .and_then(|id| id.parse().ok())

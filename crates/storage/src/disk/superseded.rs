@@ -23,7 +23,7 @@ pub(super) fn refuse_superseded(log: &LogStore) -> Result<(), StorageError> {
         return Ok(());
     };
     let row = SupersededRow::decode(row)
-        .map_err(|error| StorageError::Corrupt(format!("the superseded row does not decode: {error}")))?;
+        .map_err(|error| StorageError::Corrupt(format!("cannot decode the superseded row: {error}")))?;
     Err(StorageError::Superseded {
         by_node: row.by_node,
         reason: row.reason,

@@ -84,7 +84,7 @@ fn a_store_id_is_random_and_stays_with_its_disk() {
     assert_ne!(
         open(one.path()).store_id(),
         store_id,
-        "an emptied disk is another disk"
+        "a wiped disk gets a new store id"
     );
 }
 
@@ -149,7 +149,7 @@ fn a_wrong_root_key_is_refused() {
     assert!(matches!(refused, StorageError::RootKey(_)));
     let said = refused.to_string();
     assert!(
-        said.contains("another root key") && said.contains("give the node"),
+        said.contains("a different root key") && said.contains("give the node"),
         "{said}"
     );
 }
@@ -326,7 +326,7 @@ async fn a_peer_with_another_store_is_refused_unless_membership_names_it() {
     let refused = disk.check_peer(2, presence(8, 9, 1), None).await;
     assert!(
         matches!(refused, Err(PeerRefused::OtherStore { .. })),
-        "the first store met counts"
+        "the first store id seen stays in force"
     );
     let refused = disk
         .check_peer(2, presence(8, 9, 1), Some(StoreId([7; 16])))
@@ -341,7 +341,7 @@ async fn a_peer_with_another_store_is_refused_unless_membership_names_it() {
     let refused = disk.check_peer(2, presence(7, 50, 1), None).await;
     assert!(
         matches!(refused, Err(PeerRefused::OtherStore { .. })),
-        "the old disk is gone for good"
+        "the old disk is rejected permanently"
     );
 }
 

@@ -23,7 +23,7 @@ pub(super) fn head(log: &LogStore) -> Result<Option<(u64, [u8; 32])>, StorageErr
     };
     let row = TrailRow::decode(row).ok();
     let head = row.and_then(|row| Some((row.sequence, row.digest.try_into().ok()?)));
-    let damaged = || StorageError::Corrupt("the row of the audit trail does not decode".to_owned());
+    let damaged = || StorageError::Corrupt("cannot decode the audit trail row".to_owned());
     head.map(Some).ok_or_else(damaged)
 }
 

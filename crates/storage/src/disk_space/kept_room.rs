@@ -60,7 +60,7 @@ impl KeptRoom {
                     }
                     // Whoever was faster has it: then the write finds out.
                     if let Err(error) = calls.allocate_ahead(file, offset, chunk) {
-                        tracing::debug!(%error, "room for the next lines was not taken");
+                        tracing::debug!(%error, "cannot preallocate space for the next writes");
                     }
                 }
                 written => return written,

@@ -26,7 +26,7 @@ pub(super) fn load(
     let (hash, row_bytes) = tree.for_each_row(on_row)?;
     if hash != meta.state_hash {
         return Err(format!(
-            "its rows hash to {hash}, but it claims {}",
+            "its rows hash to {hash}, but its recorded hash is {}",
             meta.state_hash
         ));
     }
@@ -78,7 +78,7 @@ fn check_same(applied: &LogMark, expected: &LogMark) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "it applied another entry {} (term {} instead of {})",
+        "it applied a different entry at index {} (term {} instead of {})",
         applied.index, applied.term, expected.term
     ))
 }

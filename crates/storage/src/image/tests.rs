@@ -120,7 +120,7 @@ async fn written(folder: &Path) -> Model {
     let (image, outcome, _) = open(&disk, None);
     assert!(
         matches!(outcome, ImageOutcome::Rebuild { .. }),
-        "there was none before"
+        "a new folder has no image"
     );
     assert!(image.needs_rebuild());
     let mut model = Model::new();
@@ -255,7 +255,7 @@ async fn a_torn_image_is_used_only_if_it_is_whole() {
             let mut hash = StateHash::default();
             rows.iter()
                 .for_each(|(key, value)| hash.apply(key, None, Some(value)));
-            assert_eq!(hash, found.state_hash, "a torn image was believed");
+            assert_eq!(hash, found.state_hash, "a torn image was accepted");
             assert!(found.applied.index < 19 || rows == model.rows);
         }
         drop(image);
@@ -271,7 +271,7 @@ async fn a_file_where_the_image_should_be_is_replaced() {
     fs::write(disk.image_folder(), b"no folder").unwrap();
     let (image, outcome, _) = open(&disk, None);
     assert!(matches!(outcome, ImageOutcome::Rebuild { .. }));
-    assert!(image.needs_rebuild(), "there is an image again");
+    assert!(image.needs_rebuild(), "the image can be rebuilt");
 }
 
 #[tokio::test]
@@ -305,7 +305,7 @@ async fn an_image_of_another_history_is_rebuilt() {
     disk.log().append(other.collect(), |_| ()).await.unwrap();
     disk.log().flush().await.unwrap();
     drop(disk);
-    assert_rebuild(folder.path(), None, "another entry");
+    assert_rebuild(folder.path(), None, "a different entry");
 }
 
 #[tokio::test]
@@ -321,7 +321,7 @@ async fn an_image_at_the_snapshot_needs_its_log_id() {
         term: 9,
         ..record(19).mark()
     };
-    assert_rebuild(folder.path(), Some(&other), "another entry");
+    assert_rebuild(folder.path(), Some(&other), "a different entry");
 }
 
 #[tokio::test]
@@ -362,7 +362,7 @@ async fn a_row_moved_to_another_name_is_found() {
     database.insert(&names[1], first).unwrap();
     drop(database);
     drop(disk);
-    assert_rebuild(folder.path(), None, "does not belong");
+    assert_rebuild(folder.path(), None, "failed its integrity check");
 }
 
 #[tokio::test]
@@ -377,7 +377,7 @@ async fn an_unfinished_rebuild_is_not_used() {
     let (_image, outcome, _) = open(&disk, None);
     assert!(
         matches!(outcome, ImageOutcome::Usable(ref meta) if meta.applied.index == 19),
-        "not begun: {outcome:?}"
+        "the rebuild must not have started: {outcome:?}"
     );
 }
 
@@ -470,12 +470,12 @@ async fn an_image_gives_its_place_back_while_the_disk_is_nearly_full_and_returns
     told.0.store(1 << 20, Ordering::Relaxed);
     image.persist(model.apply(20));
     wait_until("the image is gone", || !disk.image_folder().exists());
-    assert!(!image.needs_rebuild(), "there is no room for it");
+    assert!(!image.needs_rebuild(), "the disk is still too full");
     told.0.store(1 << 30, Ordering::Relaxed);
-    wait_until("it is asked for", || image.needs_rebuild());
+    wait_until("a rebuild is requested", || image.needs_rebuild());
     image.rebuild(model.image_rows(), meta(20, model.hash));
     image.persist(model.apply(21));
-    wait_until("it is there", || image.persisted_index() == Some(21));
+    wait_until("the image is rebuilt", || image.persisted_index() == Some(21));
 }
 
 #[tokio::test]
@@ -487,7 +487,7 @@ async fn neither_keys_nor_values_are_readable_on_disk() {
         let Ok(bytes) = fs::read(&path) else { continue };
         for canary in [b"key/".as_slice(), b"value ", b"members"] {
             let found = bytes.windows(canary.len()).any(|window| window == canary);
-            assert!(!found, "{} tells {canary:?}", path.display());
+            assert!(!found, "{} contains {canary:?}", path.display());
         }
     }
 }

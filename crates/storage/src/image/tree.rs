@@ -70,7 +70,7 @@ pub(super) struct Tree {
 /// Runs something that calls into sled, which may panic on damaged files.
 fn guarded<T>(what: &str, work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(work))
-        .unwrap_or_else(|_| Err(format!("sled panicked while it should {what}")))
+        .unwrap_or_else(|_| Err(format!("sled panicked while trying to {what} the image")))
 }
 
 impl Place {
@@ -109,7 +109,7 @@ impl Place {
 
     /// Removes the closed image from the disk.
     pub(super) fn wipe(&self) -> Result<(), String> {
-        let cannot = |error| format!("cannot wipe {}: {error}", self.folder.display());
+        let cannot = |error| format!("cannot delete {}: {error}", self.folder.display());
         match fs::symlink_metadata(&self.folder) {
             Ok(found) if found.is_dir() => fs::remove_dir_all(&self.folder).map_err(cannot),
             Ok(_) => fs::remove_file(&self.folder).map_err(cannot),
@@ -164,7 +164,7 @@ impl Tree {
                 .map_err(|error| error.to_string())?;
             MetaRow::decode_meta(&plaintext)
                 .map(Some)
-                .ok_or_else(|| "the meta row does not decode".to_owned())
+                .ok_or_else(|| "cannot decode the meta row".to_owned())
         })
     }
 

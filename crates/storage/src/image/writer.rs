@@ -109,7 +109,7 @@ impl Shared {
         if too_large {
             tracing::warn!(
                 bytes_max = self.options.row_bytes_max,
-                "a row is too large for the image, which is off until the node restarts"
+                "a row is too large for the state image; the image is disabled until the node restarts"
             );
             state.give_up(Mode::Off);
             return;
@@ -117,7 +117,7 @@ impl Shared {
         if state.queue_bytes + bytes > self.options.queue_bytes_max {
             tracing::warn!(
                 bytes_max = self.options.queue_bytes_max,
-                "the image does not keep up and is rebuilt"
+                "the state image has fallen too far behind and will be rebuilt"
             );
             state.give_up(Mode::NeedsRebuild);
             return;
@@ -156,7 +156,7 @@ impl Shared {
     pub(super) fn mark_for_rebuild(&self, reason: &str) {
         let mut state = self.lock();
         if state.mode != Mode::Off {
-            tracing::info!(reason, "the image is rebuilt");
+            tracing::info!(reason, "the state image will be rebuilt");
             state.give_up(Mode::NeedsRebuild);
         }
     }
@@ -356,7 +356,7 @@ pub(super) fn spawn(shared: Arc<Shared>, written: Written) -> Option<JoinHandle<
         .spawn(move || run(&own, written));
     spawned
         .map_err(|error| {
-            tracing::warn!(%error, "the node runs without an image until it restarts");
+            tracing::warn!(%error, "cannot start the image writer; the image is disabled until restart");
             shared.failed(Mode::Off);
         })
         .ok()
@@ -384,7 +384,7 @@ impl Failure {
     }
 
     fn no_room() -> Self {
-        Self::again("the disk has no room for it".to_owned())
+        Self::again("the disk has too little free space".to_owned())
     }
 }
 
@@ -392,13 +392,13 @@ impl Failure {
 fn run(shared: &Shared, mut written: Written) {
     while let Some((work, generation)) = shared.next_work() {
         let done = catch_unwind(AssertUnwindSafe(|| write(shared, &mut written, work, generation)));
-        let done = done.unwrap_or_else(|_| Err(Failure::again("the image's writer panicked".to_owned())));
+        let done = done.unwrap_or_else(|_| Err(Failure::again("the image writer panicked".to_owned())));
         if let Err(Failure { mode, reason }) = done {
             let off = mode == Mode::Off;
-            tracing::warn!(%reason, off_until_restart = off, "the image is given up");
+            tracing::warn!(%reason, off_until_restart = off, "discarding the state image");
             // An image that does not follow is of no use, and others may need its place.
             if let Err(reason) = written.wipe() {
-                tracing::warn!(%reason, "the image is not wiped");
+                tracing::warn!(%reason, "cannot delete the state image");
             }
             shared.failed(mode);
             if off {
@@ -415,7 +415,7 @@ fn write(shared: &Shared, written: &mut Written, work: Work, generation: u64) ->
     }
     match work {
         Work::Changes(changes, meta) => {
-            let gone = || Failure::again("there is none".to_owned());
+            let gone = || Failure::again("the image is not open".to_owned());
             let tree = written.tree.as_ref().ok_or_else(gone)?;
             tree.write(&changes, Some(&meta)).map_err(Failure::again)?;
             written.rows_written += changes.len();
@@ -467,9 +467,6 @@ fn write_all(
     tree.write(&changes, Some(meta)).map_err(Failure::again)?;
     shared.lock().rebuild_free_bytes_min = FREE_BYTES_MIN;
     shared.wrote(generation, meta.applied.index, true);
-    tracing::info!(
-        index = meta.applied.index,
-        "the image of the applied state is complete"
-    );
+    tracing::info!(index = meta.applied.index, "finished rebuilding the state image");
     Ok(all_bytes + bytes as u64)
 }

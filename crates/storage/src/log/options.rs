@@ -45,7 +45,7 @@ impl Default for LogOptions {
             reserve_bytes: 0,
             disk: Arc::new(PlainDisk),
             fatal: Arc::new(|error| {
-                tracing::error!(%error, "storage failed, the process ends so that nothing is acknowledged");
+                tracing::error!(%error, "storage failed; aborting so that no lost write is acknowledged");
                 std::process::abort();
             }),
         }

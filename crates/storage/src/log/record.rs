@@ -65,6 +65,6 @@ impl LogMark {
                 log_id: Bytes::copy_from_slice(log_id),
             })
         };
-        parse().ok_or_else(|| StorageError::Corrupt("a log mark does not decode".to_owned()))
+        parse().ok_or_else(|| StorageError::Corrupt("cannot decode a log position".to_owned()))
     }
 }

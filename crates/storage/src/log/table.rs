@@ -48,7 +48,7 @@ pub(crate) fn open_database(
         Ok(Ok(database)) => Ok(database),
         Ok(Err(error)) => Err(not_opened(path, error)),
         Err(_) => Err(StorageError::Corrupt(format!(
-            "{} makes the engine panic; {REJOIN}",
+            "the storage engine panicked while opening {}; {REJOIN}",
             path.display()
         ))),
     }
@@ -227,7 +227,7 @@ pub(super) fn read_found(database: &Database, sealer: &Sealer) -> Result<Found, 
         let count = table.len().map_err(StorageError::engine)?;
         if count != last.index - first + 1 {
             return Err(StorageError::Corrupt(format!(
-                "the log holds {count} entries between {first} and {}",
+                "the log has a gap: it holds only {count} of the entries {first} to {}",
                 last.index
             )));
         }
@@ -235,7 +235,7 @@ pub(super) fn read_found(database: &Database, sealer: &Sealer) -> Result<Found, 
             && first != purged.index + 1
         {
             return Err(StorageError::Corrupt(format!(
-                "the log starts at {first} though it is purged up to {}",
+                "the log starts at index {first}, but it is purged up to index {}",
                 purged.index
             )));
         }

@@ -195,7 +195,7 @@ async fn callbacks_come_in_the_order_of_the_appends_and_after_the_sync() {
             result.unwrap();
             assert!(
                 reader.flushed_index().unwrap() >= index,
-                "told before it was durable"
+                "the callback ran before the entry was durable"
             );
             seen.lock().unwrap().push(index);
         };
@@ -382,10 +382,7 @@ async fn a_full_queue_makes_append_wait_and_then_go_on() {
             .append(records(1, index..index + 1), flushed)
             .await
             .unwrap();
-        assert!(
-            waiting.load(Ordering::SeqCst) <= 2,
-            "more than the limit waits for the disk"
-        );
+        assert!(waiting.load(Ordering::SeqCst) <= 2, "the queue exceeds its limit");
     }
 }
 
@@ -461,7 +458,10 @@ fn a_log_that_does_not_open_says_what_it_is_and_what_to_do() {
             refused(io::ErrorKind::PermissionDenied),
             "must belong to the user",
         ),
-        (refused(io::ErrorKind::StorageFull), "make space on this disk"),
+        (
+            refused(io::ErrorKind::StorageFull),
+            "free some space on this disk",
+        ),
         (refused(io::ErrorKind::ReadOnlyFilesystem), "mounted read-only"),
         (DatabaseError::DatabaseAlreadyOpen, "in use by another process"),
         (refused(io::ErrorKind::UnexpectedEof), "storage is damaged"),

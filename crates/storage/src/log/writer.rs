@@ -31,7 +31,7 @@ fn run(shared: &Shared) {
         let flushed_before = *shared.flushed_index.borrow();
         // The engine may panic on a disk that changes under it; that is a failed write like any other.
         let committed = catch_unwind(AssertUnwindSafe(|| commit(shared, &batch, flushed_before)))
-            .unwrap_or_else(|_| Err(StorageError::Engine("the engine panicked in a commit".to_owned())));
+            .unwrap_or_else(|_| Err(StorageError::Engine("panicked during a commit".to_owned())));
         match committed {
             Ok(outcome) => {
                 // Before anybody is told: linearizable reads rest on a vote being shown when somebody may count on it.

@@ -113,7 +113,7 @@ impl Drop for TemporaryFile {
         if !self.kept
             && let Err(error) = fs::remove_file(&self.path)
         {
-            tracing::warn!(file = %self.path.display(), %error, "a temporary snapshot file is left until the next start");
+            tracing::warn!(file = %self.path.display(), %error, "cannot delete a temporary snapshot file; retrying at the next start");
         }
     }
 }
@@ -121,7 +121,7 @@ impl Drop for TemporaryFile {
 /// Seals a plaintext and writes it as one frame; returns the bytes written.
 pub(super) fn write(file: &mut impl Write, sealer: &Sealer, aad: &[u8], plaintext: &[u8]) -> io::Result<u64> {
     let body = sealer.seal(aad, plaintext);
-    let length = u32::try_from(body.len()).map_err(|_| io::Error::other("a frame above 4 GiB"))?;
+    let length = u32::try_from(body.len()).map_err(|_| io::Error::other("a frame exceeds 4 GiB"))?;
     file.write_all(&length.to_be_bytes())?;
     file.write_all(&checksum(&body))?;
     file.write_all(&body)?;
@@ -148,7 +148,7 @@ pub(super) fn read(
     let length = read_length(&header);
     if length > FRAME_BYTES_MAX {
         return Err(StorageError::Corrupt(format!(
-            "frame {number} of the snapshot claims {length} bytes"
+            "frame {number} of the snapshot has an invalid length of {length} bytes"
         )));
     }
     let mut body = vec![0; length];

@@ -65,7 +65,7 @@ impl SnapshotReader {
         let (magic, version) = preamble.split_at(MAGIC.len());
         if magic != MAGIC {
             return Err(StorageError::Corrupt(format!(
-                "{} is no snapshot",
+                "{} is not a snapshot file",
                 path.display()
             )));
         }
@@ -90,11 +90,11 @@ impl SnapshotReader {
 
     fn check_header(&mut self) -> Result<(), StorageError> {
         let header = Header::decode(self.frame(0)?.as_slice()).map_err(|error| {
-            StorageError::Corrupt(format!("the snapshot's header does not decode: {error}"))
+            StorageError::Corrupt(format!("cannot decode the snapshot's header: {error}"))
         })?;
         if LogMark::decode(&header.last)? != self.info.last || header.meta != self.info.meta {
             return Err(StorageError::Corrupt(
-                "the snapshot's header is not what the index says".to_owned(),
+                "the snapshot's header does not match the snapshot index".to_owned(),
             ));
         }
         Ok(())
@@ -141,7 +141,7 @@ impl SnapshotReader {
             return Ok(());
         }
         Err(StorageError::Corrupt(
-            "the snapshot's trailer is not what the index says".to_owned(),
+            "the snapshot's trailer does not match the snapshot index".to_owned(),
         ))
     }
 
@@ -168,7 +168,7 @@ impl SnapshotReader {
             .ok()
             .and_then(|number| self.offsets.get(number).copied());
         let offset =
-            offset.ok_or_else(|| StorageError::Corrupt(format!("the snapshot has no part {number}")))?;
+            offset.ok_or_else(|| StorageError::Corrupt(format!("the snapshot has no frame {number}")))?;
         let kind = match number {
             0 => Kind::Header,
             last if last + 1 == self.chunks() => Kind::Trailer,
@@ -177,7 +177,7 @@ impl SnapshotReader {
         self.file
             .seek(SeekFrom::Start(offset))
             .map_err(StorageError::io(format!(
-                "cannot seek to part {number} of the snapshot"
+                "cannot seek to frame {number} of the snapshot"
             )))?;
         let aad = frame::aad(&self.identity, kind, self.info.last.index, number);
         frame::read(&mut self.file, &self.sealer, &aad, number)
@@ -186,7 +186,7 @@ impl SnapshotReader {
 
 fn decode_trailer(plaintext: &[u8]) -> Result<Trailer, StorageError> {
     Trailer::decode(plaintext)
-        .map_err(|error| StorageError::Corrupt(format!("the snapshot's trailer does not decode: {error}")))
+        .map_err(|error| StorageError::Corrupt(format!("cannot decode the snapshot's trailer: {error}")))
 }
 
 /// Where each frame begins. The frames must fill the file exactly; header and trailer must be there.
@@ -203,7 +203,7 @@ fn frame_offsets(file: &mut BufReader<File>, size_bytes: u64) -> Result<Vec<u64>
         file.seek_relative(length as i64).map_err(cannot())?;
     }
     if offset != size_bytes || offsets.len() < 2 {
-        return Err(StorageError::Corrupt("the snapshot file is cut off".to_owned()));
+        return Err(StorageError::Corrupt("the snapshot file is truncated".to_owned()));
     }
     Ok(offsets)
 }
@@ -240,7 +240,7 @@ impl SnapshotRows {
         let trailer = decode_trailer(plaintext)?;
         if trailer != expected || self.state_hash != self.reader.info.state_hash {
             return Err(StorageError::Corrupt(
-                "the snapshot's rows do not have the state hash of its trailer".to_owned(),
+                "the snapshot's rows do not match the state hash in its trailer".to_owned(),
             ));
         }
         Ok(())
@@ -272,7 +272,7 @@ impl Iterator for SnapshotRows {
 
 /// Takes the rows of one chunk apart.
 pub(super) fn split_rows(chunk: &Bytes) -> Result<Vec<(Bytes, Bytes)>, StorageError> {
-    let cut = || StorageError::Corrupt("a row of the snapshot is cut off".to_owned());
+    let cut = || StorageError::Corrupt("a row of the snapshot is truncated".to_owned());
     let mut rows = Vec::new();
     let mut rest = chunk.as_ref();
     while !rest.is_empty() {

@@ -56,13 +56,13 @@ impl SnapshotReceiver {
         }
         if SnapshotChunk::checksum_of(&chunk.bytes) != chunk.checksum {
             return Err(StorageError::Tampered(format!(
-                "part {} of a received snapshot",
+                "chunk {} of a received snapshot",
                 chunk.number
             )));
         }
         if chunk.total < 2 || *self.total.get_or_insert(chunk.total) != chunk.total {
             return Err(StorageError::Corrupt(
-                "the number of parts of a received snapshot changed".to_owned(),
+                "the chunk count of a received snapshot is invalid or has changed".to_owned(),
             ));
         }
         let store = self.store.clone();
@@ -70,7 +70,7 @@ impl SnapshotReceiver {
         if chunk.bytes.len() > bytes_max {
             let bytes = chunk.bytes.len();
             return Err(StorageError::TooLarge {
-                what: "part of a received snapshot",
+                what: "chunk of a received snapshot",
                 bytes,
                 bytes_max,
             });
@@ -104,7 +104,7 @@ impl SnapshotReceiver {
                 .saturating_mul(store.shared.options.chunk_bytes_max as u64),
         )?;
         let header = Header::decode(chunk.bytes.clone())
-            .map_err(|error| StorageError::Corrupt(format!("a received header does not decode: {error}")))?;
+            .map_err(|error| StorageError::Corrupt(format!("cannot decode a received header: {error}")))?;
         let found = header.format_version;
         if found > SNAPSHOT_FORMAT_VERSION {
             return Err(StorageError::NewerFormat {
@@ -137,7 +137,7 @@ impl SnapshotReceiver {
         match self.complete.take() {
             Some((temporary, info)) => self.store.publish(temporary, info),
             None => Err(StorageError::Corrupt(format!(
-                "part {} of a received snapshot is missing",
+                "chunk {} of a received snapshot is missing",
                 self.next
             ))),
         }
@@ -147,12 +147,12 @@ impl SnapshotReceiver {
 /// Compares the sender's trailer with what came. The number of frames is each side's own affair.
 fn check_trailer(builder: &Builder<'_>, chunk: &SnapshotChunk) -> Result<(), StorageError> {
     let claimed = Trailer::decode(chunk.bytes.clone())
-        .map_err(|error| StorageError::Corrupt(format!("a received trailer does not decode: {error}")))?;
+        .map_err(|error| StorageError::Corrupt(format!("cannot decode a received trailer: {error}")))?;
     let own = builder.trailer();
     if claimed.state_hash == own.state_hash && claimed.rows == own.rows {
         return Ok(());
     }
     Err(StorageError::Corrupt(
-        "a received snapshot's rows do not have the state hash it claims".to_owned(),
+        "a received snapshot's rows do not match the state hash in its trailer".to_owned(),
     ))
 }

@@ -131,7 +131,7 @@ async fn a_newer_snapshot_replaces_the_older_one_and_its_file() {
     assert_eq!(
         open_reader.rows().count(),
         100,
-        "who was reading the old one can go on"
+        "an open reader of the old snapshot still works"
     );
     let kept = build(&store, 8, &rows(30));
     assert_eq!(kept, newer, "an older snapshot never replaces a newer one");
@@ -210,7 +210,7 @@ async fn every_damage_to_the_file_is_found_at_start() {
             StorageError::RejoinAsNewNode { purged_index: 7, .. } | StorageError::NewerFormat { .. }
         );
         assert!(clear, "{error}");
-        assert!(path.exists(), "the evidence stays");
+        assert!(path.exists(), "the damaged file is kept");
     }
     fs::remove_file(&path).unwrap();
     assert!(matches!(
@@ -270,7 +270,7 @@ async fn frames_do_not_open_in_another_place() {
     assert_eq!(swapped.len(), sound.len());
     fs::write(&path, &swapped).unwrap();
     let message = refusal(&disk).to_string();
-    assert!(message.contains("does not belong"), "{message}");
+    assert!(message.contains("failed its integrity check"), "{message}");
     let without_last_rows = (0..count).filter(|number| *number != count - 2).map(frame);
     let shortened = without_last_rows.fold(sound[..12].to_vec(), |file, frame| [file, frame].concat());
     fs::write(&path, &shortened).unwrap();
@@ -291,7 +291,7 @@ async fn a_snapshot_travels_to_a_peer_and_is_sealed_with_its_key() {
         assert_eq!(
             receiver.accept(&chunk).unwrap(),
             chunk.number + 1,
-            "a repeated part changes nothing"
+            "a repeated chunk changes nothing"
         );
     }
     let info = receiver.finish().unwrap();
