@@ -65,7 +65,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use usable_key::UsableKey;
+use usable_key::CheckedKey;
 
 /// If the authorization decision is older than this when the response is ready, the request is authorized and
 /// run again.
@@ -367,7 +367,7 @@ impl Service {
     /// Returns the row and the unwrapped bytes of the key's current material.
     pub(crate) fn current_material<'k>(
         &self,
-        key: &'k UsableKey,
+        key: &'k CheckedKey,
     ) -> Result<(&'k Material, Arc<KeyMaterial>), OperationError> {
         let unavailable = || OperationError::from(KmsError::KeyUnavailable(key.arn().clone()));
         let current = key.row().current_material.ok_or_else(unavailable)?;
@@ -379,7 +379,7 @@ impl Service {
     /// even if no pulse has deleted it yet.
     pub(crate) fn material<'k>(
         &self,
-        key: &'k UsableKey,
+        key: &'k CheckedKey,
         id: &MaterialId,
     ) -> Result<Option<(&'k Material, Arc<KeyMaterial>)>, OperationError> {
         let state = key.state();

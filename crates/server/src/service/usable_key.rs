@@ -43,9 +43,9 @@ algorithm!(
 
 /// An authorized key whose state allows the operation. Functions that return key material require one.
 #[derive(Debug)]
-pub(crate) struct UsableKey(AuthorizedKey);
+pub(crate) struct CheckedKey(AuthorizedKey);
 
-impl Deref for UsableKey {
+impl Deref for CheckedKey {
     type Target = AuthorizedKey;
 
     fn deref(&self) -> &AuthorizedKey {
@@ -59,7 +59,7 @@ impl Asked<'_> {
         &self,
         key_id: &str,
         algorithm: impl Algorithm,
-    ) -> Result<UsableKey, OperationError> {
+    ) -> Result<CheckedKey, OperationError> {
         let key = self.key("keyId", key_id, KeyForms::Any)?;
         Ok(key.into_usable_with(algorithm)?)
     }
@@ -67,14 +67,14 @@ impl Asked<'_> {
 
 impl AuthorizedKey {
     /// Checks that the region is not fenced and that the key state allows the operation.
-    pub(crate) fn into_usable(self) -> Result<UsableKey, KmsError> {
+    pub(crate) fn into_usable(self) -> Result<CheckedKey, KmsError> {
         self.state().check_fence()?;
         self.check_state()?;
-        Ok(UsableKey(self))
+        Ok(CheckedKey(self))
     }
 
     /// Like [`Self::into_usable`], but also checks that the key's usage and spec support `algorithm`.
-    pub(crate) fn into_usable_with<A: Algorithm>(self, algorithm: A) -> Result<UsableKey, KmsError> {
+    pub(crate) fn into_usable_with<A: Algorithm>(self, algorithm: A) -> Result<CheckedKey, KmsError> {
         let (spec, usage) = (self.row().spec, self.row().usage);
         if usage != A::USAGE {
             return Err(KmsError::InvalidKeyUsage(format!(

@@ -5,7 +5,7 @@
 use crate::errors::OperationError;
 use crate::service::authorization::{Asked, AuthorizedKey};
 use crate::service::call::Call;
-use crate::service::usable_key::UsableKey;
+use crate::service::usable_key::CheckedKey;
 use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of};
 use crate::service::{Service, material_name};
 use kms_crypto::{CryptoError, KeyMaterial, MaterialName, SecretBytes, rsa_oaep, symmetric};
@@ -47,7 +47,7 @@ pub(super) struct EncryptionKey {
 
 impl EncryptionKey {
     fn new(
-        key: &UsableKey,
+        key: &CheckedKey,
         algorithm: EncryptionAlgorithm,
         row: &Material,
         material: Arc<KeyMaterial>,
@@ -73,7 +73,7 @@ pub(super) type DecryptionKeyLookup = Result<EncryptionKey, Box<UnknownMaterial>
 
 /// A material id in a ciphertext that this region's copy of the authorized key does not have.
 pub(super) struct UnknownMaterial {
-    key: UsableKey,
+    key: CheckedKey,
     id: MaterialId,
 }
 
@@ -127,7 +127,7 @@ impl Service {
     /// Loads the current material of a key that has been checked for use with `algorithm`.
     pub(super) fn encryption_key(
         &self,
-        key: &UsableKey,
+        key: &CheckedKey,
         algorithm: EncryptionAlgorithm,
     ) -> Result<EncryptionKey, OperationError> {
         let (row, material) = self.current_material(key)?;

@@ -2,7 +2,7 @@
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use crate::service::usable_key::UsableKey;
+use crate::service::usable_key::CheckedKey;
 use crate::service::validation::one_of;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::EncapsulationAlgorithm;
@@ -26,7 +26,7 @@ impl<'a> EncapsulationRequest<'a> {
     }
 
     /// Authorizes the key and checks that it supports the algorithm.
-    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<UsableKey, OperationError> {
+    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<CheckedKey, OperationError> {
         authorizer.usable_key(self.key_id, self.algorithm)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::errors::OperationError;
 use crate::service::authorization::Asked;
-use crate::service::usable_key::UsableKey;
+use crate::service::usable_key::CheckedKey;
 use crate::service::validation::{blob_within, one_of};
 use kms_domain::KmsError;
 use kms_domain::limits::MESSAGE_BYTES_MAX;
@@ -28,7 +28,7 @@ impl<'a> MacRequest<'a> {
     }
 
     /// Authorizes the key and checks that it supports the algorithm.
-    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<UsableKey, OperationError> {
+    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<CheckedKey, OperationError> {
         authorizer.usable_key(self.key_id, self.algorithm)
     }
 }
