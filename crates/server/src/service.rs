@@ -162,9 +162,10 @@ impl Service {
     pub async fn look<A: Copy + Into<Action>, T>(
         &self,
         call: &Call<A>,
-        answer: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
+        respond: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
-        self.read_then_run(call, answer, |answer| ready(Ok(answer))).await
+        self.read_then_run(call, respond, |response| ready(Ok(response)))
+            .await
     }
 
     /// Like [`Service::look`], but follows the authorization step with asynchronous `work` that may wait in a
@@ -181,7 +182,7 @@ impl Service {
         self.rates.count(call)?;
         let mut seen = call.seen.clone();
         loop {
-            let Seen { view, since } = match seen.take() {
+            let Seen { view, read_at } = match seen.take() {
                 Some(seen) => seen,
                 None => self.see(call.deadline).await?,
             };
@@ -189,7 +190,7 @@ impl Service {
             let decided = decide(&Asked::new(call, &view.state))?;
             drop(view);
             let result = work(decided).await?;
-            if since.elapsed() <= DECISION_AGE_MAX {
+            if read_at.elapsed() <= DECISION_AGE_MAX {
                 return Ok(result);
             }
             if Instant::now() >= call.deadline {
@@ -205,11 +206,11 @@ impl Service {
     pub(crate) async fn read_latest<T>(
         &self,
         call: &Call,
-        answer: impl Fn(&Asked<'_>) -> Result<T, OperationError>,
+        respond: impl Fn(&Asked<'_>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
         let seen = self.see(call.deadline).await?;
         call.clear_rulings();
-        answer(&Asked::new(call, &seen.view.state))
+        respond(&Asked::new(call, &seen.view.state))
     }
 
     async fn see(&self, deadline: Instant) -> Result<Seen, OperationError> {
@@ -314,7 +315,7 @@ impl Service {
             call,
             parameters,
             |authorizer| authorizer.key(member, key_id, KeyForms::IdOrArn),
-            |key| Ok(key.decided(command(key))),
+            |key| Ok(key.to_change(command(key))),
         )
         .await
     }
@@ -323,11 +324,11 @@ impl Service {
     pub(crate) async fn use_key<T>(
         &self,
         call: &Call,
-        answer: impl Fn(&Asked<'_>) -> Result<(T, KeyName), OperationError>,
+        respond: impl Fn(&Asked<'_>) -> Result<(T, KeyName), OperationError>,
     ) -> Result<T, OperationError> {
-        let (answer, key) = self.look(call, answer).await?;
+        let (response, key) = self.look(call, respond).await?;
         self.record_key_use(call, key);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Records a successful cryptographic use of a key.

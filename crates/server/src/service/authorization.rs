@@ -391,7 +391,7 @@ impl AuthorizedKey {
     }
 
     /// Builds a change that carries `command` and the guard of this authorization.
-    pub fn decided(&self, command: Command) -> Decided {
+    pub fn to_change(&self, command: Command) -> Decided {
         Decided::new(&self.allowed, command)
     }
 }

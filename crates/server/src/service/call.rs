@@ -48,7 +48,7 @@ pub struct Seen {
     /// Includes every change that was acknowledged before the read started.
     pub view: Arc<View>,
     /// When the read completed.
-    pub since: Instant,
+    pub read_at: Instant,
 }
 
 /// A request id: 1 to 128 visible ASCII characters.
@@ -95,7 +95,7 @@ impl Seen {
     pub fn now(view: Arc<View>) -> Self {
         Self {
             view,
-            since: Instant::now(),
+            read_at: Instant::now(),
         }
     }
 }

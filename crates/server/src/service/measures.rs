@@ -24,10 +24,10 @@ impl Measures {
     /// Awaits an operation and records its duration and outcome.
     pub(crate) async fn count<R>(
         &self,
-        answer: impl Future<Output = Result<R, OperationError>>,
+        future: impl Future<Output = Result<R, OperationError>>,
     ) -> Result<R, OperationError> {
         let began = Instant::now();
-        let result = answer.await;
+        let result = future.await;
         self.seconds.record(began.elapsed().as_secs_f64());
         let Err(error) = &result else {
             self.succeeded.increment(1);

@@ -27,7 +27,7 @@ impl Service {
                 authorizer.key(member, target, KeyForms::IdOrArn)
             },
             |key| {
-                Ok(key.decided(Command::CreateAlias(SetAlias {
+                Ok(key.to_change(Command::CreateAlias(SetAlias {
                     alias: alias.clone(),
                     key: key.name(),
                 })))

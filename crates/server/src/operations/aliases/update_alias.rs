@@ -26,7 +26,7 @@ impl Service {
                 authorizer.key(member, target, KeyForms::IdOrArn)
             },
             |key| {
-                Ok(key.decided(Command::UpdateAlias(SetAlias {
+                Ok(key.to_change(Command::UpdateAlias(SetAlias {
                     alias: alias.clone(),
                     key: key.name(),
                 })))

@@ -88,7 +88,7 @@ impl Service {
                     check_operations(&operations, key.row().spec, key.row().usage)?;
                     stop_if_dry_run(request.dry_run)?;
                     let grant = grant_on(key.state(), key.name())?;
-                    Ok(key.decided(Command::CreateGrant(Box::new(grant))))
+                    Ok(key.to_change(Command::CreateGrant(Box::new(grant))))
                 },
             )
             .await?;

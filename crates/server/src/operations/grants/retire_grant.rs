@@ -25,7 +25,7 @@ impl Service {
             |authorizer| authorizer.key_of_grant(key, &id),
             |allowed| {
                 stop_if_dry_run(request.dry_run)?;
-                Ok(allowed.decided(Command::EndGrant(EndGrant { key, id })))
+                Ok(allowed.to_change(Command::EndGrant(EndGrant { key, id })))
             },
         )
         .await?;

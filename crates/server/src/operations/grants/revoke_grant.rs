@@ -23,7 +23,7 @@ impl Service {
             |key| {
                 stop_if_dry_run(request.dry_run)?;
                 let key_name = key.name();
-                Ok(key.decided(Command::EndGrant(EndGrant { key: key_name, id })))
+                Ok(key.to_change(Command::EndGrant(EndGrant { key: key_name, id })))
             },
         )
         .await?;

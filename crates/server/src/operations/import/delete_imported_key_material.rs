@@ -32,7 +32,7 @@ impl Service {
                         key: key.name(),
                         material_id: named,
                     };
-                    Ok(key.decided(Command::DeleteImportedKeyMaterial(command)))
+                    Ok(key.to_change(Command::DeleteImportedKeyMaterial(command)))
                 },
             )
             .await?;

@@ -57,7 +57,7 @@ impl Service {
                     expires: token.expires,
                     used: None,
                 };
-                let decided = key.decided(Command::PutImportParameters(Box::new(parameters)));
+                let decided = key.to_change(Command::PutImportParameters(Box::new(parameters)));
                 Ok(decided.wrapped_under(wrapping_key))
             })
             .await?;

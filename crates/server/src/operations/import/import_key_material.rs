@@ -205,7 +205,7 @@ impl Service {
             expires: options.expires,
             description: options.description.clone(),
         };
-        let decided = key.decided(Command::ImportKeyMaterial(Box::new(command)));
+        let decided = key.to_change(Command::ImportKeyMaterial(Box::new(command)));
         Ok(decided.wrapped_under(wrapping_key))
     }
 

@@ -23,7 +23,7 @@ impl Service {
                     .with_parameters(&parameters)
                     .key("keyId", &request.key_id, KeyForms::IdOrArn)
             },
-            |key| Ok(key.decided(Command::DisableKey(key.name()))),
+            |key| Ok(key.to_change(Command::DisableKey(key.name()))),
         )
         .await?;
         Ok(v1::DisableKeyResponse {})

@@ -38,7 +38,7 @@ impl Service {
                     // In a fenced region the caller's permission may be out of date, and the deletion could
                     // not be cancelled.
                     key.state().check_fence()?;
-                    Ok(key.decided(Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
+                    Ok(key.to_change(Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
                         key: key.name(),
                         pending_window_days,
                     })))

@@ -76,7 +76,7 @@ impl Service {
                     )?;
                     Ok(key)
                 },
-                |key| Ok(key.decided(replicate(key)?)),
+                |key| Ok(key.to_change(replicate(key)?)),
             )
             .await?;
         let (arn, name) = (changed.allowed.arn(), changed.allowed.name());

@@ -39,7 +39,7 @@ impl Service {
                         target: target.clone(),
                         proof,
                     };
-                    Ok(key.decided(Command::UpdatePrimaryRegion(command)))
+                    Ok(key.to_change(Command::UpdatePrimaryRegion(command)))
                 },
             )
             .await?;

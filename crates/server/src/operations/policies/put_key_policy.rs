@@ -29,7 +29,7 @@ impl Service {
                 Ok(key)
             },
             |key| {
-                Ok(key.decided(Command::PutKeyPolicy(PutKeyPolicy {
+                Ok(key.to_change(Command::PutKeyPolicy(PutKeyPolicy {
                     key: key.name(),
                     policy: given.stored_text(key.state(), key.name().account)?,
                 })))

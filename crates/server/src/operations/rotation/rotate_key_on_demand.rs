@@ -26,7 +26,7 @@ impl Service {
                     key.check_state()?;
                     check_on_demand_quota(key.row(), key.arn(), self.on_demand_rotations_max)?;
                     if key.row().origin == KeyOrigin::External {
-                        return Ok(key.decided(Command::RotateToImportedMaterial(key.name())));
+                        return Ok(key.to_change(Command::RotateToImportedMaterial(key.name())));
                     }
                     let (material_id, wrapped) = self.wrap_new_material(key.state(), key.row())?;
                     let wrapping_key = wrapped.wrapping_key;
@@ -34,7 +34,7 @@ impl Service {
                         key: key.name(),
                         material: NewMaterial { material_id, wrapped },
                     };
-                    let decided = key.decided(Command::RotateKeyOnDemand(command));
+                    let decided = key.to_change(Command::RotateKeyOnDemand(command));
                     Ok(decided.wrapped_under(wrapping_key))
                 },
             )

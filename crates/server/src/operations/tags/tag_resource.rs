@@ -25,7 +25,7 @@ impl Service {
                     .key("keyId", &request.key_id, KeyForms::IdOrArn)
             },
             |key| {
-                Ok(key.decided(Command::TagResource(TagResource {
+                Ok(key.to_change(Command::TagResource(TagResource {
                     key: key.name(),
                     tags: tags.clone(),
                 })))
