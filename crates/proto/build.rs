@@ -35,7 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     config.btree_map(["."]);
     // Their derived Debug would print callers' secrets; src/redacted.rs has theirs.
     config.skip_debug(secret.iter().map(|message| format!(".{}", message.full_name())));
-    declared::tell_without_secrets(&mut config, &declared);
+    declared::derive_audit_serialize(&mut config, &declared);
     // kmsctl finds a message's descriptor by its name.
     config.enable_type_names();
     // Log entries and snapshot chunks pass through without a copy.

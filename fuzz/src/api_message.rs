@@ -14,20 +14,20 @@ use std::collections::BTreeMap;
 /// Whether the bytes are a request of some operation.
 type Decode = fn(&[u8]) -> bool;
 
-macro_rules! of_callers {
+macro_rules! kms_decoders {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        const OF_CALLERS: &[Decode] = &[$(has_one_meaning::<kms::v1::$request>),+];
+        const KMS_DECODERS: &[Decode] = &[$(check_round_trip::<kms::v1::$request>),+];
     };
 }
 
-macro_rules! of_operators {
+macro_rules! admin_decoders {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        const OF_OPERATORS: &[Decode] = &[$(has_one_meaning::<admin::v1::$request>),+];
+        const ADMIN_DECODERS: &[Decode] = &[$(check_round_trip::<admin::v1::$request>),+];
     };
 }
 
-kms_proto::every_kms_operation!(of_callers);
-kms_proto::every_admin_operation!(of_operators);
+kms_proto::every_kms_operation!(kms_decoders);
+kms_proto::every_admin_operation!(admin_decoders);
 
 /// What follows the first byte, as a request of every operation: where it is one it is written as bytes that mean the same.
 /// The encryption context of an Encrypt is taken only within its bounds, and its canonical bytes say exactly what is in it.
@@ -38,7 +38,7 @@ pub fn api_message(bytes: &[u8]) -> bool {
     if let Ok(request) = kms::v1::EncryptRequest::decode(bytes) {
         encryption_context(request.encryption_context);
     }
-    let accepted = [OF_CALLERS, OF_OPERATORS]
+    let accepted = [KMS_DECODERS, ADMIN_DECODERS]
         .concat()
         .iter()
         .filter(|decode| decode(bytes))
@@ -46,7 +46,7 @@ pub fn api_message(bytes: &[u8]) -> bool {
     accepted > 0
 }
 
-fn has_one_meaning<M: Message + Default + PartialEq>(bytes: &[u8]) -> bool {
+fn check_round_trip<M: Message + Default + PartialEq>(bytes: &[u8]) -> bool {
     let Ok(request) = M::decode(bytes) else {
         return false;
     };
@@ -85,14 +85,14 @@ pub fn seeds() -> Vec<Seed> {
     methods
         .map(|method| {
             let request = method.input();
-            let message = whole(&request).encode_to_vec();
+            let message = populated(&request).encode_to_vec();
             Seed::new(request.name(), [&[0], message.as_slice()].concat())
         })
         .collect()
 }
 
 /// A message with every field set; of a oneof, the last.
-fn whole(descriptor: &MessageDescriptor) -> DynamicMessage {
+fn populated(descriptor: &MessageDescriptor) -> DynamicMessage {
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in descriptor.fields() {
         let value = match field.kind() {
@@ -113,7 +113,7 @@ fn whole(descriptor: &MessageDescriptor) -> DynamicMessage {
 
 fn sample(kind: &Kind) -> Value {
     match kind {
-        Kind::Message(message) => Value::Message(whole(message)),
+        Kind::Message(message) => Value::Message(populated(message)),
         Kind::String => Value::String("alias/payroll".to_owned()),
         Kind::Bytes => Value::Bytes(Bytes::from_static(b"attack at dawn")),
         Kind::Bool => Value::Bool(true),

@@ -14,10 +14,10 @@ pub(crate) fn apply(before: &State, log_index: u64, proposal: &Proposal) -> (Sta
     assert_eq!(again, after, "apply is not deterministic");
     match &applied.result {
         Ok(reply) => assert_eq!(decode_reply(&encode_reply(reply)).as_ref(), Ok(reply)),
-        Err(refusal) => {
+        Err(error) => {
             assert_eq!(after, *before, "a rejected command changed the state");
             assert!(applied.changes.is_empty() && applied.effects.is_empty());
-            assert_eq!(decode_error(&encode_error(refusal)).as_ref(), Ok(refusal));
+            assert_eq!(decode_error(&encode_error(error)).as_ref(), Ok(error));
         }
     }
     for row in applied.changes.iter().filter_map(|change| change.after.as_ref()) {

@@ -1,14 +1,14 @@
 //! ARNs, alias names and region names, and what a caller may write where a key is named.
 
 use crate::Seed;
-use crate::key_id::has_one_spelling;
-use crate::seals::text;
+use crate::inputs::text;
+use crate::key_id::check_canonical_text;
 use kms_domain::vocabulary::{AliasName, KeyArn, KeyReference, Principal, RegionName};
 use kms_server::errors::OperationError;
 use kms_server::service::validation::{self, KeyForms};
 
 /// Refusals quote at most 256 characters of what they refuse.
-const REFUSAL_BYTES_MAX: usize = 256 * 4 + 512;
+const ERROR_BYTES_MAX: usize = 256 * 4 + 512;
 
 /// Names of keys in all their forms: what parses is shown as it was written, and the server's door takes exactly what
 /// the vocabulary takes and quotes little of what it refuses.
@@ -20,12 +20,12 @@ pub fn arn(bytes: &[u8]) -> bool {
     if let Ok(reference) = &reference {
         assert_eq!(spelled(reference), text);
     }
-    let is_key_arn = has_one_spelling::<KeyArn>(text);
+    let is_key_arn = check_canonical_text::<KeyArn>(text);
     assert_eq!(is_key_arn, matches!(reference, Ok(KeyReference::KeyArn(_))));
-    let is_alias = has_one_spelling::<AliasName>(text);
+    let is_alias = check_canonical_text::<AliasName>(text);
     assert_eq!(is_alias, matches!(reference, Ok(KeyReference::Alias(_))));
-    let is_region = has_one_spelling::<RegionName>(text);
-    let is_principal = has_one_spelling::<Principal>(text);
+    let is_region = check_canonical_text::<RegionName>(text);
+    let is_principal = check_canonical_text::<Principal>(text);
 
     let any = validation::key_reference("keyId", text, KeyForms::Any);
     assert_eq!(any.is_ok(), reference.is_ok());
@@ -35,13 +35,13 @@ pub fn arn(bytes: &[u8]) -> bool {
     assert_eq!(alias.is_ok(), is_alias);
     let region = validation::region_name("replicaRegion", text);
     assert_eq!(region.is_ok(), is_region);
-    let refusals = [
+    let errors = [
         any.err(),
         no_alias.err(),
         alias.err(),
         region.err().map(Into::into),
     ];
-    assert!(refusals.iter().flatten().all(quotes_little));
+    assert!(errors.iter().flatten().all(is_short));
     reference.is_ok() || is_region || is_principal
 }
 
@@ -58,8 +58,8 @@ fn names_a_key<E>(reference: &Result<KeyReference, E>) -> bool {
     matches!(reference, Ok(KeyReference::KeyId(_) | KeyReference::KeyArn(_)))
 }
 
-fn quotes_little(refusal: &OperationError) -> bool {
-    refusal.to_string().len() <= REFUSAL_BYTES_MAX
+fn is_short(error: &OperationError) -> bool {
+    error.to_string().len() <= ERROR_BYTES_MAX
 }
 
 /// One of each form.

@@ -121,23 +121,23 @@ pub fn asymmetric_input(bytes: &[u8]) -> bool {
         return false;
     };
     let longer = [bytes, &[0]].concat();
-    match kind.take(bytes) {
+    match kind.process(bytes) {
         Ok(()) => {
             assert!(
-                kind.take(&longer).is_err(),
+                kind.process(&longer).is_err(),
                 "{name} is accepted with a trailing byte"
             );
             true
         }
-        Err(refusal) => {
-            assert_eq!(refusal, kind.refusal(), "{name}");
+        Err(error) => {
+            assert_eq!(error, kind.expected_error(), "{name}");
             false
         }
     }
 }
 
 impl Kind {
-    fn take(self, bytes: &[u8]) -> Result<(), CryptoError> {
+    fn process(self, bytes: &[u8]) -> Result<(), CryptoError> {
         match self {
             Self::Signature(spec, algorithm) => {
                 signing::verify(key(spec), algorithm, MessageType::Raw, MESSAGE, bytes)
@@ -161,7 +161,7 @@ impl Kind {
         }
     }
 
-    fn refusal(self) -> CryptoError {
+    fn expected_error(self) -> CryptoError {
         match self {
             Self::Signature(..) => CryptoError::InvalidSignature,
             Self::Mac => CryptoError::InvalidMac,
@@ -171,9 +171,9 @@ impl Kind {
     }
 
     /// What the key, or the caller who has its public half, makes.
-    fn made(self) -> Vec<u8> {
+    fn valid_input(self) -> Vec<u8> {
         let rsa = key(KeySpec::Rsa2048);
-        let made = match self {
+        let input = match self {
             Self::Signature(spec, algorithm) => {
                 signing::sign(key(spec), algorithm, MessageType::Raw, MESSAGE, &mut FixedRng(8))
             }
@@ -196,7 +196,7 @@ impl Kind {
                 encapsulation::encapsulate(key(KeySpec::MlKem512)).map(|encapsulated| encapsulated.ciphertext)
             }
         };
-        made.expect("the key spec supports the operation")
+        input.expect("the key spec supports the operation")
     }
 }
 
@@ -215,6 +215,6 @@ fn followed_by_material(mut wrapped_key: Vec<u8>) -> Vec<u8> {
 pub fn seeds() -> Vec<Seed> {
     let numbered = (0u8..).zip(KINDS);
     numbered
-        .map(|(number, (name, kind))| Seed::new(name, [&[number], kind.made().as_slice()].concat()))
+        .map(|(number, (name, kind))| Seed::new(name, [&[number], kind.valid_input().as_slice()].concat()))
         .collect()
 }

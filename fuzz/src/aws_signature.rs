@@ -1,7 +1,7 @@
 //! Headers of AWS clients' requests: who is said to have signed.
 
 use crate::Seed;
-use crate::seals::text;
+use crate::inputs::text;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kms_domain::vocabulary::Timestamp;
 use kms_server::http::parsers::claimed_key;

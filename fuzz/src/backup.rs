@@ -2,28 +2,28 @@
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
-use crate::region_keys::KEYS_HERE;
-use crate::seals::changed_by;
+use crate::inputs::mutate;
+use crate::region_keys::LOCAL_KEYS;
 use kms_backup::{Head, Reader, Writer, append_row, check, rows};
 use kms_crypto::wrap::{BackupKey, RootKey};
 use std::sync::LazyLock;
 
 const ROWS: [&[u8]; 3] = [b"one", b"", b"three"];
 
-struct Made {
+struct Fixture {
     key: BackupKey,
     file: Vec<u8>,
 }
 
-static MADE: LazyLock<Made> = LazyLock::new(|| {
+static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let rng = &mut FixedRng(11);
     let key = BackupKey::generate(rng);
-    let life = &KEYS_HERE.life;
+    let life = &LOCAL_KEYS.life;
     let wrapped = key.wrap(&RootKey::generate(rng), "concord-test", &life.region, rng);
     let head = Head {
         id: key.id().to_vec(),
         region: life.region.to_string(),
-        signing_public: KEYS_HERE.signing.verifying_key().as_bytes().to_vec(),
+        signing_public: LOCAL_KEYS.signing.verifying_key().as_bytes().to_vec(),
         wrapped_key: wrapped.expect("a root key wraps"),
         ..Head::default()
     };
@@ -36,9 +36,9 @@ static MADE: LazyLock<Made> = LazyLock::new(|| {
             .expect("encryption succeeds");
         file.extend(writer.sealed(frame.len() as u64, &sealed));
     }
-    let tail = writer.end(|fields| KEYS_HERE.signing.sign(fields));
+    let tail = writer.end(|fields| LOCAL_KEYS.signing.sign(fields));
     file.extend(tail.expect("the region signs"));
-    Made { key, file }
+    Fixture { key, file }
 });
 
 /// A file that passes for a backup, and one that was changed: what opens in it is what was written, at its place.
@@ -46,21 +46,21 @@ pub fn backup(bytes: &[u8]) -> bool {
     // Rows are what an open frame holds; a mutilated one ends them.
     let cut = rows(bytes).filter(Option::is_none).count();
     assert!(cut <= 1, "iteration continues after a truncated row");
-    reads(&changed_by(&MADE.file, bytes));
-    reads(bytes)
+    check_file(&mutate(&FIXTURE.file, bytes));
+    check_file(bytes)
 }
 
 /// Answers whether all of it reads.
-fn reads(file: &[u8]) -> bool {
-    let whole = check(file).is_ok();
+fn check_file(file: &[u8]) -> bool {
+    let is_intact = check(file).is_ok();
     let Ok(mut reader) = Reader::open(file) else {
-        assert!(!whole);
+        assert!(!is_intact);
         return false;
     };
     let mut found = Vec::new();
     while let Ok(Some((number, sealed))) = reader.next_frame() {
-        let Ok(plaintext) = MADE.key.open(number, &sealed) else {
-            return whole;
+        let Ok(plaintext) = FIXTURE.key.open(number, &sealed) else {
+            return is_intact;
         };
         found.extend(rows(plaintext.expose()).map(|row| row.expect("decrypted rows are complete").to_vec()));
     }
@@ -69,13 +69,13 @@ fn reads(file: &[u8]) -> bool {
         "the decrypted rows differ from those written"
     );
     assert!(
-        !whole || found.len() == ROWS.len(),
+        !is_intact || found.len() == ROWS.len(),
         "a verified backup is missing rows"
     );
-    whole
+    is_intact
 }
 
 /// A backup of a few rows.
 pub fn seeds() -> Vec<Seed> {
-    vec![Seed::new("rows", MADE.file.clone())]
+    vec![Seed::new("rows", FIXTURE.file.clone())]
 }

@@ -1,7 +1,7 @@
 //! What comes beside a call: its time-out, its request id, and the URI in the caller's certificate.
 
 use crate::Seed;
-use crate::seals::text;
+use crate::inputs::text;
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
 use kms_server::grpc;
 use kms_server::identity::{Identity, Subject};

@@ -2,14 +2,14 @@
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
-use crate::seals::changed_by;
+use crate::inputs::mutate;
 use kms_crypto::symmetric::{self, CIPHERTEXT_BYTES_MAX, CIPHERTEXT_OVERHEAD_BYTES, CiphertextHeader};
 use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::vocabulary::{EncryptionContext, KeyId, KeySpec, MaterialId};
 use std::sync::LazyLock;
 
 /// A ciphertext, its plaintext, and the name under which it was made.
-struct Sealed {
+struct Sample {
     name: MaterialName,
     plaintext: Vec<u8>,
     ciphertext: Vec<u8>,
@@ -20,10 +20,10 @@ static MATERIAL: LazyLock<KeyMaterial> = LazyLock::new(|| {
         .expect("symmetric material is 32 bytes")
 });
 
-static SEALED: LazyLock<[Sealed; 2]> = LazyLock::new(|| {
+static SAMPLES: LazyLock<[Sample; 2]> = LazyLock::new(|| {
     [
-        sealed(KeyId::uuid([1; 16]), b"attack at dawn".to_vec()),
-        sealed(
+        sample(KeyId::uuid([1; 16]), b"attack at dawn".to_vec()),
+        sample(
             KeyId::multi_region([2; 16]),
             vec![0x2a; symmetric::PLAINTEXT_BYTES_MAX],
         ),
@@ -33,16 +33,16 @@ static SEALED: LazyLock<[Sealed; 2]> = LazyLock::new(|| {
 /// A ciphertext blob, and the same bytes as a change of one that was made: what opens was made, under that name and
 /// that encryption context.
 pub fn ciphertext(bytes: &[u8]) -> bool {
-    for sealed in SEALED.iter() {
-        let changed = changed_by(&sealed.ciphertext, bytes);
-        assert_eq!(opens(&changed), was_made(&changed));
+    for sample in SAMPLES.iter() {
+        let changed = mutate(&sample.ciphertext, bytes);
+        assert_eq!(decrypts(&changed), is_sample(&changed));
     }
-    let opens = opens(bytes);
-    assert_eq!(opens, was_made(bytes));
-    opens
+    let decrypts = decrypts(bytes);
+    assert_eq!(decrypts, is_sample(bytes));
+    decrypts
 }
 
-fn opens(ciphertext: &[u8]) -> bool {
+fn decrypts(ciphertext: &[u8]) -> bool {
     let Ok(header) = CiphertextHeader::parse(ciphertext) else {
         return false;
     };
@@ -52,7 +52,7 @@ fn opens(ciphertext: &[u8]) -> bool {
     let name = MaterialName {
         key_id: header.key_id,
         material_id: header.material_id,
-        ..SEALED[0].name
+        ..SAMPLES[0].name
     };
     let elsewhere = symmetric::decrypt(material, &name, &EncryptionContext::default(), ciphertext);
     assert!(
@@ -61,18 +61,22 @@ fn opens(ciphertext: &[u8]) -> bool {
     );
     match symmetric::decrypt(material, &name, &context(), ciphertext) {
         Ok(plaintext) => {
-            assert!(SEALED.iter().any(|sealed| sealed.plaintext == plaintext.expose()));
+            assert!(
+                SAMPLES
+                    .iter()
+                    .any(|sample| sample.plaintext == plaintext.expose())
+            );
             true
         }
         Err(_) => false,
     }
 }
 
-fn was_made(ciphertext: &[u8]) -> bool {
-    SEALED.iter().any(|sealed| sealed.ciphertext == ciphertext)
+fn is_sample(ciphertext: &[u8]) -> bool {
+    SAMPLES.iter().any(|sample| sample.ciphertext == ciphertext)
 }
 
-fn sealed(key_id: KeyId, plaintext: Vec<u8>) -> Sealed {
+fn sample(key_id: KeyId, plaintext: Vec<u8>) -> Sample {
     let name = MaterialName {
         account: "123456789012".parse().expect("an account"),
         key_id,
@@ -81,7 +85,7 @@ fn sealed(key_id: KeyId, plaintext: Vec<u8>) -> Sealed {
     let material = MATERIAL.as_symmetric().expect("symmetric material");
     let rng = &mut FixedRng(u64::from(key_id.bytes[0]));
     let ciphertext = symmetric::encrypt(material, &name, &context(), &plaintext, rng);
-    Sealed {
+    Sample {
         name,
         plaintext,
         ciphertext: ciphertext.expect("the plaintext is within the size limit"),
@@ -95,7 +99,7 @@ fn context() -> EncryptionContext {
 
 /// A short and a longest ciphertext.
 pub fn seeds() -> Vec<Seed> {
-    let [short, longest] = &*SEALED;
+    let [short, longest] = &*SAMPLES;
     vec![
         Seed::new("short", short.ciphertext.as_slice()),
         Seed::new("longest", longest.ciphertext.as_slice()),

@@ -1,7 +1,7 @@
 //! Import tokens, as callers bring them back with wrapped key material.
 
 use crate::Seed;
-use crate::seals::changed_by;
+use crate::inputs::mutate;
 use crate::world::{NOW, World, multi_region_key, plain_key};
 use kms_crypto::import_token::{ImportToken, ImportTokens};
 use kms_domain::rows::Region;
@@ -13,20 +13,20 @@ static TOKENS: LazyLock<ImportTokens> = LazyLock::new(|| ImportTokens::new(&[7; 
 /// A token from a caller, and one that was given out and changed: a token that opens is the one that is made for what it
 /// says, and opens for its own key alone.
 pub fn import_token(bytes: &[u8]) -> bool {
-    opens(&changed_by(&given_out(), bytes));
-    opens(bytes)
+    is_accepted(&mutate(&issued(), bytes));
+    is_accepted(bytes)
 }
 
-fn opens(token: &[u8]) -> bool {
+fn is_accepted(token: &[u8]) -> bool {
     let opened = TOKENS.open(here(), &plain_key(1), token);
-    if let Ok(said) = &opened {
-        assert_eq!(TOKENS.seal(here(), &plain_key(1), said), token);
+    if let Ok(contents) = &opened {
+        assert_eq!(TOKENS.seal(here(), &plain_key(1), contents), token);
         assert!(TOKENS.open(here(), &multi_region_key(1), token).is_err());
     }
     opened.is_ok()
 }
 
-fn given_out() -> Vec<u8> {
+fn issued() -> Vec<u8> {
     let token = ImportToken {
         id: ImportTokenId([9; 32]),
         expires: NOW.plus_days(1),
@@ -44,5 +44,5 @@ fn here() -> &'static Region {
 
 /// One token.
 pub fn seeds() -> Vec<Seed> {
-    vec![Seed::new("given-out", given_out())]
+    vec![Seed::new("given-out", issued())]
 }

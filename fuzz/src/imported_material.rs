@@ -33,31 +33,31 @@ pub fn imported_material(bytes: &[u8]) -> bool {
         return false;
     };
     let bytes = SecretBytes::copy_of(bytes);
-    if let Ok(kept) = KeyMaterial::from_bytes(spec, &bytes) {
+    if let Ok(loaded) = KeyMaterial::from_bytes(spec, &bytes) {
         assert_eq!(
-            kept.bytes(),
+            loaded.bytes(),
             bytes.expose(),
             "a key of {spec} has two stored encodings"
         );
     }
     match KeyMaterial::import(spec, &bytes) {
         Ok(imported) => {
-            is_whole(&imported, spec);
+            check_imported(&imported, spec);
             true
         }
-        Err(refusal) => {
-            assert!(matches!(refusal, CryptoError::ImportedMaterial(_)), "{refusal}");
+        Err(error) => {
+            assert!(matches!(error, CryptoError::ImportedMaterial(_)), "{error}");
             false
         }
     }
 }
 
 /// What was imported is kept, is imported again as the same, and signs what its public half verifies.
-fn is_whole(imported: &KeyMaterial, spec: KeySpec) {
+fn check_imported(imported: &KeyMaterial, spec: KeySpec) {
     assert_eq!(imported.spec(), spec);
     let stored = SecretBytes::copy_of(imported.bytes());
-    let kept = KeyMaterial::from_bytes(spec, &stored).expect("the stored form of imported material loads");
-    assert_eq!(kept.public_key_der(), imported.public_key_der());
+    let loaded = KeyMaterial::from_bytes(spec, &stored).expect("the stored form of imported material loads");
+    assert_eq!(loaded.public_key_der(), imported.public_key_der());
     let again = KeyMaterial::import(spec, &stored).expect("the stored form can be imported again");
     assert_eq!(again.bytes(), imported.bytes());
     let (kind, message) = (MessageType::Raw, b"message");
@@ -66,7 +66,7 @@ fn is_whole(imported: &KeyMaterial, spec: KeySpec) {
         let signature = signing::sign(imported, algorithm, kind, message, &mut FixedRng(6));
         let signature = signature.expect("an imported key signs");
         assert_eq!(
-            signing::verify(&kept, algorithm, kind, message, &signature),
+            signing::verify(&loaded, algorithm, kind, message, &signature),
             Ok(())
         );
     }

@@ -1,7 +1,7 @@
 //! Ids as callers, configurations and peers write them.
 
 use crate::Seed;
-use crate::seals::text;
+use crate::inputs::text;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{AccountId, Incarnation, KeyId, MaterialId, StoreId};
 use std::fmt::{Debug, Display};
@@ -22,17 +22,17 @@ pub fn key_id(bytes: &[u8]) -> bool {
         return false;
     };
     let parsed = [
-        has_one_spelling::<KeyId>(text),
-        has_one_spelling::<MaterialId>(text),
-        has_one_spelling::<Incarnation>(text),
-        has_one_spelling::<StoreId>(text),
-        has_one_spelling::<AccountId>(text),
+        check_canonical_text::<KeyId>(text),
+        check_canonical_text::<MaterialId>(text),
+        check_canonical_text::<Incarnation>(text),
+        check_canonical_text::<StoreId>(text),
+        check_canonical_text::<AccountId>(text),
     ];
     parsed.contains(&true)
 }
 
 /// Panics when `text` parses as something that is shown otherwise; answers whether it parses.
-pub(crate) fn has_one_spelling<T: FromStr + Display + Debug>(text: &str) -> bool {
+pub(crate) fn check_canonical_text<T: FromStr + Display + Debug>(text: &str) -> bool {
     let Ok(value) = text.parse::<T>() else {
         return false;
     };

@@ -11,10 +11,10 @@
 
 mod applying;
 mod fixed_rng;
+mod inputs;
 mod keys;
+mod no_crypto;
 mod region_keys;
-mod seals;
-mod trusting;
 mod world;
 
 pub mod api_message;

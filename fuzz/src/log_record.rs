@@ -1,7 +1,7 @@
 //! What this node reads back from its own disk: log entries, log marks and the snapshot's index row.
 
 use crate::Seed;
-use crate::seals::changed_by;
+use crate::inputs::mutate;
 use bytes::Bytes;
 use kms_storage::{LogRecord, fuzzing};
 use std::sync::LazyLock;
@@ -16,12 +16,12 @@ static RECORD: LazyLock<LogRecord> = LazyLock::new(|| LogRecord {
     payload: Bytes::from_static(b"an entry"),
 });
 
-static SEALED: LazyLock<Vec<u8>> = LazyLock::new(|| fuzzing::seal_log_entry(&RECORD));
+static ENCRYPTED: LazyLock<Vec<u8>> = LazyLock::new(|| fuzzing::seal_log_entry(&RECORD));
 
 /// A sealed entry, the same bytes as a change of one, and as the plaintext in a right seal; then as a log mark and as
 /// an index row. Only what was sealed opens, in its place; what reads is written as the same.
 pub fn log_record(bytes: &[u8]) -> bool {
-    if let Ok(record) = fuzzing::open_log_entry(INDEX, &changed_by(&SEALED, bytes)) {
+    if let Ok(record) = fuzzing::open_log_entry(INDEX, &mutate(&ENCRYPTED, bytes)) {
         assert_eq!(record, *RECORD);
     }
     let opened = fuzzing::open_log_entry(INDEX, bytes);
@@ -54,7 +54,7 @@ pub fn seeds() -> Vec<Seed> {
     ]
     .concat();
     vec![
-        Seed::new("entry", SEALED.as_slice()),
+        Seed::new("entry", ENCRYPTED.as_slice()),
         Seed::new("mark", mark),
         Seed::new("snapshot-index", fuzzing::snapshot_index(RECORD.mark())),
     ]

@@ -1,7 +1,7 @@
 //! Pagination markers, as callers bring them back.
 
 use crate::Seed;
-use crate::seals::{changed_by, text};
+use crate::inputs::{mutate, text};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
 use kms_server::service::marker::Markers;
@@ -22,14 +22,14 @@ pub fn marker(bytes: &[u8]) -> bool {
             assert_eq!(position, text);
         }
     }
-    let given_out = MARKERS.seal(LISTINGS[0], account(), "position");
-    if let Ok(changed) = String::from_utf8(changed_by(given_out.as_bytes(), bytes)) {
-        opens(&changed);
+    let issued = MARKERS.seal(LISTINGS[0], account(), "position");
+    if let Ok(changed) = String::from_utf8(mutate(issued.as_bytes(), bytes)) {
+        is_accepted(&changed);
     }
-    opens(text)
+    is_accepted(text)
 }
 
-fn opens(marker: &str) -> bool {
+fn is_accepted(marker: &str) -> bool {
     let mut opened_in = 0;
     for listing in LISTINGS {
         if let Ok(position) = open(listing, marker) {
@@ -52,7 +52,8 @@ fn account() -> AccountId {
 /// One of each listing.
 pub fn seeds() -> Vec<Seed> {
     let positions = ["mrk-00112233445566778899aabbccddeeff", "alias/payroll", "3"];
-    let made = LISTINGS.iter().zip(positions);
-    made.map(|(listing, position)| Seed::new(*listing, MARKERS.seal(listing, account(), position)))
+    let pairs = LISTINGS.iter().zip(positions);
+    pairs
+        .map(|(listing, position)| Seed::new(*listing, MARKERS.seal(listing, account(), position)))
         .collect()
 }

@@ -14,19 +14,19 @@ static KEYS: LazyLock<[KeyMaterial; 3]> = LazyLock::new(|| SPECS.map(imported));
 
 /// A public key: it is taken on its own curve alone, and gives a secret of that curve's length, the same each time.
 pub fn peer_public_key(bytes: &[u8]) -> bool {
-    let mut taken_on = 0;
+    let mut accepted_curves = 0;
     for (key, secret_bytes) in KEYS.iter().zip(SECRET_BYTES) {
         match derive_shared_secret(key, bytes) {
             Ok(secret) => {
                 assert_eq!(secret.len(), secret_bytes);
                 assert!(derive_shared_secret(key, bytes).is_ok_and(|again| again.ct_eq(&secret)));
-                taken_on += 1;
+                accepted_curves += 1;
             }
-            Err(refusal) => assert!(matches!(refusal, CryptoError::PublicKey(_)), "{refusal}"),
+            Err(error) => assert!(matches!(error, CryptoError::PublicKey(_)), "{error}"),
         }
     }
-    assert!(taken_on <= 1, "a point lies on two curves");
-    taken_on > 0
+    assert!(accepted_curves <= 1, "a point lies on two curves");
+    accepted_curves > 0
 }
 
 /// A public key of each curve.

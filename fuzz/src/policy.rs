@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::Seed;
-use crate::seals::text;
+use crate::inputs::text;
 use kms_policy::{
     Caller, CallerKind, Document, Fact, Facts, Kind, Layer, Policies, Reason, Request, ResourcePolicy, decide,
 };
@@ -66,7 +66,7 @@ fn reasons(document: &Document, kind: Kind) -> Vec<Reason> {
         ("arn:aws:sts::111122223333:assumed-role/clerks/monday", session),
         ("", CallerKind::Federated { provider }),
     ];
-    let asked = [
+    let requests = [
         ("kms:Encrypt", "arn:aws:kms:eu-central-1:111122223333:key/1"),
         (
             "sts:AssumeRoleWithWebIdentity",
@@ -76,7 +76,7 @@ fn reasons(document: &Document, kind: Kind) -> Vec<Reason> {
     ];
     let mut reasons = Vec::new();
     for (arn, caller_kind) in callers {
-        for (action, resource) in asked {
+        for (action, resource) in requests {
             let caller = Caller {
                 services: kms_policy::Services::default(),
                 account,
@@ -88,7 +88,7 @@ fn reasons(document: &Document, kind: Kind) -> Vec<Reason> {
                 action,
                 resource,
                 owner: account,
-                facts: &Circumstances,
+                facts: &SampleFacts,
             };
             let own = ResourcePolicy {
                 document,
@@ -119,9 +119,9 @@ fn reasons(document: &Document, kind: Kind) -> Vec<Reason> {
 }
 
 /// A value for every key, chosen by its name: none, one of each type, or several.
-struct Circumstances;
+struct SampleFacts;
 
-impl Facts for Circumstances {
+impl Facts for SampleFacts {
     fn fact(&self, key: &str) -> Fact<'_> {
         const VALUES: [&str; 6] = [
             "alice",

@@ -2,7 +2,7 @@
 
 use crate::Seed;
 use crate::applying::apply;
-use crate::world::{World, create_key, multi_region_key, plain_key, proposal as asked};
+use crate::world::{World, create_key, multi_region_key, plain_key, proposal as user_proposal};
 use kms_domain::command::DeleteAlias;
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_encoding::{decode_proposal, encode_proposal};
@@ -39,7 +39,9 @@ pub(crate) fn golden(file: &str) -> impl Iterator<Item = (&str, Vec<u8>)> {
 /// One entry of every command, as written by earlier versions with every field set, and without its guard, which holds
 /// in no state; and commands that are carried out here.
 pub fn seeds() -> Vec<Seed> {
-    let mut seeds: Vec<Seed> = carried_out().map(|(name, proposal)| seed(name, &proposal)).into();
+    let mut seeds: Vec<Seed> = successful_commands()
+        .map(|(name, proposal)| seed(name, &proposal))
+        .into();
     for (name, bytes) in golden(GOLDEN) {
         let entry = decode_proposal(&bytes).expect("golden entries decode");
         let unguarded = Proposal {
@@ -53,7 +55,7 @@ pub fn seeds() -> Vec<Seed> {
     seeds
 }
 
-fn carried_out() -> [(&'static str, Proposal); 4] {
+fn successful_commands() -> [(&'static str, Proposal); 4] {
     let create = |key, material| Command::CreateKey(Box::new(create_key(key, material)));
     let payroll = DeleteAlias {
         account: plain_key(0).account,
@@ -65,7 +67,7 @@ fn carried_out() -> [(&'static str, Proposal); 4] {
         ("cancel-deletion", Command::CancelKeyDeletion(plain_key(0x7d))),
         ("delete-payroll", Command::DeleteAlias(payroll)),
     ]
-    .map(|(name, command)| (name, asked(command)))
+    .map(|(name, command)| (name, user_proposal(command)))
 }
 
 fn seed(name: &str, proposal: &Proposal) -> Seed {
@@ -77,9 +79,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seeds_that_are_to_be_carried_out_are() {
+    fn successful_seed_commands_apply_without_error() {
         let here = &World::get().here;
-        for (name, proposal) in carried_out() {
+        for (name, proposal) in successful_commands() {
             let (_, applied) = apply(&here.state, here.index + 1, &proposal);
             assert!(applied.result.is_ok(), "{name}: {:?}", applied.result);
         }

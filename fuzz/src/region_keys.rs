@@ -84,7 +84,7 @@ impl RegionKeys {
 }
 
 /// The keys of the region under test.
-pub(crate) static KEYS_HERE: LazyLock<RegionKeys> = LazyLock::new(|| RegionKeys::new("us-east-1", 0x7a));
+pub(crate) static LOCAL_KEYS: LazyLock<RegionKeys> = LazyLock::new(|| RegionKeys::new("us-east-1", 0x7a));
 
 /// The keys of its peer.
-pub(crate) static KEYS_THERE: LazyLock<RegionKeys> = LazyLock::new(|| RegionKeys::new("eu-west-1", 0x6b));
+pub(crate) static PEER_KEYS: LazyLock<RegionKeys> = LazyLock::new(|| RegionKeys::new("eu-west-1", 0x6b));

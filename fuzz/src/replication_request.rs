@@ -3,8 +3,8 @@
 use crate::Seed;
 use crate::applying::apply;
 use crate::fixed_rng::FixedRng;
-use crate::region_keys::{KEYS_HERE, KEYS_THERE};
-use crate::trusting::Trusting;
+use crate::no_crypto::NoCrypto;
+use crate::region_keys::{LOCAL_KEYS, PEER_KEYS};
 use crate::world::{CLUSTER, NOW, World, multi_region_key, shipment};
 use kms_crypto::region::{
     HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, ShipmentPlace, seal_material,
@@ -83,7 +83,7 @@ fn is_receipt(answer: &pb::ShipmentAnswer) -> bool {
 
 /// Calls the service as tonic does, with what the TLS layer would have said of the caller.
 fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentAnswer>, Status> {
-    let here = Here(Mutex::new((
+    let here = LocalStub(Mutex::new((
         World::get().here.state.clone(),
         World::get().here.index,
     )));
@@ -98,12 +98,12 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentAnswer>, Status> {
     });
     let mut request = Request::new(request);
     request.extensions_mut().insert(CallingRegion {
-        region: KEYS_THERE.life.region.clone(),
+        region: PEER_KEYS.life.region.clone(),
         node_id: 1,
         issuing_ca_spki_sha256: [0x6d; 32],
     });
-    let answered = RUNTIME.block_on(ReplicationInternalClient::new(service).ship(request));
-    answered.map(|response| response.into_inner().answers)
+    let result = RUNTIME.block_on(ReplicationInternalClient::new(service).ship(request));
+    result.map(|response| response.into_inner().answers)
 }
 
 fn request(shipments: Vec<u8>) -> pb::ShipRequest {
@@ -113,15 +113,15 @@ fn request(shipments: Vec<u8>) -> pb::ShipRequest {
     };
     pb::ShipRequest {
         cluster: CLUSTER.to_owned(),
-        from: Some(life(&KEYS_THERE.life)),
-        to: Some(life(&KEYS_HERE.life)),
+        from: Some(life(&PEER_KEYS.life)),
+        to: Some(life(&LOCAL_KEYS.life)),
         shipments,
     }
 }
 
 /// A batch of one shipment with its region's signature.
 fn signed(shipment: &[u8]) -> Vec<u8> {
-    let (from, to) = (&KEYS_THERE.life, &KEYS_HERE.life);
+    let (from, to) = (&PEER_KEYS.life, &LOCAL_KEYS.life);
     let fields = Fields::new("concord.kms/shipment/v1")
         .text(CLUSTER)
         .region(&from.region)
@@ -129,15 +129,15 @@ fn signed(shipment: &[u8]) -> Vec<u8> {
         .region(&to.region)
         .incarnation(&to.incarnation)
         .bytes(shipment);
-    let signature = KEYS_THERE.signing.sign(&fields).expect("a region signs");
+    let signature = PEER_KEYS.signing.sign(&fields).expect("a region signs");
     let length = u32::try_from(shipment.len()).expect("inputs are short");
     [&length.to_be_bytes(), shipment, &signature.0].concat()
 }
 
 /// The region under test, in a copy of its state that lasts for one request.
-struct Here(Mutex<(State, u64)>);
+struct LocalStub(Mutex<(State, u64)>);
 
-impl LocalRegion for Here {
+impl LocalRegion for LocalStub {
     fn state(&self) -> Arc<State> {
         Arc::new(self.0.lock().unwrap_or_else(PoisonError::into_inner).0.clone())
     }
@@ -183,23 +183,23 @@ struct Keys;
 
 impl KeyRing for Keys {
     fn wrapping_key(&self, _: &Region, _: &WrappingKeyRow) -> Result<Arc<WrappingKey>, KeyRingError> {
-        Ok(Arc::clone(&KEYS_HERE.wrapping))
+        Ok(Arc::clone(&LOCAL_KEYS.wrapping))
     }
 
     fn signing_key(&self, _: &Region) -> Result<Arc<RegionSigningKey>, KeyRingError> {
-        Ok(Arc::clone(&KEYS_HERE.signing))
+        Ok(Arc::clone(&LOCAL_KEYS.signing))
     }
 
     fn hpke_key(&self, _: &Region, _: &HpkeKeyRow) -> Result<Arc<HpkeKeyPair>, KeyRingError> {
-        Ok(Arc::clone(&KEYS_HERE.hpke))
+        Ok(Arc::clone(&LOCAL_KEYS.hpke))
     }
 }
 
 /// Seals to the region under test as its peer does, in place of whatever is in the row: bytes that are the material's
 /// number.
-struct SealedThere;
+struct PeerEncryption;
 
-impl Reseal for SealedThere {
+impl Reseal for PeerEncryption {
     type Sealed = Arc<[u8]>;
 
     fn seal(
@@ -215,8 +215,8 @@ impl Reseal for SealedThere {
             HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public).expect("the pinned key is valid");
         let place = ShipmentPlace {
             cluster: &region.cluster,
-            source: &KEYS_THERE.life,
-            destination: &KEYS_HERE.life,
+            source: &PEER_KEYS.life,
+            destination: &LOCAL_KEYS.life,
             name: MaterialName {
                 account: binding.key.account,
                 key_id: binding.key.key_id,
@@ -230,7 +230,7 @@ impl Reseal for SealedThere {
             &material,
             &place,
             &recipient,
-            &KEYS_THERE.signing,
+            &PEER_KEYS.signing,
             &mut FixedRng(5),
         );
         Ok(sealed.expect("encryption succeeds").into())
@@ -243,7 +243,7 @@ impl Reseal for SealedThere {
         binding: &MaterialBinding,
         sealed: &Arc<[u8]>,
     ) -> Result<WrappedMaterial, ResealError> {
-        Trusting.open_and_wrap(region, peer, binding, sealed)
+        NoCrypto.open_and_wrap(region, peer, binding, sealed)
     }
 
     fn seal_secret(
@@ -253,7 +253,7 @@ impl Reseal for SealedThere {
         binding: &SecretBinding,
         secret: &WrappedMaterial,
     ) -> Result<Arc<[u8]>, ResealError> {
-        Trusting.seal_secret(region, peer, binding, secret)
+        NoCrypto.seal_secret(region, peer, binding, secret)
     }
 
     fn open_and_wrap_secret(
@@ -263,7 +263,7 @@ impl Reseal for SealedThere {
         binding: &SecretBinding,
         sealed: &Arc<[u8]>,
     ) -> Result<WrappedMaterial, ResealError> {
-        Trusting.open_and_wrap_secret(region, peer, binding, sealed)
+        NoCrypto.open_and_wrap_secret(region, peer, binding, sealed)
     }
 
     fn possession(
@@ -273,7 +273,7 @@ impl Reseal for SealedThere {
         material: &Material,
         said: &Said<'_>,
     ) -> Result<[u8; 32], ResealError> {
-        Trusting.possession(region, binding, material, said)
+        NoCrypto.possession(region, binding, material, said)
     }
 
     fn verify_handover(
@@ -283,7 +283,7 @@ impl Reseal for SealedThere {
         key: &KeyName,
         proof: &HandoverProof,
     ) -> bool {
-        Trusting.verify_handover(region, signer, key, proof)
+        NoCrypto.verify_handover(region, signer, key, proof)
     }
 }
 
@@ -291,7 +291,7 @@ impl Reseal for SealedThere {
 pub fn seeds() -> Vec<Seed> {
     let there = &World::get().there.state;
     let key = multi_region_key(0x15);
-    let shipment = shipment(there, &KEYS_HERE.life.region, &key.into(), &SealedThere);
+    let shipment = shipment(there, &LOCAL_KEYS.life.region, &key.into(), &PeerEncryption);
     let shipment = encode_sealed_shipment(&shipment);
     let batch = signed(&shipment);
     let whole = request(batch.clone()).encode_to_vec();

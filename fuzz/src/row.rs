@@ -21,23 +21,23 @@ pub fn row(bytes: &[u8]) -> bool {
         assert_eq!(encode_row(row), bytes);
         let again = decode_row(bytes).map(|row| encode_row_key(&row.key()));
         assert_eq!(again, Ok(encode_row_key(&row.key())));
-        goes_on_with(row);
+        check_pulses_with(row);
     }
     let reply = decode_reply(bytes);
     if let Ok(reply) = &reply {
         assert_eq!(encode_reply(reply), bytes);
     }
-    let refusal = decode_error(bytes);
-    if let Ok(refusal) = &refusal {
-        assert_eq!(encode_error(refusal), bytes);
-        assert!(!refusal.exception().is_empty());
+    let error = decode_error(bytes);
+    if let Ok(error) = &error {
+        assert_eq!(encode_error(error), bytes);
+        assert!(!error.exception().is_empty());
     }
-    row.is_ok() || reply.is_ok() || refusal.is_ok()
+    row.is_ok() || reply.is_ok() || error.is_ok()
 }
 
 /// The rows beside it are not those it was written with, as after damage that every checksum missed. What is derived
 /// from such rows may contradict itself; that they can be read again may not.
-fn goes_on_with(row: &Row) {
+fn check_pulses_with(row: &Row) {
     let here = &World::get().here;
     let others = here.state.rows().filter(|other| other.key() != row.key());
     let mut state = State::from_rows(others.chain([row.clone()]));
@@ -54,11 +54,11 @@ fn goes_on_with(row: &Row) {
 /// One row of every kind, as written by earlier versions, a reply and a refusal.
 pub fn seeds() -> Vec<Seed> {
     let key_id = plain_key(0x7c).key_id;
-    let refusal = KmsError::Validation("a digest has 32 bytes".to_owned());
+    let error = KmsError::Validation("a digest has 32 bytes".to_owned());
     let mut seeds: Vec<Seed> = golden(GOLDEN)
         .map(|(name, bytes)| Seed::new(name, bytes))
         .collect();
     seeds.push(Seed::new("reply", encode_reply(&Reply::KeyCreated { key_id })));
-    seeds.push(Seed::new("refusal", encode_error(&refusal)));
+    seeds.push(Seed::new("refusal", encode_error(&error)));
     seeds
 }

@@ -2,8 +2,8 @@
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
-use crate::region_keys::{KEYS_HERE, KEYS_THERE};
-use crate::seals::changed_by;
+use crate::inputs::mutate;
+use crate::region_keys::{LOCAL_KEYS, PEER_KEYS};
 use crate::world::{CLUSTER, multi_region_key};
 use kms_crypto::region::{
     ShipmentHeader, ShipmentPlace, open_commitment, open_material, seal_commitment, seal_material,
@@ -19,26 +19,26 @@ const MATERIAL: [u8; 32] = [0x44; 32];
 const COMMITMENT: [u8; 32] = [0x45; 32];
 
 /// What travels: its labels, and one that was sealed.
-struct Cargo {
+struct Payload {
     info_label: &'static str,
     signature_label: &'static str,
     sealed: Vec<u8>,
     opens: fn(&[u8]) -> bool,
 }
 
-static CARGO: LazyLock<[Cargo; 2]> = LazyLock::new(|| {
-    let (recipient, signing, rng) = (KEYS_HERE.hpke.public(), &KEYS_THERE.signing, &mut FixedRng(4));
+static PAYLOADS: LazyLock<[Payload; 2]> = LazyLock::new(|| {
+    let (recipient, signing, rng) = (LOCAL_KEYS.hpke.public(), &PEER_KEYS.signing, &mut FixedRng(4));
     let material = KeyMaterial::from_bytes(KeySpec::SymmetricDefault, &SecretBytes::copy_of(&MATERIAL));
     let material = material.expect("32 bytes are material");
     let commitment = MaterialCommitment::from_bytes(COMMITMENT);
     [
-        Cargo {
+        Payload {
             info_label: "concord.kms/hpke/v1",
             signature_label: "concord.kms/hpke-shipment/v1",
             sealed: seal_material(&material, &place(), recipient, signing, rng).expect("encryption succeeds"),
             opens: opens_as_material,
         },
-        Cargo {
+        Payload {
             info_label: "concord.kms/hpke-commitment/v1",
             signature_label: "concord.kms/hpke-commitment-shipment/v1",
             sealed: seal_commitment(&commitment, &place(), recipient, signing, rng)
@@ -50,17 +50,17 @@ static CARGO: LazyLock<[Cargo; 2]> = LazyLock::new(|| {
 
 static EPOCH: LazyLock<Epoch> = LazyLock::new(|| Epoch {
     counter: 3,
-    region: KEYS_THERE.life.region.clone(),
-    incarnation: KEYS_THERE.life.incarnation,
+    region: PEER_KEYS.life.region.clone(),
+    incarnation: PEER_KEYS.life.incarnation,
 });
 
 /// A frame, the same bytes as a change of one that was sealed, and both of these signed by the sender: only what was
 /// sealed opens, as what it was sealed as, even from a sender who signs what it likes.
 pub fn sealed_material(bytes: &[u8]) -> bool {
-    for cargo in CARGO.iter() {
-        let changed = changed_by(&cargo.sealed, bytes);
+    for payload in PAYLOADS.iter() {
+        let changed = mutate(&payload.sealed, bytes);
         opens(&changed);
-        for signed in [cargo.signed(&changed), cargo.signed(bytes)].iter().flatten() {
+        for signed in [payload.signed(&changed), payload.signed(bytes)].iter().flatten() {
             opens(signed);
         }
     }
@@ -69,11 +69,11 @@ pub fn sealed_material(bytes: &[u8]) -> bool {
 
 fn opens(frame: &[u8]) -> bool {
     let mut opened_as = 0;
-    for cargo in CARGO.iter() {
-        if (cargo.opens)(frame) {
-            let hpke_key_id = KEYS_HERE.hpke.id();
+    for payload in PAYLOADS.iter() {
+        if (payload.opens)(frame) {
+            let hpke_key_id = LOCAL_KEYS.hpke.id();
             assert_eq!(ShipmentHeader::parse(frame), Ok(ShipmentHeader { hpke_key_id }));
-            assert_eq!(frame, cargo.sealed);
+            assert_eq!(frame, payload.sealed);
             opened_as += 1;
         }
     }
@@ -82,18 +82,18 @@ fn opens(frame: &[u8]) -> bool {
 }
 
 fn opens_as_material(frame: &[u8]) -> bool {
-    let signer = KEYS_THERE.signing.verifying_key();
-    let opened = open_material(frame, &place(), &KEYS_HERE.hpke, &signer);
+    let signer = PEER_KEYS.signing.verifying_key();
+    let opened = open_material(frame, &place(), &LOCAL_KEYS.hpke, &signer);
     opened.is_ok_and(|material| material.bytes() == MATERIAL)
 }
 
 fn opens_as_commitment(frame: &[u8]) -> bool {
-    let signer = KEYS_THERE.signing.verifying_key();
-    let opened = open_commitment(frame, &place(), &KEYS_HERE.hpke, &signer);
+    let signer = PEER_KEYS.signing.verifying_key();
+    let opened = open_commitment(frame, &place(), &LOCAL_KEYS.hpke, &signer);
     opened.is_ok_and(|commitment| *commitment.as_bytes() == COMMITMENT)
 }
 
-impl Cargo {
+impl Payload {
     /// The frame with the sender's signature over what it holds; `None` when it is too short to hold anything.
     fn signed(&self, frame: &[u8]) -> Option<Vec<u8>> {
         let (body, _) = frame.split_last_chunk::<SIGNATURE_BYTES>()?;
@@ -103,7 +103,7 @@ impl Cargo {
             .bytes(enc)
             .bytes(ct)
             .bytes(self.info().as_bytes());
-        let signature = KEYS_THERE.signing.sign(&signed).expect("a region signs");
+        let signature = PEER_KEYS.signing.sign(&signed).expect("a region signs");
         Some([body, &signature.0].concat())
     }
 
@@ -117,7 +117,7 @@ impl Cargo {
             .incarnation(&place.source.incarnation)
             .region(&place.destination.region)
             .incarnation(&place.destination.incarnation)
-            .number(KEYS_HERE.hpke.id())
+            .number(LOCAL_KEYS.hpke.id())
             .account(&place.name.account)
             .key_id(&place.name.key_id)
             .material_id(&place.name.material_id)
@@ -131,8 +131,8 @@ fn place() -> ShipmentPlace<'static> {
     let key = multi_region_key(0x15);
     ShipmentPlace {
         cluster: CLUSTER,
-        source: &KEYS_THERE.life,
-        destination: &KEYS_HERE.life,
+        source: &PEER_KEYS.life,
+        destination: &LOCAL_KEYS.life,
         name: MaterialName {
             account: key.account,
             key_id: key.key_id,
@@ -146,7 +146,7 @@ fn place() -> ShipmentPlace<'static> {
 
 /// A material and a commitment.
 pub fn seeds() -> Vec<Seed> {
-    let [material, commitment] = &*CARGO;
+    let [material, commitment] = &*PAYLOADS;
     vec![
         Seed::new("symmetric", material.sealed.as_slice()),
         Seed::new("commitment", commitment.sealed.as_slice()),
@@ -155,13 +155,13 @@ pub fn seeds() -> Vec<Seed> {
 
 #[cfg(test)]
 mod tests {
-    use super::CARGO;
+    use super::PAYLOADS;
 
     /// Else no forged frame would get past its signature.
     #[test]
-    fn a_signature_made_here_is_the_one_that_a_region_makes() {
-        for cargo in CARGO.iter() {
-            assert_eq!(cargo.signed(&cargo.sealed).as_ref(), Some(&cargo.sealed));
+    fn test_signature_equals_production_signature() {
+        for payload in PAYLOADS.iter() {
+            assert_eq!(payload.signed(&payload.sealed).as_ref(), Some(&payload.sealed));
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::Seed;
 use crate::applying::apply;
-use crate::region_keys::KEYS_THERE;
-use crate::trusting::Trusting;
+use crate::no_crypto::NoCrypto;
+use crate::region_keys::PEER_KEYS;
 use crate::world::{World, proposal};
 use kms_domain::multi_region::{AnyReceipt, AnyShipment, any_outcome, any_receipt, receive_record};
 use kms_raft::{decode_receipt, decode_sealed_shipment, encode_receipt, encode_sealed_shipment};
@@ -15,23 +15,23 @@ pub fn shipment(bytes: &[u8]) -> bool {
     let shipment = decode_sealed_shipment(bytes);
     if let Ok(shipment) = &shipment {
         assert_eq!(encode_sealed_shipment(shipment), bytes);
-        is_judged(shipment);
+        check_shipment(shipment);
     }
     let receipt = decode_receipt(bytes);
     if let Ok(receipt) = &receipt {
         assert_eq!(encode_receipt(receipt), bytes);
-        is_noted(receipt);
+        check_receipt(receipt);
     }
     shipment.is_ok() || receipt.is_ok()
 }
 
-fn is_judged(shipment: &AnyShipment<Arc<[u8]>>) {
+fn check_shipment(shipment: &AnyShipment<Arc<[u8]>>) {
     let here = &World::get().here;
     let sender = here
         .state
-        .peer(&KEYS_THERE.life.region)
+        .peer(&PEER_KEYS.life.region)
         .expect("the regions are paired");
-    let (state, outcome) = match receive_record(&here.state, sender, shipment, &Trusting) {
+    let (state, outcome) = match receive_record(&here.state, sender, shipment, &NoCrypto) {
         Err(outcome) => (here.state.clone(), outcome),
         Ok(command) => {
             let (state, applied) = apply(&here.state, here.index + 1, &proposal(command));
@@ -44,7 +44,7 @@ fn is_judged(shipment: &AnyShipment<Arc<[u8]>>) {
     assert_eq!(decode_receipt(&encode_receipt(&answer)), Ok(answer));
 }
 
-fn is_noted(receipt: &AnyReceipt) {
+fn check_receipt(receipt: &AnyReceipt) {
     let here = &World::get().here;
     let note = proposal(receipt.clone().into_command());
     apply(&here.state, here.index + 1, &note);

@@ -2,7 +2,7 @@
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
-use crate::seals::changed_by;
+use crate::inputs::mutate;
 use bytes::Bytes;
 use kms_storage::{
     DataFolder, FolderOwner, LogMark, LogOptions, RootKey, RootKeyError, SnapshotOptions, SnapshotStore,
@@ -104,13 +104,13 @@ thread_local! {
 /// reads.
 pub fn snapshot_file(bytes: &[u8]) -> bool {
     BUILT.with(|built| {
-        reads(built, &changed_by(&built.original, bytes));
-        reads(built, bytes)
+        check_file(built, &mutate(&built.original, bytes));
+        check_file(built, bytes)
     })
 }
 
 /// Answers whether all of it reads.
-fn reads(built: &Built, file: &[u8]) -> bool {
+fn check_file(built: &Built, file: &[u8]) -> bool {
     std::fs::write(built.disk.snapshot_path(), file).expect("the file can be written");
     let Ok(reader) = built.disk.snapshots.read_current() else {
         return false;

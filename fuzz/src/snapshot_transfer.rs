@@ -25,11 +25,11 @@ pub fn snapshot_transfer(bytes: &[u8]) -> bool {
         let mut receiver = disk.snapshots.receive();
         let total = parts.iter().filter(|(flags, _)| *flags == 0).count() as u64;
         for (flags, bytes) in &parts {
-            if take(&mut receiver, *flags, bytes, total).is_err() {
+            if process(&mut receiver, *flags, bytes, total).is_err() {
                 return false;
             }
         }
-        receiver.is_complete() && is_kept(&disk.snapshots, receiver)
+        receiver.is_complete() && check_stored(&disk.snapshots, receiver)
     })
 }
 
@@ -45,31 +45,31 @@ fn parts(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
     Some(parts)
 }
 
-fn take(receiver: &mut SnapshotReceiver, flags: u8, bytes: &[u8], total: u64) -> Result<(), StorageError> {
-    let (wanted, was_complete) = (receiver.next_chunk(), receiver.is_complete());
-    let chunk = chunk(flags, wanted, bytes, total);
-    let taken = receiver.accept(&chunk);
-    if chunk.number != wanted || was_complete {
-        assert!(matches!(taken, Ok(next) if next == wanted));
+fn process(receiver: &mut SnapshotReceiver, flags: u8, bytes: &[u8], total: u64) -> Result<(), StorageError> {
+    let (expected, was_complete) = (receiver.next_chunk(), receiver.is_complete());
+    let chunk = chunk(flags, expected, bytes, total);
+    let accepted = receiver.accept(&chunk);
+    if chunk.number != expected || was_complete {
+        assert!(matches!(accepted, Ok(next) if next == expected));
         return Ok(());
     }
     if flags & DAMAGED != 0 {
-        assert!(matches!(taken, Err(StorageError::Tampered(_))));
-        assert_eq!(receiver.next_chunk(), wanted);
+        assert!(matches!(accepted, Err(StorageError::Tampered(_))));
+        assert_eq!(receiver.next_chunk(), expected);
         return Ok(());
     }
-    assert_eq!(taken?, wanted + 1);
+    assert_eq!(accepted?, expected + 1);
     Ok(())
 }
 
-fn chunk(flags: u8, wanted: u64, bytes: &[u8], total: u64) -> SnapshotChunk {
+fn chunk(flags: u8, expected: u64, bytes: &[u8], total: u64) -> SnapshotChunk {
     let mut checksum: [u8; 32] = Sha256::digest(bytes).into();
     if flags & DAMAGED != 0 {
         checksum[0] ^= 1;
     }
     let number = match flags & REPEATED {
-        0 => wanted,
-        _ => wanted.wrapping_sub(1),
+        0 => expected,
+        _ => expected.wrapping_sub(1),
     };
     SnapshotChunk {
         number,
@@ -80,7 +80,7 @@ fn chunk(flags: u8, wanted: u64, bytes: &[u8], total: u64) -> SnapshotChunk {
 }
 
 /// An older snapshot than the one that is kept already is received and not kept.
-fn is_kept(store: &SnapshotStore, receiver: SnapshotReceiver) -> bool {
+fn check_stored(store: &SnapshotStore, receiver: SnapshotReceiver) -> bool {
     let info = receiver.finish().expect("a complete snapshot can be stored");
     let reader = store
         .read_current()

@@ -1,15 +1,15 @@
 //! Audit trails, as somebody brings them to be verified, and their indexes, as they lie on a disk.
 
 use crate::Seed;
-use crate::region_keys::KEYS_HERE;
-use crate::seals::changed_by;
+use crate::inputs::mutate;
+use crate::region_keys::LOCAL_KEYS;
 use kms_trail::{Checkpoint, Event, Head, Hex, Note, Report, Verifier, digest_of, fuzzing, signed_fields};
 use std::sync::LazyLock;
 
 /// Calls before the region's signature.
 const CALLS: u64 = 5;
 
-static MADE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+static FIXTURE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let call = |number| Event {
         event_name: format!("Call{number}").into(),
         aws_region: "us-east-1".into(),
@@ -24,7 +24,7 @@ static MADE: LazyLock<Vec<u8>> = LazyLock::new(|| {
         sequence: CALLS,
         digest: digest_of(last.unwrap_or_default()),
     };
-    let signing = &KEYS_HERE.signing;
+    let signing = &LOCAL_KEYS.signing;
     let signature = signing.sign(&signed_fields("concord-test", &head));
     events.push(fuzzing::noted(&Note::Checkpoint(Box::new(Checkpoint {
         cluster: "concord-test".to_owned(),
@@ -48,7 +48,7 @@ fn verified(file: &[u8]) -> Report {
 
 /// A file that passes for a trail, or an index, and a trail that was changed: of what is signed nothing is another.
 pub fn trail(bytes: &[u8]) -> bool {
-    let changed = changed_by(&MADE, bytes);
+    let changed = mutate(&FIXTURE, bytes);
     let report = verified(&changed);
     let signed = report
         .trails
@@ -58,7 +58,7 @@ pub fn trail(bytes: &[u8]) -> bool {
         .unwrap_or(0);
     if report.findings.is_empty() && signed > 0 {
         let count = usize::try_from(signed).unwrap_or(usize::MAX);
-        let same = lines(&MADE).take(count).eq(lines(&changed).take(count));
+        let same = lines(&FIXTURE).take(count).eq(lines(&changed).take(count));
         assert!(same, "verification missed a change to signed lines");
     }
     let report = verified(bytes);
@@ -68,7 +68,7 @@ pub fn trail(bytes: &[u8]) -> bool {
 /// A signed trail, and its index.
 pub fn seeds() -> Vec<Seed> {
     vec![
-        Seed::new("signed", MADE.clone()),
-        Seed::new("index", fuzzing::indexed(&MADE)),
+        Seed::new("signed", FIXTURE.clone()),
+        Seed::new("index", fuzzing::indexed(&FIXTURE)),
     ]
 }

@@ -3,8 +3,8 @@
 //!
 //! Their signing and HPKE keys are real; key material is not, since nothing here opens it.
 
-use crate::region_keys::{KEYS_HERE, KEYS_THERE, RegionKeys, WRAPPING_KEY};
-use crate::trusting::Trusting;
+use crate::no_crypto::NoCrypto;
+use crate::region_keys::{LOCAL_KEYS, PEER_KEYS, RegionKeys, WRAPPING_KEY};
 use kms_domain::command::{
     CreateAccessKey, CreateAccount, CreateKey, EnableKeyRotation, ImportKeyMaterial, NewMaterial, Pulse,
     ReplicateKey, ScheduleKeyDeletion, SetAlias, UpdatePrimaryRegion,
@@ -38,7 +38,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    fn founded(own: &RegionKeys, peer: &RegionKeys) -> Self {
+    fn bootstrapped(own: &RegionKeys, peer: &RegionKeys) -> Self {
         let (state, index) = (State::default(), 0);
         let mut log = Self { state, index };
         log.run(own.bootstrap());
@@ -125,14 +125,14 @@ impl World {
 
     fn new() -> Self {
         let mut world = Self {
-            here: Log::founded(&KEYS_HERE, &KEYS_THERE),
-            there: Log::founded(&KEYS_THERE, &KEYS_HERE),
+            here: Log::bootstrapped(&LOCAL_KEYS, &PEER_KEYS),
+            there: Log::bootstrapped(&PEER_KEYS, &LOCAL_KEYS),
             shipments: Vec::new(),
             receipts: Vec::new(),
         };
         world.leave_a_tombstone();
-        world.keys_that_are_here_only();
-        world.keys_of_both();
+        world.add_local_keys();
+        world.add_multi_region_keys();
         world.imported_keys();
         world.identities();
         world
@@ -140,20 +140,20 @@ impl World {
 
     /// A replica that was here and has been deleted.
     fn leave_a_tombstone(&mut self) {
-        let (key, asked) = (multi_region_key(0x14), Timestamp(NOW.0 - 9 * DAY_MS));
+        let (key, scheduled_at) = (multi_region_key(0x14), Timestamp(NOW.0 - 9 * DAY_MS));
         self.there.create(key, 0x14);
-        self.there.replicate(key, &KEYS_HERE);
-        self.tell_here(key);
+        self.there.replicate(key, &LOCAL_KEYS);
+        self.deliver_to_local(key);
         self.here.run(Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
             key,
             pending_window_days: 7,
         }));
-        self.here.pulse_at(asked);
+        self.here.pulse_at(scheduled_at);
         self.here.pulse_at(NOW);
         assert!(self.here.state.tombstone(&key).is_some());
     }
 
-    fn keys_that_are_here_only(&mut self) {
+    fn add_local_keys(&mut self) {
         let (plain, ending) = (plain_key(0x7c), plain_key(0x7d));
         self.here.create(plain, 1);
         self.here.run(Command::EnableKeyRotation(EnableKeyRotation {
@@ -169,30 +169,30 @@ impl World {
 
     /// One key is primary here and held there, one is only on its way there, one is a replica here, one is to become
     /// one, and one is being handed over to this region.
-    fn keys_of_both(&mut self) {
-        let (held, on_its_way) = (multi_region_key(0x11), multi_region_key(0x13));
+    fn add_multi_region_keys(&mut self) {
+        let (held, in_flight) = (multi_region_key(0x11), multi_region_key(0x13));
         self.here.create(held, 0x22);
         self.here.run(Command::CreateAlias(SetAlias {
             alias: "alias/payroll".parse().expect("an alias"),
             key: held,
         }));
-        self.here.replicate(held, &KEYS_THERE);
-        self.tell_there(held);
-        self.here.create(on_its_way, 0x13);
-        self.here.replicate(on_its_way, &KEYS_THERE);
+        self.here.replicate(held, &PEER_KEYS);
+        self.deliver_to_peer(held);
+        self.here.create(in_flight, 0x13);
+        self.here.replicate(in_flight, &PEER_KEYS);
 
-        let (replica, wanted, moving) = (
+        let (replica, requested, moving) = (
             multi_region_key(0x12),
             multi_region_key(0x15),
             multi_region_key(0x16),
         );
-        for (key, material) in [(replica, 0x12), (wanted, 0x15), (moving, 0x16)] {
+        for (key, material) in [(replica, 0x12), (requested, 0x15), (moving, 0x16)] {
             self.there.create(key, material);
-            self.there.replicate(key, &KEYS_HERE);
+            self.there.replicate(key, &LOCAL_KEYS);
         }
-        self.tell_here(replica);
-        self.say_to_here(&wanted.into());
-        self.tell_here(moving);
+        self.deliver_to_local(replica);
+        self.record_undelivered(&requested.into());
+        self.deliver_to_local(moving);
         self.hand_over_to_here(moving);
     }
 
@@ -208,10 +208,10 @@ impl World {
 
         self.there.create_external(shared);
         self.there.import(shared, 0x17, ImportType::New);
-        self.there.replicate(shared, &KEYS_HERE);
-        self.tell_here(shared);
+        self.there.replicate(shared, &LOCAL_KEYS);
+        self.deliver_to_local(shared);
         self.here.import(shared, 0x17, ImportType::Existing);
-        self.tell_there(shared);
+        self.deliver_to_peer(shared);
     }
 
     /// An account of each region with an access key: one is told to this region, one is only on its way; of this
@@ -234,11 +234,11 @@ impl World {
                 user: None,
             })));
         }
-        self.tell_here(IdentityId::Account(account_there()));
-        let on_its_way = IdentityId::AccessKey(AccessKeyId::from_random([0x18; 10]));
-        self.say_to_here(&on_its_way.into());
-        self.tell_there(IdentityId::Account(account_here()));
-        self.tell_there(IdentityId::AccessKey(AccessKeyId::from_random([0x19; 10])));
+        self.deliver_to_local(IdentityId::Account(account_there()));
+        let in_flight = IdentityId::AccessKey(AccessKeyId::from_random([0x18; 10]));
+        self.record_undelivered(&in_flight.into());
+        self.deliver_to_peer(IdentityId::Account(account_here()));
+        self.deliver_to_peer(IdentityId::AccessKey(AccessKeyId::from_random([0x19; 10])));
     }
 
     fn hand_over_to_here(&mut self, key: KeyName) {
@@ -250,46 +250,46 @@ impl World {
         let from = copy.expect("a multi-Region key").epoch;
         let to = Epoch {
             counter: from.counter + 1,
-            region: KEYS_HERE.life.region.clone(),
-            incarnation: KEYS_HERE.life.incarnation,
+            region: LOCAL_KEYS.life.region.clone(),
+            incarnation: LOCAL_KEYS.life.incarnation,
         };
         let signature = Arc::from([0x55; 64]);
         self.there.run(Command::UpdatePrimaryRegion(UpdatePrimaryRegion {
             key,
-            target: KEYS_HERE.life.region.clone(),
+            target: LOCAL_KEYS.life.region.clone(),
             proof: HandoverProof { from, to, signature },
         }));
-        self.say_to_here(&key.into());
+        self.record_undelivered(&key.into());
     }
 
     /// What is said but has not arrived.
-    fn say_to_here(&mut self, record: &RecordId) {
-        let said = shipment(&self.there.state, &KEYS_HERE.life.region, record, &Trusting);
-        self.shipments.push(said);
+    fn record_undelivered(&mut self, record: &RecordId) {
+        let pending = shipment(&self.there.state, &LOCAL_KEYS.life.region, record, &NoCrypto);
+        self.shipments.push(pending);
     }
 
-    fn tell_here(&mut self, record: impl Into<RecordId>) {
-        let (shipment, receipt) = tell(&mut self.there, &mut self.here, record.into());
+    fn deliver_to_local(&mut self, record: impl Into<RecordId>) {
+        let (shipment, receipt) = deliver(&mut self.there, &mut self.here, record.into());
         self.shipments.push(shipment);
         self.receipts.push(receipt);
     }
 
-    fn tell_there(&mut self, record: impl Into<RecordId>) {
-        let (shipment, receipt) = tell(&mut self.here, &mut self.there, record.into());
+    fn deliver_to_peer(&mut self, record: impl Into<RecordId>) {
+        let (shipment, receipt) = deliver(&mut self.here, &mut self.there, record.into());
         self.shipments.push(shipment);
         self.receipts.push(receipt);
     }
 }
 
 /// Carries what one region has to say of a record to the other, and the answer back.
-fn tell(from: &mut Log, to: &mut Log, record: RecordId) -> (AnyShipment<Arc<[u8]>>, AnyReceipt) {
-    let shipment = shipment(&from.state, &to.region().name, &record, &Trusting);
+fn deliver(from: &mut Log, to: &mut Log, record: RecordId) -> (AnyShipment<Arc<[u8]>>, AnyReceipt) {
+    let shipment = shipment(&from.state, &to.region().name, &record, &NoCrypto);
     let sender = to
         .state
         .peer(&from.region().name)
         .expect("the regions are paired");
     let command =
-        receive_record(&to.state, sender, &shipment, &Trusting).expect("setup shipments are accepted");
+        receive_record(&to.state, sender, &shipment, &NoCrypto).expect("setup shipments are accepted");
     let outcome = any_outcome(to.run(command)).expect("the reply is a shipment outcome");
     let receipt =
         any_receipt(&to.state, &shipment, outcome).expect("the outcome matches the shipment's type");

@@ -2,7 +2,7 @@
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
-use crate::seals::changed_by;
+use crate::inputs::mutate;
 use kms_crypto::seal::{FileSeal, SealKind, SealProvider};
 use kms_crypto::wrap::{MaterialPlace, RootKey, RootKeyId, WrappingKey};
 use kms_crypto::{KeyMaterial, MaterialCommitment, MaterialName, SecretBytes, SecretKey256};
@@ -13,7 +13,7 @@ const CLUSTER: &str = "concord-test";
 const WRAPPING_KEY: u64 = 2;
 
 /// One of each kind of kept bytes, and the keys that open them.
-struct Kept {
+struct Fixture {
     root: RootKey,
     wrapping: WrappingKey,
     region: RegionName,
@@ -23,7 +23,7 @@ struct Kept {
     commitment: Vec<u8>,
 }
 
-static KEPT: LazyLock<Kept> = LazyLock::new(|| {
+static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let rng = &mut FixedRng(3);
     let key = SecretKey256::copy_of(&[0x11; 32]).expect("32 bytes are a key");
     let root = RootKey::from_parts(RootKeyId([0x22; 16]), key);
@@ -31,7 +31,7 @@ static KEPT: LazyLock<Kept> = LazyLock::new(|| {
     let region: RegionName = "us-east-1".parse().expect("a region");
     let bytes = SecretBytes::copy_of(&[0x33; 32]);
     let material = KeyMaterial::from_bytes(KeySpec::SymmetricDefault, &bytes).expect("32 bytes are material");
-    Kept {
+    Fixture {
         root_key_file: FileSeal.seal(&root, rng).expect("a root key is sealed"),
         wrapping_key: root
             .wrap_wrapping_key(CLUSTER, &region, &wrapping, rng)
@@ -51,15 +51,15 @@ static KEPT: LazyLock<Kept> = LazyLock::new(|| {
 /// Kept bytes of each kind, and the same bytes as a change of one that was kept: only what was wrapped is unwrapped,
 /// and a root key that a file gives is written into the same file again.
 pub fn wrapped_key(bytes: &[u8]) -> bool {
-    let kept = &*KEPT;
-    let originals = [&kept.wrapping_key, &kept.material, &kept.commitment].map(Vec::as_slice);
-    for original in originals.into_iter().chain([kept.root_key_file.expose()]) {
-        unwraps(kept, &changed_by(original, bytes));
+    let fixture = &*FIXTURE;
+    let originals = [&fixture.wrapping_key, &fixture.material, &fixture.commitment].map(Vec::as_slice);
+    for original in originals.into_iter().chain([fixture.root_key_file.expose()]) {
+        unwraps(fixture, &mutate(original, bytes));
     }
-    unwraps(kept, bytes)
+    unwraps(fixture, bytes)
 }
 
-fn unwraps(kept: &Kept, bytes: &[u8]) -> bool {
+fn unwraps(fixture: &Fixture, bytes: &[u8]) -> bool {
     let root = FileSeal.unseal(bytes);
     if let Ok(root) = &root {
         assert_eq!(SealKind::of(bytes), Ok(SealKind::File));
@@ -68,21 +68,21 @@ fn unwraps(kept: &Kept, bytes: &[u8]) -> bool {
             .expect("a root key is sealed");
         assert_eq!(file.expose(), bytes);
     }
-    let wrapping_key = kept
+    let wrapping_key = fixture
         .root
-        .unwrap_wrapping_key(CLUSTER, &kept.region, WRAPPING_KEY, bytes);
+        .unwrap_wrapping_key(CLUSTER, &fixture.region, WRAPPING_KEY, bytes);
     if wrapping_key.is_ok() {
-        assert_eq!(RootKey::id_of(bytes), Ok(kept.root.id()));
-        assert_eq!(bytes, kept.wrapping_key);
+        assert_eq!(RootKey::id_of(bytes), Ok(fixture.root.id()));
+        assert_eq!(bytes, fixture.wrapping_key);
     }
-    let material = kept.wrapping.unwrap_material(&place(&kept.region), bytes);
+    let material = fixture.wrapping.unwrap_material(&place(&fixture.region), bytes);
     if material.is_ok() {
         assert_eq!(WrappingKey::id_of(bytes), Ok(WRAPPING_KEY));
-        assert_eq!(bytes, kept.material);
+        assert_eq!(bytes, fixture.material);
     }
-    let commitment = kept.wrapping.unwrap_commitment(&place(&kept.region), bytes);
+    let commitment = fixture.wrapping.unwrap_commitment(&place(&fixture.region), bytes);
     if commitment.is_ok() {
-        assert_eq!(bytes, kept.commitment);
+        assert_eq!(bytes, fixture.commitment);
     }
     root.is_ok() || wrapping_key.is_ok() || material.is_ok() || commitment.is_ok()
 }
@@ -105,9 +105,9 @@ fn place(region: &RegionName) -> MaterialPlace<'_> {
 /// One of each kind.
 pub fn seeds() -> Vec<Seed> {
     vec![
-        Seed::new("root-key-file", KEPT.root_key_file.expose()),
-        Seed::new("wrapping-key", KEPT.wrapping_key.as_slice()),
-        Seed::new("material", KEPT.material.as_slice()),
-        Seed::new("commitment", KEPT.commitment.as_slice()),
+        Seed::new("root-key-file", FIXTURE.root_key_file.expose()),
+        Seed::new("wrapping-key", FIXTURE.wrapping_key.as_slice()),
+        Seed::new("material", FIXTURE.material.as_slice()),
+        Seed::new("commitment", FIXTURE.commitment.as_slice()),
     ]
 }

@@ -25,14 +25,14 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
 
 /// The names without extension of the files in `folder` that have this one; for none, of everything.
 fn names(folder: &Path, extension: Option<&str>) -> BTreeSet<String> {
-    let wanted =
-        |path: &&PathBuf| extension.is_none_or(|wanted| path.extension().is_some_and(|e| e == wanted));
+    let expected =
+        |path: &&PathBuf| extension.is_none_or(|expected| path.extension().is_some_and(|e| e == expected));
     let name = |path: &PathBuf| path.file_stem().unwrap().to_str().unwrap().to_owned();
-    entries(folder).iter().filter(wanted).map(name).collect()
+    entries(folder).iter().filter(expected).map(name).collect()
 }
 
 #[test]
-fn every_corpus_runs_without_a_finding() {
+fn corpus_inputs_do_not_panic() {
     for target in TARGETS {
         let corpus = folder("corpus").join(target.name);
         let inputs = entries(&corpus);
@@ -46,7 +46,7 @@ fn every_corpus_runs_without_a_finding() {
 }
 
 #[test]
-fn every_target_accepts_its_seeds_as_they_are_made_now_and_as_they_were_committed() {
+fn targets_accept_generated_and_committed_seeds() {
     for target in TARGETS {
         for seed in (target.seeds)() {
             let name = format!("{}/{}", target.name, seed.name);
@@ -71,7 +71,7 @@ fn corpora_are_small_enough_to_be_committed() {
 }
 
 #[test]
-fn every_target_is_known_to_libfuzzer_by_the_same_name() {
+fn target_names_match_libfuzzer_binaries() {
     let targets: BTreeSet<String> = TARGETS.iter().map(|target| target.name.to_owned()).collect();
     assert_eq!(names(&folder("corpus"), None), targets);
     assert_eq!(names(&folder("fuzz_targets"), Some("rs")), targets);

@@ -1,8 +1,8 @@
 //! Which actions a statement is about.
 
 use crate::Malformed;
+use crate::budget::{BudgetExhausted, Context};
 use crate::malformed::quoted;
-use crate::steps::{Context, Spent};
 use crate::wildcard::Pattern;
 
 /// The action of a request, ready to be compared: names of actions ignore case.
@@ -39,24 +39,28 @@ impl ActionPattern {
         if text == "*" || text == "*:*" {
             return Ok(Self(Pattern::with_wildcards("*")));
         }
-        let refused = |why| Err(Malformed::new(format!("{} {why}", quoted(text))));
+        let reject = |why| Err(Malformed::new(format!("{} {why}", quoted(text))));
         let Some((service, operation)) = text.split_once(':') else {
-            return refused("is not a valid action: use service:Name, such as kms:Encrypt");
+            return reject("is not a valid action: use service:Name, such as kms:Encrypt");
         };
         let is_service = |c: char| c.is_ascii_alphanumeric() || c == '-';
         if service.is_empty() || !service.chars().all(is_service) {
-            return refused(
+            return reject(
                 "has an invalid service prefix: use only ASCII letters, digits and hyphens, without wildcards",
             );
         }
         let is_operation = |c: char| c.is_ascii_alphanumeric() || "-_*?".contains(c);
         if operation.is_empty() || !operation.chars().all(is_operation) {
-            return refused("has an invalid action name: use only ASCII letters, digits, -, _, * and ?");
+            return reject("has an invalid action name: use only ASCII letters, digits, -, _, * and ?");
         }
         Ok(Self(Pattern::with_wildcards(&text.to_ascii_lowercase())))
     }
 
-    pub(crate) fn matches(&self, action: &Action, context: &mut Context<'_>) -> Result<bool, Spent> {
+    pub(crate) fn matches(
+        &self,
+        action: &Action,
+        context: &mut Context<'_>,
+    ) -> Result<bool, BudgetExhausted> {
         self.0.matches(&action.lower, context)
     }
 }
@@ -64,15 +68,15 @@ impl ActionPattern {
 #[cfg(test)]
 mod tests {
     use super::{Action, ActionPattern};
-    use crate::steps::Context;
-    use crate::tests::NOTHING_KNOWN;
+    use crate::budget::Context;
+    use crate::tests::NO_FACTS;
 
     #[test]
-    fn actions_ignore_case_and_take_wildcards_behind_the_service() {
+    fn actions_ignore_case_and_allow_wildcards_after_the_service() {
         let matches = |pattern: &str, action: &str| {
             let pattern = ActionPattern::parse(pattern).unwrap();
             pattern
-                .matches(&Action::new(action), &mut Context::new(&NOTHING_KNOWN))
+                .matches(&Action::new(action), &mut Context::new(&NO_FACTS))
                 .unwrap()
         };
         for pattern in ["*", "kms:*", "KMS:encrypt", "kms:En*", "kms:?ncrypt"] {
@@ -84,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_action_is_refused() {
+    fn invalid_actions_are_rejected() {
         for text in [
             "",
             "kms",

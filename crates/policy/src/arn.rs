@@ -1,9 +1,9 @@
 //! The form of ARNs in policies, and the mistakes for which AWS rejects a policy.
 
 use crate::Malformed;
+use crate::budget::Context;
 use crate::json::Json;
 use crate::malformed::quoted;
-use crate::steps::Context;
 use crate::wildcard::Pattern;
 use crate::{Fact, Facts};
 
@@ -62,7 +62,7 @@ impl<'a> ArnPattern<'a> {
         if let Some(open) = parts.iter().position(is_open).filter(|open| *open < 4) {
             parts.truncate(open + 1);
         }
-        let part = |place: usize| parts.get(place).copied().unwrap_or("*");
+        let part = |index: usize| parts.get(index).copied().unwrap_or("*");
         Some(Self {
             partition: part(0),
             service: part(1),
@@ -73,7 +73,7 @@ impl<'a> ArnPattern<'a> {
     }
 
     /// Why AWS rejects it, if it does.
-    pub(crate) fn mistake(&self) -> Option<String> {
+    pub(crate) fn defect(&self) -> Option<String> {
         let is_iam = self.service == "iam";
         if !PARTITIONS.iter().any(|known| may_equal(self.partition, known)) {
             Some(format!(
@@ -108,8 +108,8 @@ pub(crate) fn malformed_in(statement: &Json) -> impl Iterator<Item = Malformed> 
         .iter()
         .flat_map(|kinds| kinds.texts("Federated").map(|text| ("Principal.Federated", text)));
     resources.chain(providers).filter_map(|(element, text)| {
-        let mistake = ArnPattern::of(text)?.mistake()?;
-        Some(Malformed::new(format!("{} {mistake}", quoted(text))).within(element))
+        let defect = ArnPattern::of(text)?.defect()?;
+        Some(Malformed::new(format!("{} {defect}", quoted(text))).within(element))
     })
 }
 

@@ -3,11 +3,11 @@
 mod resources;
 
 use crate::arn::{self, ArnPattern, may_equal};
+use crate::budget::Context;
 use crate::condition::{Condition, Truth};
 use crate::json::Json;
 use crate::malformed::quoted;
 use crate::statement::{Effect, Statement};
-use crate::steps::Context;
 use crate::{Document, Fact, Kind, PrincipalName};
 
 /// Findings reported for one document. Fixing them reveals any others.
@@ -110,7 +110,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
         ))
     });
     let statements = document.all_statements().iter().zip(json.member("Statement"));
-    let findings = statements.enumerate().flat_map(|(place, (compiled, json))| {
+    let findings = statements.enumerate().flat_map(|(index, (compiled, json))| {
         let mut checker = Checker {
             compiled,
             json,
@@ -121,7 +121,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
         };
         checker.run();
         checker.found.into_iter().map(move |(problem, message)| Finding {
-            statement: Some(place),
+            statement: Some(index),
             sid: compiled.sid.clone(),
             problem,
             message,
@@ -252,8 +252,8 @@ impl<'a> Checker<'a> {
         }
         messages.dedup();
         for arn in self.condition_arns() {
-            if let Some(mistake) = ArnPattern::of(arn).and_then(|arn| arn.mistake()) {
-                messages.push(format!("{} {mistake}", quoted(arn)));
+            if let Some(defect) = ArnPattern::of(arn).and_then(|arn| arn.defect()) {
+                messages.push(format!("{} {defect}", quoted(arn)));
             }
         }
         for message in messages {

@@ -19,9 +19,9 @@ pub(crate) use self::key::key_name;
 use self::operator::{Operator, Set};
 pub(crate) use self::truth::Truth;
 use self::values::Values;
+use crate::budget::{BudgetExhausted, Context};
 use crate::json::{Json, Members};
 use crate::malformed::quoted;
-use crate::steps::{Context, Spent};
 use crate::template::Variables;
 use crate::{Fact, Malformed};
 
@@ -62,7 +62,7 @@ fn object(json: &Json) -> Result<&Members, Malformed> {
         Json::Object(members) => Ok(members),
         other => Err(Malformed::new(format!(
             "expected an object, found {}",
-            other.article()
+            other.type_name()
         ))),
     }
 }
@@ -96,10 +96,10 @@ impl Condition {
     }
 
     /// Whether it holds for a request.
-    pub(crate) fn holds(&self, context: &mut Context<'_>) -> Result<Truth, Spent> {
+    pub(crate) fn holds(&self, context: &mut Context<'_>) -> Result<Truth, BudgetExhausted> {
         let fact = context.fact(&self.key)?;
-        if let Values::Null(wanted) = &self.values {
-            return Ok(Truth::from(wanted.contains(&(fact == Fact::Absent))));
+        if let Values::Null(expected) = &self.values {
+            return Ok(Truth::from(expected.contains(&(fact == Fact::Absent))));
         }
         let Operator {
             set,
@@ -124,7 +124,7 @@ impl Condition {
         set: Set,
         values: &[Cow<'_, str>],
         context: &mut Context<'_>,
-    ) -> Result<Truth, Spent> {
+    ) -> Result<Truth, BudgetExhausted> {
         let (start, end) = match set {
             Set::All => (Truth::True, Truth::False),
             Set::Any => (Truth::False, Truth::True),
@@ -144,7 +144,7 @@ impl Condition {
     }
 
     /// Whether it holds for one value of the request: one that matches any of the policy's, or none if it is negated.
-    fn holds_for(&self, value: &str, context: &mut Context<'_>) -> Result<Truth, Spent> {
+    fn holds_for(&self, value: &str, context: &mut Context<'_>) -> Result<Truth, BudgetExhausted> {
         let matches = self.values.any_matches(value, context)?;
         Ok(if self.operator.negated {
             matches.not()

@@ -3,10 +3,10 @@
 //! <https://docs.aws.amazon.com/kms/latest/developerguide/policy-evaluation.html>).
 
 use crate::action::Action;
+use crate::budget::{BudgetExhausted, Context};
 use crate::condition::Truth;
-use crate::principals::Standing;
+use crate::principals::PrincipalMatch;
 use crate::statement::{Effect, Statement as Compiled};
-use crate::steps::{Context, Spent};
 use crate::{
     CallerKind, Decision, Document, Grantee, Layer, Policies, Reason, Request, ResourcePolicy, Statement,
 };
@@ -23,7 +23,9 @@ pub fn decide(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
         action: Action::new(request.action),
         context: Context::new(request.facts),
     };
-    let reason = evaluation.denials().and_then(|()| evaluation.permission());
+    let reason = evaluation
+        .check_denies()
+        .and_then(|()| evaluation.find_permission());
     Decision::because(reason.unwrap_or_else(|reason| reason))
 }
 
@@ -37,46 +39,46 @@ struct Evaluation<'a, 'p> {
 
 /// How the resource is open to the caller.
 #[derive(Clone, Copy)]
-struct Opening {
-    standing: Standing,
+struct ResourceAccess {
+    matched: PrincipalMatch,
     /// None where it is the account's own affair.
     reason: Option<Reason>,
 }
 
 impl Evaluation<'_, '_> {
     /// Looks for a Deny that applies.
-    fn denials(&mut self) -> Result<(), Reason> {
+    fn check_denies(&mut self) -> Result<(), Reason> {
         let policies = self.policies;
         if let Some(policy) = &policies.resource {
-            self.denial(policy.document, Layer::Resource, 0, Some(policy))?;
+            self.check_document_denies(policy.document, Layer::Resource, 0, Some(policy))?;
         }
         if !self.is_root() {
-            for (place, document) in policies.identity.iter().enumerate() {
-                self.denial(document, Layer::Identity, place, None)?;
+            for (index, document) in policies.identity.iter().enumerate() {
+                self.check_document_denies(document, Layer::Identity, index, None)?;
             }
             if let Some(boundary) = policies.boundary {
-                self.denial(boundary, Layer::Boundary, 0, None)?;
+                self.check_document_denies(boundary, Layer::Boundary, 0, None)?;
             }
         }
-        for (place, document) in policies.session.iter().enumerate() {
-            self.denial(document, Layer::Session, place, None)?;
+        for (index, document) in policies.session.iter().enumerate() {
+            self.check_document_denies(document, Layer::Session, index, None)?;
         }
         Ok(())
     }
 
-    fn denial(
+    fn check_document_denies(
         &mut self,
         document: &Document,
         layer: Layer,
-        place: usize,
+        index: usize,
         policy: Option<&ResourcePolicy<'_>>,
     ) -> Result<(), Reason> {
         for (statement, compiled) in document.statements(Effect::Deny) {
-            if self.is_about_action(compiled, layer)?
-                && policy.is_none_or(|policy| self.may_mean_caller(compiled, policy))
+            if self.covers_action(compiled, layer)?
+                && policy.is_none_or(|policy| self.deny_covers_caller(compiled, policy))
                 && self.holds(compiled, layer)? != Truth::False
             {
-                let document = place;
+                let document = index;
                 return Err(Reason::Denied(Statement {
                     layer,
                     document,
@@ -88,64 +90,65 @@ impl Evaluation<'_, '_> {
     }
 
     /// Looks for what allows the request, once nothing denies it.
-    fn permission(&mut self) -> Result<Reason, Reason> {
+    fn find_permission(&mut self) -> Result<Reason, Reason> {
         // Whom a grant lets retire it needs no permission of an account, not even of its own.
-        let is_foreign = self.is_foreign() && !(self.is_retirement() && self.policies.grant.is_some());
-        if is_foreign && !works_across_accounts(&self.action) {
+        let is_cross_account =
+            self.is_cross_account() && !(self.is_retirement() && self.policies.grant.is_some());
+        if is_cross_account && !works_across_accounts(&self.action) {
             return Err(Reason::NotAllowed(Layer::Resource));
         }
-        let opening = self
-            .opening(is_foreign)?
+        let access = self
+            .find_resource_access(is_cross_account)?
             .ok_or(Reason::NotAllowed(Layer::Resource))?;
-        let is_foreign = is_foreign && opening.standing != Standing::Service;
-        let mut reason = opening.reason;
-        if is_foreign || opening.standing == Standing::Account {
-            let own = self.allowance_of_identity()?;
+        let is_cross_account = is_cross_account && access.matched != PrincipalMatch::Service;
+        let mut reason = access.reason;
+        if is_cross_account || access.matched == PrincipalMatch::Account {
+            let own = self.find_identity_allow()?;
             // Where the resource leaves it to the account, it is the account that allows.
-            if opening.standing == Standing::Account {
+            if access.matched == PrincipalMatch::Account {
                 reason = own.or(reason);
             }
         }
-        if is_foreign || opening.standing < Standing::Own {
+        if is_cross_account || access.matched < PrincipalMatch::Own {
             self.check_limits()?;
         }
         Ok(reason.unwrap_or(Reason::AllowedAsRoot))
     }
 
     /// The widest opening that the resource's policy or a grant gives the caller.
-    fn opening(&mut self, is_foreign: bool) -> Result<Option<Opening>, Reason> {
+    fn find_resource_access(&mut self, is_cross_account: bool) -> Result<Option<ResourceAccess>, Reason> {
         let mut widest = match &self.policies.resource {
-            Some(policy) if !self.is_retirement() => self.opening_of_policy(policy)?,
-            _ if is_foreign => None,
-            _ => Some(Opening {
-                standing: Standing::Account,
+            Some(policy) if !self.is_retirement() => self.find_policy_access(policy)?,
+            _ if is_cross_account => None,
+            _ => Some(ResourceAccess {
+                matched: PrincipalMatch::Account,
                 reason: None,
             }),
         };
         if let Some(grantee) = self.policies.grant {
-            let standing = match grantee {
-                Grantee::Account => Standing::Account,
-                Grantee::Role => Standing::Role,
-                Grantee::User | Grantee::Session | Grantee::Service => Standing::Own,
+            let matched = match grantee {
+                Grantee::Account => PrincipalMatch::Account,
+                Grantee::Role => PrincipalMatch::Role,
+                Grantee::User | Grantee::Session | Grantee::Service => PrincipalMatch::Own,
             };
-            if widest.is_none_or(|opening| opening.standing < standing) {
+            if widest.is_none_or(|access| access.matched < matched) {
                 let reason = Some(Reason::AllowedByGrant);
-                widest = Some(Opening { standing, reason });
+                widest = Some(ResourceAccess { matched, reason });
             }
         }
         Ok(widest)
     }
 
-    fn opening_of_policy(&mut self, policy: &ResourcePolicy<'_>) -> Result<Option<Opening>, Reason> {
-        let mut widest: Option<Opening> = None;
+    fn find_policy_access(&mut self, policy: &ResourcePolicy<'_>) -> Result<Option<ResourceAccess>, Reason> {
+        let mut widest: Option<ResourceAccess> = None;
         for (statement, compiled) in policy.document.statements(Effect::Allow) {
-            if !self.is_about_action(compiled, Layer::Resource)? {
+            if !self.covers_action(compiled, Layer::Resource)? {
                 continue;
             }
-            let Some(standing) = self.standing(compiled, policy) else {
+            let Some(matched) = self.match_principal(compiled, policy) else {
                 continue;
             };
-            let is_wider = widest.is_none_or(|opening| opening.standing < standing);
+            let is_wider = widest.is_none_or(|access| access.matched < matched);
             if is_wider && self.holds(compiled, Layer::Resource)? == Truth::True {
                 let (layer, document) = (Layer::Resource, 0);
                 let reason = Some(Reason::Allowed(Statement {
@@ -153,8 +156,8 @@ impl Evaluation<'_, '_> {
                     document,
                     statement,
                 }));
-                widest = Some(Opening { standing, reason });
-                if standing == Standing::Own && self.request.caller.services.own.is_empty() {
+                widest = Some(ResourceAccess { matched, reason });
+                if matched == PrincipalMatch::Own && self.request.caller.services.own.is_empty() {
                     break;
                 }
             }
@@ -163,12 +166,12 @@ impl Evaluation<'_, '_> {
     }
 
     /// The statement of the caller's own policies that allows it; none for an account itself, which needs none.
-    fn allowance_of_identity(&mut self) -> Result<Option<Reason>, Reason> {
+    fn find_identity_allow(&mut self) -> Result<Option<Reason>, Reason> {
         if self.is_root() {
             return Ok(None);
         }
-        let allowance = self.allowance(self.policies.identity, Layer::Identity)?;
-        Ok(Some(Reason::Allowed(allowance)))
+        let statement = self.find_allow(self.policies.identity, Layer::Identity)?;
+        Ok(Some(Reason::Allowed(statement)))
     }
 
     /// Asks what gives nothing, and limits what others give.
@@ -176,21 +179,21 @@ impl Evaluation<'_, '_> {
         if let Some(boundary) = self.policies.boundary
             && !self.is_root()
         {
-            self.allowance(&[boundary], Layer::Boundary)?;
+            self.find_allow(&[boundary], Layer::Boundary)?;
         }
         if !self.policies.session.is_empty() {
-            self.allowance(self.policies.session, Layer::Session)?;
+            self.find_allow(self.policies.session, Layer::Session)?;
         }
         Ok(())
     }
 
     /// The first statement in these documents that allows the request.
-    fn allowance(&mut self, documents: &[&Document], layer: Layer) -> Result<Statement, Reason> {
+    fn find_allow(&mut self, documents: &[&Document], layer: Layer) -> Result<Statement, Reason> {
         for (document, compiled) in documents.iter().enumerate() {
             for (statement, compiled) in compiled.statements(Effect::Allow) {
                 // What is meant for some principals only was never a policy of this caller.
                 if compiled.principals.is_none()
-                    && self.is_about_action(compiled, layer)?
+                    && self.covers_action(compiled, layer)?
                     && self.holds(compiled, layer)? == Truth::True
                 {
                     return Ok(Statement {
@@ -204,28 +207,29 @@ impl Evaluation<'_, '_> {
         Err(Reason::NotAllowed(layer))
     }
 
-    fn is_about_action(&mut self, statement: &Compiled, layer: Layer) -> Result<bool, Reason> {
-        let is_about = statement.is_about(&self.action, &mut self.context);
-        is_about.map_err(|Spent| Reason::TooCostly(layer))
+    fn covers_action(&mut self, statement: &Compiled, layer: Layer) -> Result<bool, Reason> {
+        let covers = statement.covers_action(&self.action, &mut self.context);
+        covers.map_err(|BudgetExhausted| Reason::TooCostly(layer))
     }
 
     /// Whether a statement about the action, and about the caller, holds for the rest of the request.
     fn holds(&mut self, statement: &Compiled, layer: Layer) -> Result<Truth, Reason> {
         let holds = statement.holds_for(self.request.resource, &mut self.context);
-        holds.map_err(|Spent| Reason::TooCostly(layer))
+        holds.map_err(|BudgetExhausted| Reason::TooCostly(layer))
     }
 
     /// Whether a Deny of the resource's policy means the caller. One that names nobody was never a resource's; it denies.
-    fn may_mean_caller(&self, statement: &Compiled, policy: &ResourcePolicy<'_>) -> bool {
+    fn deny_covers_caller(&self, statement: &Compiled, policy: &ResourcePolicy<'_>) -> bool {
         statement.principals.as_ref().is_none_or(|principals| {
-            self.standing(statement, policy).is_some() || principals.name_acting_service(&self.request.caller)
+            self.match_principal(statement, policy).is_some()
+                || principals.name_acting_service(&self.request.caller)
         })
     }
 
-    fn standing(&self, statement: &Compiled, policy: &ResourcePolicy<'_>) -> Option<Standing> {
+    fn match_principal(&self, statement: &Compiled, policy: &ResourcePolicy<'_>) -> Option<PrincipalMatch> {
         let has_boundary = self.policies.boundary.is_some() && !self.is_root();
         let principals = statement.principals.as_ref()?;
-        principals.standing(&self.request.caller, policy, has_boundary)
+        principals.match_principal(&self.request.caller, policy, has_boundary)
     }
 
     /// Whether it is about retiring a grant, which a key policy can deny but not allow
@@ -239,7 +243,7 @@ impl Evaluation<'_, '_> {
     }
 
     /// Whether the caller has an account of its own, and it is not the owner's.
-    fn is_foreign(&self) -> bool {
+    fn is_cross_account(&self) -> bool {
         let caller = &self.request.caller;
         match caller.kind {
             CallerKind::Root | CallerKind::User { .. } | CallerKind::Session { .. } => {

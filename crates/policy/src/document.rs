@@ -31,7 +31,7 @@ pub struct Document {
     statements: Vec<Statement>,
     principals: Vec<PrincipalName>,
     /// Those whom an Allow names.
-    welcome: BTreeSet<PrincipalName>,
+    allowed_principals: BTreeSet<PrincipalName>,
     keys: BTreeSet<String>,
     size: usize,
 }
@@ -46,7 +46,7 @@ impl Document {
         let Json::Object(members) = &document else {
             return Err(Malformed::new(format!(
                 "a policy must be a JSON object, not {}",
-                document.article()
+                document.type_name()
             )));
         };
         let mut elements = Elements::of(members);
@@ -55,7 +55,7 @@ impl Document {
         let statements = elements.read("Statement", |statements| {
             statements.each(|statement| Statement::parse(statement, kind, variables))
         })?;
-        elements.end("a policy")?;
+        elements.reject_unknown("a policy")?;
         let statements = statements.ok_or_else(|| Malformed::new("Statement is missing"))?;
         if kind == Kind::Identity {
             check_sids(&statements)?;
@@ -63,7 +63,7 @@ impl Document {
         Ok(Self {
             variables,
             principals: principals(&statements),
-            welcome: statements
+            allowed_principals: statements
                 .iter()
                 .filter(|statement| statement.effect == Effect::Allow)
                 .filter_map(|statement| statement.principals.as_ref())
@@ -86,9 +86,9 @@ impl Document {
     /// [`Malformed`] names the place and the cause.
     pub fn parse_submitted(text: &str, kind: Kind) -> Result<Self, Malformed> {
         let document = Self::parse(text, kind)?;
-        for (place, statement) in Json::parse(text)?.member("Statement").iter().enumerate() {
+        for (index, statement) in Json::parse(text)?.member("Statement").iter().enumerate() {
             if let Some(malformed) = arn::malformed_in(statement).next() {
-                return Err(malformed.within(format_args!("Statement[{place}]")));
+                return Err(malformed.within(format_args!("Statement[{index}]")));
             }
         }
         Ok(document)
@@ -111,7 +111,7 @@ impl Document {
     /// conditions. It reads no statement.
     pub fn may_let_in(&self, caller: &Caller<'_>) -> bool {
         use PrincipalName::{Account, Anyone, Arn, Federated, Id, Service};
-        let names = |name: PrincipalName| self.welcome.contains(&name);
+        let names = |name: PrincipalName| self.allowed_principals.contains(&name);
         names(Anyone)
             || names(Account(caller.account.into()))
             || names(Arn(caller.arn.into()))

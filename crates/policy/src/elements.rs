@@ -32,7 +32,7 @@ impl<'a> Elements<'a> {
     }
 
     /// Reads the element of this name or the one that means all others; says which it was.
-    pub(crate) fn one_or_not<T>(
+    pub(crate) fn read_or_negated<T>(
         &mut self,
         name: &str,
         read: impl Fn(&Json, bool) -> Result<T, Malformed>,
@@ -49,7 +49,7 @@ impl<'a> Elements<'a> {
     }
 
     /// Refuses what is left.
-    pub(crate) fn end(&self, of: &str) -> Result<(), Malformed> {
+    pub(crate) fn reject_unknown(&self, of: &str) -> Result<(), Malformed> {
         match self.0.keys().next() {
             Some(unknown) => Err(Malformed::new(format!(
                 "{} is not a valid element of {of}",

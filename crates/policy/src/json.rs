@@ -62,7 +62,7 @@ impl Json {
             Self::Text(text) => Ok(text),
             other => Err(Malformed::new(format!(
                 "expected a string, found {}",
-                other.article()
+                other.type_name()
             ))),
         }
     }
@@ -78,10 +78,10 @@ impl Json {
         if values.is_empty() {
             return Err(Malformed::new("the list is empty"));
         }
-        let places = values.iter().enumerate();
-        places
-            .map(|(place, value)| {
-                read(value).map_err(|malformed| malformed.within(format_args!("[{place}]")))
+        let indexed = values.iter().enumerate();
+        indexed
+            .map(|(index, value)| {
+                read(value).map_err(|malformed| malformed.within(format_args!("[{index}]")))
             })
             .collect()
     }
@@ -104,7 +104,7 @@ impl Json {
     }
 
     /// What it is, for those who expected something else.
-    pub(crate) const fn article(&self) -> &'static str {
+    pub(crate) const fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
             Self::Bool(_) => "a boolean",
@@ -208,36 +208,36 @@ impl<'de> Visitor<'de> for Reader<'_> {
 mod tests {
     use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Json, VALUES_MAX};
 
-    fn why_not(text: &str) -> String {
+    fn parse_error(text: &str) -> String {
         Json::parse(text).unwrap_err().to_string()
     }
 
     #[test]
-    fn a_member_that_stands_twice_is_refused_at_any_depth_and_in_any_spelling() {
+    fn duplicate_members_are_rejected_at_any_depth_or_escaping() {
         for text in [
             r#"{"a":1,"a":1}"#,
             r#"{"b":[{"c":{"a":1,"a":2}}]}"#,
             r#"{"a":1,"\u0061":1}"#,
         ] {
-            let why = why_not(text);
+            let why = parse_error(text);
             assert!(why.contains("\"a\" appears twice at line 1 column"), "{why}");
         }
     }
 
     #[test]
-    fn what_is_too_deep_too_long_or_too_much_is_refused() {
+    fn depth_size_and_value_limits_are_enforced() {
         let deep = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
         assert!(Json::parse(&deep(DEPTH_MAX)).is_ok());
-        assert!(why_not(&deep(DEPTH_MAX + 1)).contains("deep"));
-        assert!(why_not(&deep(60_000)).contains("deep"));
+        assert!(parse_error(&deep(DEPTH_MAX + 1)).contains("deep"));
+        assert!(parse_error(&deep(60_000)).contains("deep"));
         let many = |values: usize| format!("[{}0]", "0,".repeat(values - 2));
         assert!(Json::parse(&many(VALUES_MAX)).is_ok());
-        assert!(why_not(&many(VALUES_MAX + 1)).contains("values"));
-        assert!(why_not(&" ".repeat(DOCUMENT_BYTES_MAX + 1)).contains("bytes"));
+        assert!(parse_error(&many(VALUES_MAX + 1)).contains("values"));
+        assert!(parse_error(&" ".repeat(DOCUMENT_BYTES_MAX + 1)).contains("bytes"));
     }
 
     #[test]
-    fn numbers_keep_their_digits_or_are_refused() {
+    fn numbers_keep_their_digits_or_are_rejected() {
         let number = |text: &str| match Json::parse(text) {
             Ok(Json::Number(number)) => number,
             other => panic!("{other:?}"),
@@ -245,6 +245,6 @@ mod tests {
         assert_eq!(number("111122223333"), "111122223333");
         assert_eq!(number("-0.25"), "-0.25");
         assert_eq!(number("18446744073709551615"), "18446744073709551615");
-        assert!(why_not("18446744073709551616").contains("quotation marks"));
+        assert!(parse_error("18446744073709551616").contains("quotation marks"));
     }
 }

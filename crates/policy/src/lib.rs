@@ -11,6 +11,7 @@
 
 mod action;
 mod arn;
+mod budget;
 mod check;
 mod condition;
 mod decide;
@@ -26,7 +27,6 @@ mod renaming;
 mod request;
 mod session_arn;
 mod statement;
-mod steps;
 mod template;
 #[cfg(test)]
 mod tests;

@@ -7,9 +7,9 @@ use std::fmt;
 /// Shown as one line that a caller may see. It names the place, `Statement[1].Condition.StringEquals` or a line and column,
 /// and quotes little of what stands there.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{place}{}{why}", if place.is_empty() { "" } else { ": " })]
+#[error("{location}{}{why}", if location.is_empty() { "" } else { ": " })]
 pub struct Malformed {
-    place: String,
+    location: String,
     why: String,
 }
 
@@ -17,14 +17,14 @@ impl Malformed {
     /// What is wrong, with the place still to be said by those who know it.
     pub(crate) fn new(why: impl Into<String>) -> Self {
         Self {
-            place: String::new(),
+            location: String::new(),
             why: why.into(),
         }
     }
 
     /// Says that it happened inside of `element`.
     pub(crate) fn within(mut self, element: impl fmt::Display) -> Self {
-        self.place = match self.place.as_str() {
+        self.location = match self.location.as_str() {
             "" => element.to_string(),
             inner if inner.starts_with('[') => format!("{element}{inner}"),
             inner => format!("{element}.{inner}"),

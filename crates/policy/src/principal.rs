@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_has_two_spellings_and_everybody_two() {
+    fn both_forms_of_account_and_wildcard_are_equivalent() {
         let account = PrincipalName::Account("111122223333".into());
         let both = names(r#"{"AWS":["111122223333","arn:aws:iam::111122223333:root"]}"#);
         assert_eq!(both, Ok(vec![account.clone(), account]));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_nobody_is_refused() {
+    fn invalid_principals_are_rejected() {
         for name in [
             "",
             "alice",

@@ -13,7 +13,7 @@ pub(crate) struct Principals {
 
 /// How a policy came to mean a caller. In this order: the later, the less else is needed to be allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
+pub(crate) enum PrincipalMatch {
     /// It names the caller's account, which then decides by its own policies.
     Account,
     /// It names the role of the session that calls; what limits the role's sessions still does.
@@ -47,82 +47,88 @@ impl Principals {
     }
 
     /// How they mean a caller, if they do. `has_boundary` says that permissions boundaries bind the caller.
-    pub(crate) fn standing(
+    pub(crate) fn match_principal(
         &self,
         caller: &Caller<'_>,
         policy: &ResourcePolicy<'_>,
         has_boundary: bool,
-    ) -> Option<Standing> {
+    ) -> Option<PrincipalMatch> {
         if self.negated {
-            let is_spared = !has_boundary && self.spare(caller, policy);
-            return (!is_spared).then_some(Standing::Own);
+            let is_exempt = !has_boundary && self.exempt(caller, policy);
+            return (!is_exempt).then_some(PrincipalMatch::Own);
         }
-        let standings = self
+        let all_matches = self
             .names
             .iter()
-            .filter_map(|name| standing(name, caller, policy));
-        standings.max()
+            .filter_map(|name| match_principal(name, caller, policy));
+        all_matches.max()
     }
 
     /// Whether a NotPrincipal lists a caller fully: a user with its account, a session with its role and their account.
     ///
     /// Callers with a permissions boundary are never spared: AWS says so at
     /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/access_policies_boundaries.html>.
-    fn spare(&self, caller: &Caller<'_>, policy: &ResourcePolicy<'_>) -> bool {
-        let lists = |wanted| {
-            let mut standings = self
+    fn exempt(&self, caller: &Caller<'_>, policy: &ResourcePolicy<'_>) -> bool {
+        let lists = |expected| {
+            let mut all_matches = self
                 .names
                 .iter()
-                .filter_map(|name| standing(name, caller, policy));
-            standings.any(|standing| standing == wanted)
+                .filter_map(|name| match_principal(name, caller, policy));
+            all_matches.any(|matched| matched == expected)
         };
         match caller.kind {
-            _ if lists(Standing::Service) => true,
+            _ if lists(PrincipalMatch::Service) => true,
             CallerKind::Root | CallerKind::Federated { .. } | CallerKind::Service { .. } => {
-                lists(Standing::Own)
+                lists(PrincipalMatch::Own)
             }
-            CallerKind::User { .. } => lists(Standing::Own) && lists(Standing::Account),
+            CallerKind::User { .. } => lists(PrincipalMatch::Own) && lists(PrincipalMatch::Account),
             CallerKind::Session { .. } => {
-                lists(Standing::Own) && lists(Standing::Role) && lists(Standing::Account)
+                lists(PrincipalMatch::Own) && lists(PrincipalMatch::Role) && lists(PrincipalMatch::Account)
             }
         }
     }
 }
 
 /// How one name means a caller, if it does.
-fn standing(name: &PrincipalName, caller: &Caller<'_>, policy: &ResourcePolicy<'_>) -> Option<Standing> {
-    let own = |is_meant: bool| is_meant.then_some(Standing::Own);
+fn match_principal(
+    name: &PrincipalName,
+    caller: &Caller<'_>,
+    policy: &ResourcePolicy<'_>,
+) -> Option<PrincipalMatch> {
+    let own = |is_match: bool| is_match.then_some(PrincipalMatch::Own);
     match (name, caller.kind) {
         // Whoever a provider vouches for is let in by the provider's name alone, and kept out by `*` as well.
-        (PrincipalName::Anyone, CallerKind::Federated { .. }) => Some(Standing::Account),
-        (PrincipalName::Anyone, _) => Some(Standing::Own),
+        (PrincipalName::Anyone, CallerKind::Federated { .. }) => Some(PrincipalMatch::Account),
+        (PrincipalName::Anyone, _) => Some(PrincipalMatch::Own),
         (PrincipalName::Account(account), CallerKind::Root) => own(account == caller.account),
         (PrincipalName::Account(account), CallerKind::User { .. } | CallerKind::Session { .. }) => {
-            (account == caller.account).then_some(Standing::Account)
+            (account == caller.account).then_some(PrincipalMatch::Account)
         }
         // Whoever was renamed keeps the id, and with it what a policy gives and denies.
         (PrincipalName::Arn(arn), CallerKind::User { id }) => {
-            own((policy.ids)(arn).map_or(arn == caller.arn, |meant| meant == id))
+            own((policy.ids)(arn).map_or(arn == caller.arn, |stored_id| stored_id == id))
         }
         (PrincipalName::Arn(arn), CallerKind::Session { role_arn, role_id }) => {
             let id = (policy.ids)(arn);
             if let Some(named) = SessionArn::of(arn) {
                 return own(match named.has_role_id() {
                     true => SessionArn::of(caller.arn).is_some_and(|own| own.with_role(role_id) == named),
-                    false => arn == caller.arn && id.is_none_or(|meant| meant == role_id),
+                    false => arn == caller.arn && id.is_none_or(|stored_id| stored_id == role_id),
                 });
             }
-            id.map_or(arn == role_arn, |meant| meant == role_id)
-                .then_some(Standing::Role)
+            id.map_or(arn == role_arn, |stored_id| stored_id == role_id)
+                .then_some(PrincipalMatch::Role)
         }
         (PrincipalName::Id(named), CallerKind::User { id }) => own(named == id),
         (PrincipalName::Id(named), CallerKind::Session { role_id, .. }) => {
-            (named == role_id).then_some(Standing::Role)
+            (named == role_id).then_some(PrincipalMatch::Role)
         }
         (PrincipalName::Service(service), CallerKind::Service { name }) => own(service == name),
-        (PrincipalName::Service(service), _) => {
-            caller.services.own.contains(service).then_some(Standing::Service)
-        }
+        (PrincipalName::Service(service), _) => caller
+            .services
+            .own
+            .contains(service)
+            .then_some(PrincipalMatch::Service),
         (PrincipalName::Federated(named), CallerKind::Federated { provider }) => own(named == provider),
         _ => None,
     }

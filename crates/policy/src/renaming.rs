@@ -6,7 +6,7 @@ use serde_json::Value;
 /// The same text with other names for those principals for which `rename` has one. The text is a document that was read before; of any
 /// other, no more is promised than that this ends.
 pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String>) -> String {
-    let mut place = Place::default();
+    let mut cursor = Cursor::default();
     let mut renamed = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(['"', '{', '}', '[', ']', ',', ':']) {
@@ -16,12 +16,12 @@ pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String
         rest = after;
         let new = match token.len() {
             1 => {
-                place.pass(token);
+                cursor.advance(token);
                 None
             }
             _ => serde_json::from_str::<String>(token)
                 .ok()
-                .filter(|string| place.is_principal(string))
+                .filter(|string| cursor.is_principal(string))
                 .and_then(|name| rename(&name)),
         };
         match new.and_then(|name| serde_json::to_string(&name).ok()) {
@@ -71,7 +71,7 @@ fn token_bytes(text: &str) -> usize {
 
 /// Where in a document a reader is.
 #[derive(Default)]
-struct Place {
+struct Cursor {
     /// Of each value that holds this one, whether it is an object.
     within: Vec<bool>,
     /// The next string is no member's name.
@@ -80,16 +80,16 @@ struct Place {
     principals_within: Option<usize>,
 }
 
-impl Place {
-    fn pass(&mut self, sign: &str) {
-        match sign {
+impl Cursor {
+    fn advance(&mut self, token: &str) {
+        match token {
             "{" | "[" => {
-                self.within.push(sign == "{");
-                self.is_value = sign == "[";
+                self.within.push(token == "{");
+                self.is_value = token == "[";
             }
             ":" => self.is_value = true,
             _ => {
-                if sign != "," {
+                if token != "," {
                     self.within.pop();
                 }
                 self.is_value = self.within.last() == Some(&false);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn principals_get_other_names_and_nothing_else_does() {
+    fn only_principals_are_renamed() {
         let text = r#"{ "Id": "a", "Statement" : [{"Sid":"a","Principal":{"AWS":["a", "c"],"Service":"a"},
             "Action":"a","Condition":{"StringEquals":{"Principal":"a","a":["a"]}}},{"NotPrincipal":{"AWS":"\u0061"},"Sid":"a"}]}"#;
         let expected = text
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_document_comes_back() {
+    fn invalid_documents_are_returned_unchanged() {
         for text in ["", "{", "}}}}", "\"", "\"\\", "[\"Principal\":", "ü{\"a"] {
             assert_eq!(renamed(text), text);
         }

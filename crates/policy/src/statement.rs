@@ -1,12 +1,12 @@
 //! One statement: read, checked and compiled.
 
 use crate::action::{Action, ActionPattern};
+use crate::budget::{BudgetExhausted, Context};
 use crate::condition::{self, Condition, Truth};
 use crate::elements::Elements;
 use crate::json::Json;
 use crate::malformed::quoted;
 use crate::principals::Principals;
-use crate::steps::{Context, Spent};
 use crate::template::{Comparison, Template, Variables};
 use crate::{Kind, Malformed, key_policy};
 
@@ -55,7 +55,7 @@ impl Statement {
         let Json::Object(members) = statement else {
             return Err(Malformed::new(format!(
                 "a statement must be an object, not {}",
-                statement.article()
+                statement.type_name()
             )));
         };
         let mut elements = Elements::of(members);
@@ -71,7 +71,7 @@ impl Statement {
                 .read("Condition", |conditions| condition::parse(conditions, variables))?
                 .unwrap_or_default(),
         };
-        elements.end("a statement")?;
+        elements.reject_unknown("a statement")?;
         parsed.check(kind)?;
         Ok(parsed)
     }
@@ -100,12 +100,20 @@ impl Statement {
     }
 
     /// Whether it is about this action. Asked first: it tells most statements apart, and asks nobody for facts.
-    pub(crate) fn is_about(&self, action: &Action, context: &mut Context<'_>) -> Result<bool, Spent> {
+    pub(crate) fn covers_action(
+        &self,
+        action: &Action,
+        context: &mut Context<'_>,
+    ) -> Result<bool, BudgetExhausted> {
         self.actions.cover(action, context)
     }
 
     /// Whether it is about this resource, in these circumstances.
-    pub(crate) fn holds_for(&self, resource: &str, context: &mut Context<'_>) -> Result<Truth, Spent> {
+    pub(crate) fn holds_for(
+        &self,
+        resource: &str,
+        context: &mut Context<'_>,
+    ) -> Result<Truth, BudgetExhausted> {
         if !self.resources.cover(resource, context)? {
             return Ok(Truth::False);
         }
@@ -121,8 +129,8 @@ impl Statement {
 }
 
 impl Actions {
-    fn cover(&self, action: &Action, context: &mut Context<'_>) -> Result<bool, Spent> {
-        context.pay(1)?;
+    fn cover(&self, action: &Action, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
+        context.charge(1)?;
         for pattern in &self.patterns {
             if pattern.matches(action, context)? {
                 return Ok(!self.negated);
@@ -133,7 +141,7 @@ impl Actions {
 }
 
 impl Resources {
-    fn cover(&self, resource: &str, context: &mut Context<'_>) -> Result<bool, Spent> {
+    fn cover(&self, resource: &str, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
         let (negated, patterns) = match self {
             Self::All => return Ok(true),
             Self::None => return Ok(false),
@@ -149,7 +157,7 @@ impl Resources {
 }
 
 fn principals(elements: &mut Elements<'_>, kind: Kind) -> Result<Option<Principals>, Malformed> {
-    let principals = elements.one_or_not("Principal", Principals::parse)?;
+    let principals = elements.read_or_negated("Principal", Principals::parse)?;
     match (kind, &principals) {
         (Kind::Identity, Some(_)) => Err(Malformed::new(
             "an identity policy cannot have a Principal: it applies to the identity it is attached to",
@@ -164,7 +172,7 @@ fn principals(elements: &mut Elements<'_>, kind: Kind) -> Result<Option<Principa
 }
 
 fn actions(elements: &mut Elements<'_>) -> Result<Actions, Malformed> {
-    let actions = elements.one_or_not("Action", |actions, negated| {
+    let actions = elements.read_or_negated("Action", |actions, negated| {
         let patterns = actions.each(|action| ActionPattern::parse(action.text()?))?;
         Ok(Actions { negated, patterns })
     })?;
@@ -172,7 +180,7 @@ fn actions(elements: &mut Elements<'_>) -> Result<Actions, Malformed> {
 }
 
 fn resources(elements: &mut Elements<'_>, kind: Kind, variables: Variables) -> Result<Resources, Malformed> {
-    let resources = elements.one_or_not("Resource", |resources, negated| {
+    let resources = elements.read_or_negated("Resource", |resources, negated| {
         let patterns = resources.each(|resource| resource_patterns(resource.text()?, variables))?;
         // Only the asterisk alone is none.
         let all = patterns.iter().any(Vec::is_empty);
@@ -223,19 +231,19 @@ fn sid(sid: &Json, kind: Kind) -> Result<String, Malformed> {
 
 /// The patterns of a resource; none for `*`.
 fn resource_patterns(text: &str, variables: Variables) -> Result<Vec<Template>, Malformed> {
-    let refused = |why| Err(Malformed::new(format!("{} {why}", quoted(text))));
+    let reject = |why| Err(Malformed::new(format!("{} {why}", quoted(text))));
     if text == "*" {
         return Ok(Vec::new());
     }
     if !text.starts_with("arn:") {
-        return refused("is neither an ARN nor \"*\"");
+        return reject("is neither an ARN nor \"*\"");
     }
     let before_variables = text.split("${").next().unwrap_or_default();
     if variables == Variables::Replaced
         && before_variables.len() < text.len()
         && before_variables.matches(':').count() < COLONS_BEFORE_RESOURCE
     {
-        return refused(
+        return reject(
             "has a variable before the fifth colon: variables are allowed only in the resource part of an ARN",
         );
     }

@@ -6,9 +6,9 @@
 
 use std::borrow::Cow;
 
+use crate::budget::{BudgetExhausted, Context};
 use crate::condition::key_name;
 use crate::malformed::quoted;
-use crate::steps::{Context, Spent};
 use crate::wildcard::{Pattern, wildcard_or_byte};
 use crate::{Fact, Malformed};
 
@@ -65,10 +65,10 @@ impl Template {
         let mut fixed = Vec::new();
         let mut rest = text;
         while variables == Variables::Replaced
-            && let Some((before, behind)) = rest.split_once("${")
+            && let Some((before, remainder)) = rest.split_once("${")
         {
             fixed.extend(comparison.pattern(before));
-            let (variable, after) = Variable::parse(behind)?;
+            let (variable, after) = Variable::parse(remainder)?;
             rest = after;
             match variable {
                 Variable::Character(character) => fixed.push(character),
@@ -100,19 +100,19 @@ impl Template {
         })
     }
 
-    /// Whether it matches a value of the request that [`Comparison::ready`] has made ready. A variable that has neither value
+    /// Whether it matches a value of the request that [`Comparison::normalize`] has made ready. A variable that has neither value
     /// nor default matches nothing.
-    pub(crate) fn matches(&self, value: &str, context: &mut Context<'_>) -> Result<bool, Spent> {
-        self.matches_fenced(value, 0, context)
+    pub(crate) fn matches(&self, value: &str, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
+        self.matches_segmented(value, 0, context)
     }
 
-    /// As [`Self::matches`], but wildcards take no colon that stands before `fence`.
-    pub(crate) fn matches_fenced(
+    /// As [`Self::matches`], but wildcards take no colon that stands before `segments_end`.
+    pub(crate) fn matches_segmented(
         &self,
         value: &str,
-        fence: usize,
+        segments_end: usize,
         context: &mut Context<'_>,
-    ) -> Result<bool, Spent> {
+    ) -> Result<bool, BudgetExhausted> {
         let composed;
         let pattern = match &self.text {
             Text::Fixed(pattern) => pattern,
@@ -124,11 +124,15 @@ impl Template {
                 }
             },
         };
-        pattern.matches_fenced(value, fence, context)
+        pattern.matches_segmented(value, segments_end, context)
     }
 
     /// The pattern with what the request says in place of the variables.
-    fn compose(&self, pieces: &[Piece], context: &mut Context<'_>) -> Result<Option<Pattern>, Spent> {
+    fn compose(
+        &self,
+        pieces: &[Piece],
+        context: &mut Context<'_>,
+    ) -> Result<Option<Pattern>, BudgetExhausted> {
         let mut bytes = Vec::new();
         for piece in pieces {
             match piece {
@@ -143,8 +147,8 @@ impl Template {
                     let Some(value) = value else {
                         return Ok(None);
                     };
-                    context.pay(1 + value.len() / COPIED_BYTES)?;
-                    bytes.extend_from_slice(self.comparison.ready(value, context)?.as_bytes());
+                    context.charge(1 + value.len() / COPIED_BYTES)?;
+                    bytes.extend_from_slice(self.comparison.normalize(value, context)?.as_bytes());
                 }
             }
         }
@@ -154,12 +158,16 @@ impl Template {
 
 impl Comparison {
     /// A value of the request as templates of this comparison take it.
-    pub(crate) fn ready<'v>(self, value: &'v str, context: &mut Context<'_>) -> Result<Cow<'v, str>, Spent> {
+    pub(crate) fn normalize<'v>(
+        self,
+        value: &'v str,
+        context: &mut Context<'_>,
+    ) -> Result<Cow<'v, str>, BudgetExhausted> {
         match self {
             Self::Exact | Self::Like => Ok(Cow::Borrowed(value)),
             Self::IgnoreCase => {
-                context.pay(value.len() * LETTER_STEPS)?;
-                Ok(Cow::Owned(without_case(value)))
+                context.charge(value.len() * LETTER_STEPS)?;
+                Ok(Cow::Owned(fold_case(value)))
             }
         }
     }
@@ -168,14 +176,14 @@ impl Comparison {
     fn pattern(self, text: &str) -> Vec<u8> {
         match self {
             Self::Exact => text.into(),
-            Self::IgnoreCase => without_case(text).into(),
+            Self::IgnoreCase => fold_case(text).into(),
             Self::Like => text.bytes().map(wildcard_or_byte).collect(),
         }
     }
 }
 
 /// The text in lower case. A letter that only becomes an ASCII letter by that, such as the sign for kelvin, stays what it is.
-fn without_case(text: &str) -> String {
+fn fold_case(text: &str) -> String {
     let mut lower = String::with_capacity(text.len());
     for character in text.chars() {
         let is_look_alike = !character.is_ascii() && character.to_lowercase().any(|lower| lower.is_ascii());
@@ -198,11 +206,11 @@ impl Variable {
     /// Reads what follows `${`, and returns what is left behind `}`.
     fn parse(text: &str) -> Result<(Self, &str), Malformed> {
         for character in ["*", "?", "$"] {
-            let behind = text
+            let remainder = text
                 .strip_prefix(character)
                 .and_then(|rest| rest.strip_prefix('}'));
-            if let Some(behind) = behind {
-                return Ok((Self::Character(character.as_bytes()[0]), behind));
+            if let Some(remainder) = remainder {
+                return Ok((Self::Character(character.as_bytes()[0]), remainder));
             }
         }
         let unreadable = || {
@@ -210,37 +218,37 @@ impl Variable {
             Malformed::new(format!("{} {why}", quoted(&format!("${{{text}"))))
         };
         let end = text.find(['}', ',']).ok_or_else(unreadable)?;
-        let (key, behind) = text.split_at(end);
+        let (key, remainder) = text.split_at(end);
         let key = key_name(key.trim())?;
-        if let Some(behind) = behind.strip_prefix('}') {
-            return Ok((Self::Key { key, default: None }, behind));
+        if let Some(remainder) = remainder.strip_prefix('}') {
+            return Ok((Self::Key { key, default: None }, remainder));
         }
-        let default = behind.trim_start_matches([',', ' ']).strip_prefix('\'');
-        let (default, behind) = default
+        let default = remainder.trim_start_matches([',', ' ']).strip_prefix('\'');
+        let (default, remainder) = default
             .and_then(|rest| rest.split_once('\''))
             .ok_or_else(unreadable)?;
-        let behind = behind.trim_start().strip_prefix('}').ok_or_else(unreadable)?;
+        let remainder = remainder.trim_start().strip_prefix('}').ok_or_else(unreadable)?;
         let default = Some(default.to_owned());
-        Ok((Self::Key { key, default }, behind))
+        Ok((Self::Key { key, default }, remainder))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Comparison, Template, Variables};
-    use crate::steps::Context;
-    use crate::tests::Known;
+    use crate::budget::Context;
+    use crate::tests::TestFacts;
 
     fn matches(comparison: Comparison, template: &str, value: &str) -> bool {
-        let known = Known::new(&[("aws:username", "a*ice"), ("aws:principaltag/team", "Rot")]);
+        let known = TestFacts::new(&[("aws:username", "a*ice"), ("aws:principaltag/team", "Rot")]);
         let template = Template::parse(template, comparison, Variables::Replaced).unwrap();
         let mut context = Context::new(&known);
-        let value = comparison.ready(value, &mut context).unwrap();
+        let value = comparison.normalize(value, &mut context).unwrap();
         template.matches(&value, &mut context).unwrap()
     }
 
     #[test]
-    fn what_a_variable_puts_in_is_literal() {
+    fn substituted_values_are_literal() {
         assert!(matches(
             Comparison::Like,
             "user/${aws:username}/*",
@@ -262,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_without_a_value_matches_nothing_unless_it_has_a_default() {
+    fn unset_variable_matches_nothing_unless_it_has_a_default() {
         assert!(!matches(Comparison::Like, "${aws:nobody}*", "anything"));
         assert!(!matches(Comparison::Exact, "${aws:nobody}", ""));
         assert!(matches(Comparison::Exact, "${aws:nobody, 'x}y'}-z", "x}y-z"));
@@ -270,14 +278,14 @@ mod tests {
     }
 
     #[test]
-    fn the_characters_that_mean_something_can_be_written() {
+    fn special_characters_can_be_escaped() {
         assert!(matches(Comparison::Like, "${*}${?}${$}{x}", "*?${x}"));
         assert!(!matches(Comparison::Like, "${*}", "x"));
         assert!(!matches(Comparison::Like, "${?}", "x"));
     }
 
     #[test]
-    fn what_is_no_variable_is_refused() {
+    fn invalid_variables_are_rejected() {
         for text in [
             "${",
             "${}",
@@ -288,14 +296,14 @@ mod tests {
             "${aws:username, 'alice'",
             "${aws:usernаme}",
         ] {
-            let refused = Template::parse(text, Comparison::Exact, Variables::Replaced);
-            assert!(refused.is_err(), "{text}");
+            let result = Template::parse(text, Comparison::Exact, Variables::Replaced);
+            assert!(result.is_err(), "{text}");
             assert!(Template::parse(text, Comparison::Exact, Variables::Literal).is_ok());
         }
     }
 
     #[test]
-    fn case_is_ignored_for_letters_of_every_alphabet_but_not_for_look_alikes() {
+    fn case_folding_covers_unicode_but_not_ascii_look_alikes() {
         assert!(matches(Comparison::IgnoreCase, "STRASSE-ÄÖ", "strasse-äö"));
         assert!(matches(
             Comparison::IgnoreCase,

@@ -3,7 +3,7 @@
 mod arns;
 mod cost;
 mod grammar;
-mod mistakes_of_others;
+mod known_defects;
 mod order;
 mod services;
 
@@ -16,26 +16,26 @@ use crate::{
 };
 
 /// A request about which conditions learn nothing.
-pub(crate) static NOTHING_KNOWN: Known = Known {
+pub(crate) static NO_FACTS: TestFacts = TestFacts {
     facts: Vec::new(),
-    asked: Mutex::new(Vec::new()),
+    requested_keys: Mutex::new(Vec::new()),
 };
 
 /// What a request says.
-pub(crate) struct Known {
+pub(crate) struct TestFacts {
     /// By condition key in lower case.
     facts: Vec<(&'static str, Fact<'static>)>,
     /// The keys that were asked for.
-    asked: Mutex<Vec<String>>,
+    requested_keys: Mutex<Vec<String>>,
 }
 
-impl Known {
+impl TestFacts {
     /// Keys that have one value each.
     pub(crate) fn new(values: &[(&'static str, &'static str)]) -> Self {
         let one = |value: &&'static str| Fact::One(Cow::Borrowed(*value));
         Self {
             facts: values.iter().map(|(key, value)| (*key, one(value))).collect(),
-            asked: Mutex::default(),
+            requested_keys: Mutex::default(),
         }
     }
 
@@ -46,14 +46,14 @@ impl Known {
         self
     }
 
-    fn asked(&self) -> Vec<String> {
-        self.asked.lock().unwrap().clone()
+    fn requested_keys(&self) -> Vec<String> {
+        self.requested_keys.lock().unwrap().clone()
     }
 }
 
-impl Facts for Known {
+impl Facts for TestFacts {
     fn fact(&self, key: &str) -> Fact<'_> {
-        self.asked.lock().unwrap().push(key.to_owned());
+        self.requested_keys.lock().unwrap().push(key.to_owned());
         let found = self.facts.iter().find(|(known, _)| *known == key);
         found.map_or(Fact::Absent, |(_, fact)| fact.clone())
     }
@@ -106,12 +106,12 @@ fn provider(provider: &'static str) -> Caller<'static> {
 }
 
 /// A request, `kms:Encrypt` on a key unless told otherwise, and the documents that bear on it.
-struct Ask {
+struct Scenario {
     caller: Caller<'static>,
     action: &'static str,
     resource: &'static str,
     owner: &'static str,
-    known: Known,
+    known: TestFacts,
     ids: Vec<(&'static str, &'static str)>,
     resource_kind: Kind,
     /// Statements of the key's or role's policy; none where there is no such policy.
@@ -122,14 +122,14 @@ struct Ask {
     grant: Option<Grantee>,
 }
 
-impl Ask {
+impl Scenario {
     fn from(caller: Caller<'static>) -> Self {
         Self {
             caller,
             action: "kms:Encrypt",
             resource: "arn:aws:kms:eu-central-1:111122223333:key/1",
             owner: ACCOUNT,
-            known: Known::new(&[]),
+            known: TestFacts::new(&[]),
             ids: Vec::new(),
             resource_kind: Kind::Key,
             resource_statements: Vec::new(),

@@ -5,9 +5,9 @@
 //! mistakes such as `StringLike sub "*"`. It cannot prove that a claim is hard to obtain.
 
 use crate::action::Action;
+use crate::budget::Context;
 use crate::condition::{Condition, Truth};
 use crate::statement::{Effect, Statement};
-use crate::steps::Context;
 use crate::{Document, Fact, Facts, PrincipalName};
 
 /// Values of a stranger's claims: an arbitrary one with the common separators, and subjects in the formats of
@@ -105,7 +105,7 @@ impl Stranger {
             stranger: self,
             value: None,
         };
-        is_named && statement.is_about(&action, &mut Context::new(&facts)) == Ok(true)
+        is_named && statement.covers_action(&action, &mut Context::new(&facts)) == Ok(true)
     }
 
     /// The results that the stranger can obtain from a condition.

@@ -3,7 +3,7 @@
 //! No regular expressions, no recursion, no going back further than to the last `*`: a pattern costs at most its length times
 //! the text's, and every step of that is paid for.
 
-use crate::steps::{Context, Spent};
+use crate::budget::{BudgetExhausted, Context};
 
 /// Stands for `*` in a pattern's bytes. No UTF-8 text has this byte, so that a text put into a pattern stays literal.
 const ANY: u8 = 0xFF;
@@ -37,29 +37,29 @@ impl Pattern {
     }
 
     /// Whether the pattern matches the whole of `text`.
-    pub(crate) fn matches(&self, text: &str, context: &mut Context<'_>) -> Result<bool, Spent> {
-        self.matches_fenced(text, 0, context)
+    pub(crate) fn matches(&self, text: &str, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
+        self.matches_segmented(text, 0, context)
     }
 
-    /// As [`Self::matches`], but wildcards take no colon that stands before `fence`. With an ARN's fifth colon in front of the
+    /// As [`Self::matches`], but wildcards take no colon that stands before `segments_end`. With an ARN's fifth colon in front of the
     /// fence, each of its six parts is matched for itself.
-    pub(crate) fn matches_fenced(
+    pub(crate) fn matches_segmented(
         &self,
         text: &str,
-        fence: usize,
+        segments_end: usize,
         context: &mut Context<'_>,
-    ) -> Result<bool, Spent> {
+    ) -> Result<bool, BudgetExhausted> {
         let text = text.as_bytes();
-        context.pay(1)?;
+        context.charge(1)?;
         if self.head == self.bytes.len() {
-            context.pay_for_bytes(text.len().min(self.head))?;
+            context.charge_bytes(text.len().min(self.head))?;
             return Ok(text == self.bytes);
         }
         let literal = self.head + self.tail;
         if text.len() < literal {
             return Ok(false);
         }
-        context.pay_for_bytes(literal)?;
+        context.charge_bytes(literal)?;
         let (before, after) = (text.len() - self.tail, self.bytes.len() - self.tail);
         if text[..self.head] != self.bytes[..self.head] || text[before..] != self.bytes[after..] {
             return Ok(false);
@@ -67,7 +67,7 @@ impl Pattern {
         let middle = Middle {
             pattern: &self.bytes[self.head..after],
             text: &text[self.head..before],
-            fence: fence.saturating_sub(self.head),
+            segments_end: segments_end.saturating_sub(self.head),
         };
         middle.matches(context)
     }
@@ -86,23 +86,23 @@ pub(crate) const fn wildcard_or_byte(byte: u8) -> u8 {
 struct Middle<'a> {
     pattern: &'a [u8],
     text: &'a [u8],
-    fence: usize,
+    segments_end: usize,
 }
 
 impl Middle<'_> {
-    fn matches(&self, context: &mut Context<'_>) -> Result<bool, Spent> {
+    fn matches(&self, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
         let (mut p, mut t) = (0, 0);
         // Where the pattern goes on behind the last `*`, and the text behind what that has taken.
         let mut last: Option<(usize, usize)> = None;
         while t < self.text.len() {
-            context.pay(1)?;
+            context.charge(1)?;
             match self.pattern.get(p) {
-                Some(&ANY) if p + 1 == self.pattern.len() => return self.may_take_rest(t, context),
+                Some(&ANY) if p + 1 == self.pattern.len() => return self.may_consume_rest(t, context),
                 Some(&ANY) => {
                     p += 1;
                     last = Some((p, t));
                 }
-                Some(&ONE) if self.may_take(t) => {
+                Some(&ONE) if self.may_consume(t) => {
                     p += 1;
                     t += character_bytes(self.text[t]);
                 }
@@ -111,31 +111,31 @@ impl Middle<'_> {
                     t += 1;
                 }
                 _ => match last {
-                    Some((behind, taken)) if self.may_take(taken) => {
-                        let taken = taken + character_bytes(self.text[taken]);
-                        last = Some((behind, taken));
-                        (p, t) = (behind, taken);
+                    Some((resume, consumed)) if self.may_consume(consumed) => {
+                        let consumed = consumed + character_bytes(self.text[consumed]);
+                        last = Some((resume, consumed));
+                        (p, t) = (resume, consumed);
                     }
                     _ => return Ok(false),
                 },
             }
         }
-        context.pay_for_bytes(self.pattern.len() - p)?;
+        context.charge_bytes(self.pattern.len() - p)?;
         Ok(self.pattern[p..].iter().all(|byte| *byte == ANY))
     }
 
     /// Whether a wildcard may take the character at `t`.
-    fn may_take(&self, t: usize) -> bool {
-        t >= self.fence || self.text[t] != b':'
+    fn may_consume(&self, t: usize) -> bool {
+        t >= self.segments_end || self.text[t] != b':'
     }
 
-    fn may_take_rest(&self, t: usize, context: &mut Context<'_>) -> Result<bool, Spent> {
-        let fenced = self
+    fn may_consume_rest(&self, t: usize, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
+        let segmented = self
             .text
-            .get(t..self.fence.min(self.text.len()))
+            .get(t..self.segments_end.min(self.text.len()))
             .unwrap_or_default();
-        context.pay_for_bytes(fenced.len())?;
-        Ok(!fenced.contains(&b':'))
+        context.charge_bytes(segmented.len())?;
+        Ok(!segmented.contains(&b':'))
     }
 }
 
@@ -152,16 +152,16 @@ const fn character_bytes(first: u8) -> usize {
 #[cfg(test)]
 mod tests {
     use super::Pattern;
-    use crate::steps::{Context, Spent};
-    use crate::tests::NOTHING_KNOWN;
+    use crate::budget::{BudgetExhausted, Context};
+    use crate::tests::NO_FACTS;
 
     fn matches(pattern: &str, text: &str) -> bool {
         let pattern = Pattern::with_wildcards(pattern);
-        pattern.matches(text, &mut Context::new(&NOTHING_KNOWN)).unwrap()
+        pattern.matches(text, &mut Context::new(&NO_FACTS)).unwrap()
     }
 
     #[test]
-    fn an_asterisk_stands_for_any_characters_and_a_question_mark_for_one() {
+    fn asterisk_matches_any_run_and_question_mark_one_character() {
         for (pattern, text) in [
             ("", ""),
             ("*", ""),
@@ -189,20 +189,22 @@ mod tests {
         }
     }
 
-    /// Says by trying everything what [`Pattern::matches_fenced`] says quickly.
-    fn matches_by_trying(pattern: &[char], text: &[char], fence: usize) -> bool {
-        let may_take = |text: &[char]| text.first().is_some_and(|c| *c != ':' || fence == 0);
+    /// Says by trying everything what [`Pattern::matches_segmented`] says quickly.
+    fn matches_by_brute_force(pattern: &[char], text: &[char], segments_end: usize) -> bool {
+        let may_consume = |text: &[char]| text.first().is_some_and(|c| *c != ':' || segments_end == 0);
         match pattern.split_first() {
             None => text.is_empty(),
             Some(('*', rest)) => {
-                matches_by_trying(rest, text, fence)
-                    || may_take(text) && matches_by_trying(pattern, &text[1..], fence.saturating_sub(1))
+                matches_by_brute_force(rest, text, segments_end)
+                    || may_consume(text)
+                        && matches_by_brute_force(pattern, &text[1..], segments_end.saturating_sub(1))
             }
             Some(('?', rest)) => {
-                may_take(text) && matches_by_trying(rest, &text[1..], fence.saturating_sub(1))
+                may_consume(text) && matches_by_brute_force(rest, &text[1..], segments_end.saturating_sub(1))
             }
             Some((c, rest)) => {
-                text.first() == Some(c) && matches_by_trying(rest, &text[1..], fence.saturating_sub(1))
+                text.first() == Some(c)
+                    && matches_by_brute_force(rest, &text[1..], segments_end.saturating_sub(1))
             }
         }
     }
@@ -213,9 +215,9 @@ mod tests {
         let mut from = 0;
         for _ in 0..length {
             let to = all.len();
-            for place in from..to {
+            for index in from..to {
                 for c in characters {
-                    let mut longer = all[place].clone();
+                    let mut longer = all[index].clone();
                     longer.push(*c);
                     all.push(longer);
                 }
@@ -226,27 +228,29 @@ mod tests {
     }
 
     #[test]
-    fn every_short_pattern_matches_what_it_matches_by_trying() {
+    fn short_patterns_agree_with_brute_force_matching() {
         let texts_to_match = texts(&['a', 'b', ':'], 4);
         for pattern in texts(&['a', 'b', ':', '*', '?'], 5) {
             let compiled = Pattern::with_wildcards(&pattern.iter().collect::<String>());
             for text in &texts_to_match {
-                for fence in [0, 2, 4] {
-                    let by_trying = matches_by_trying(&pattern, text, fence);
+                for segments_end in [0, 2, 4] {
+                    let expected = matches_by_brute_force(&pattern, text, segments_end);
                     let text: String = text.iter().collect();
-                    let mut context = Context::new(&NOTHING_KNOWN);
-                    let quickly = compiled.matches_fenced(&text, fence, &mut context).unwrap();
-                    assert_eq!(quickly, by_trying, "{pattern:?} {text} {fence}");
+                    let mut context = Context::new(&NO_FACTS);
+                    let actual = compiled
+                        .matches_segmented(&text, segments_end, &mut context)
+                        .unwrap();
+                    assert_eq!(actual, expected, "{pattern:?} {text} {segments_end}");
                 }
             }
         }
     }
 
     #[test]
-    fn a_pattern_made_to_take_long_is_given_up() {
+    fn pathological_pattern_exhausts_the_budget() {
         let pattern = Pattern::with_wildcards(&format!("*{}b*", "a".repeat(2000)));
         let text = "a".repeat(8000);
-        let mut context = Context::new(&NOTHING_KNOWN);
-        assert_eq!(pattern.matches(&text, &mut context), Err(Spent));
+        let mut context = Context::new(&NO_FACTS);
+        assert_eq!(pattern.matches(&text, &mut context), Err(BudgetExhausted));
     }
 }

@@ -1,38 +1,41 @@
 //! Who may do what: the engine's answers against AWS's documentation.
 //!
 //! - `decisions/*.json` are decisions that AWS's pages state; every one is asked of the engine.
-//! - `second_opinion` is an evaluator of its own, written from the same pages, plain and slow. It has to answer the tables, too.
+//! - `reference_evaluator` is an evaluator of its own, written from the same pages, plain and slow. It has to answer the tables, too.
 //! - `random` gives both evaluators policies and requests that nearly match, and wants one answer.
 //! - `iam-simulate` is a public evaluator, which gets the same; its README explains where it answers otherwise.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
-mod question;
+mod query;
 mod random;
-mod second_opinion;
+mod reference_evaluator;
 mod table;
 
-use question::{Answer, Question};
+use query::{Query, Verdict};
 use table::{Decision, Expected};
 
 /// One line for each decision that `answer` gets wrong.
-fn wrong(decisions: &[Decision], answer: impl Fn(&Question) -> Result<Answer, String>) -> Vec<String> {
+fn wrong(decisions: &[Decision], answer: impl Fn(&Query) -> Result<Verdict, String>) -> Vec<String> {
     let mut wrong = Vec::new();
     for decision in decisions {
         if let Err(difference) = decision.check(&answer) {
-            wrong.push(format!("{}\n  {}\n  {difference}", decision.place, decision.rule));
+            wrong.push(format!(
+                "{}\n  {}\n  {difference}",
+                decision.location, decision.rule
+            ));
         }
     }
     wrong
 }
 
 #[test]
-fn the_engine_decides_as_awss_pages_say() {
+fn engine_agrees_with_the_decision_tables() {
     let decisions: Vec<_> = table::decisions()
         .into_iter()
         .filter(|it| it.engine.is_none())
         .collect();
-    let wrong = wrong(&decisions, question::ask_engine);
+    let wrong = wrong(&decisions, query::evaluate_with_engine);
     assert!(
         wrong.is_empty(),
         "{} of {} decisions are wrong:\n{}",
@@ -44,12 +47,12 @@ fn the_engine_decides_as_awss_pages_say() {
 
 /// The second opinion reads no policy critically, so that refusals are not asked of it.
 #[test]
-fn the_second_opinion_agrees_with_the_tables() {
+fn reference_evaluator_agrees_with_the_decision_tables() {
     let decisions: Vec<_> = table::decisions()
         .into_iter()
         .filter(|it| it.engine.is_none() && it.expected != Expected::Malformed)
         .collect();
-    let wrong = wrong(&decisions, |question| Ok(second_opinion::decide(question)));
+    let wrong = wrong(&decisions, |query| Ok(reference_evaluator::decide(query)));
     assert!(
         wrong.is_empty(),
         "{} decisions are wrong:\n{}",
@@ -64,14 +67,14 @@ fn every_decision_names_its_rule_and_a_public_page() {
         assert!(
             decision.rule.ends_with('.'),
             "{}: {:?}",
-            decision.place,
+            decision.location,
             decision.rule
         );
         let public = ["https://docs.aws.amazon.com/", "https://repost.aws/"];
         assert!(
             public.iter().any(|page| decision.source.starts_with(page)),
             "{}: {}",
-            decision.place,
+            decision.location,
             decision.source
         );
     }

@@ -17,13 +17,13 @@ use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
 use serde_json::json;
 
-use crate::question::{Question, ask_engine, explicit, implicit};
-use crate::second_opinion;
+use crate::query::{Query, evaluate_with_engine, explicit, implicit};
+use crate::reference_evaluator;
 
 const CASES_PER_SEED: u32 = 1000;
 
 #[test]
-fn both_evaluators_give_one_answer() {
+fn engine_and_reference_agree_on_random_queries() {
     let seeds = match number("CONCORD_POLICY_SEED") {
         Some(seed) => seed..seed + 1,
         None => {
@@ -34,12 +34,12 @@ fn both_evaluators_give_one_answer() {
     };
     for seed in seeds {
         let mut runner = runner(seed);
-        match runner.run(&requests::question(), |question| {
-            compare(&question).map_err(TestCaseError::fail)
+        match runner.run(&requests::query(), |query| {
+            compare(&query).map_err(TestCaseError::fail)
         }) {
             Ok(()) => {}
-            Err(TestError::Fail(difference, question)) => {
-                panic!("seed {seed}: {difference}\n{}", shown(&question));
+            Err(TestError::Fail(difference, query)) => {
+                panic!("seed {seed}: {difference}\n{}", shown(&query));
             }
             Err(TestError::Abort(reason)) => panic!("seed {seed}: {reason}"),
         }
@@ -60,12 +60,12 @@ fn runner(seed: u64) -> TestRunner {
 
 /// If almost all requests were denied for want of an Allow, agreement would mean little.
 #[test]
-fn random_requests_reach_every_answer() {
+fn random_queries_reach_every_outcome() {
     let mut runner = runner(0);
     let mut answers = BTreeMap::new();
     for _ in 0..CASES_PER_SEED {
-        let question = requests::question().new_tree(&mut runner).unwrap().current();
-        let answer = second_opinion::decide(&question);
+        let query = requests::query().new_tree(&mut runner).unwrap().current();
+        let answer = reference_evaluator::decide(&query);
         *answers.entry(answer.message).or_insert(0) += 1;
     }
     let layers = [Layer::Resource, Layer::Identity, Layer::Boundary, Layer::Session];
@@ -82,9 +82,9 @@ fn random_requests_reach_every_answer() {
 
 /// Says what the evaluators disagree about: the answer, whether a statement denies it, or whether the statement that the engine
 /// names fits the request at all.
-fn compare(question: &Question) -> Result<(), String> {
-    let engine = ask_engine(question)?;
-    let second = second_opinion::decide(question);
+fn compare(query: &Query) -> Result<(), String> {
+    let engine = evaluate_with_engine(query)?;
+    let second = reference_evaluator::decide(query);
     if engine.allowed != second.allowed || engine.is_explicit_denial() != second.is_explicit_denial() {
         return Err(format!(
             "the engine returns {engine:?}, but the reference evaluator returns {second:?}"
@@ -92,32 +92,32 @@ fn compare(question: &Question) -> Result<(), String> {
     }
     let effect = if engine.allowed { "Allow" } else { "Deny" };
     match engine.statement {
-        Some(named) if !second_opinion::confirms(question, named, effect) => Err(format!(
+        Some(named) if !reference_evaluator::confirms(query, named, effect) => Err(format!(
             "the engine cites a statement that does not apply: {engine:?}"
         )),
         _ => Ok(()),
     }
 }
 
-fn shown(question: &Question) -> String {
+fn shown(query: &Query) -> String {
     let documents = json!({
-        "resource": question.guarded.as_ref().map(|it| &it.policy),
-        "identity": question.identity,
-        "boundary": question.boundary,
-        "session": question.session,
+        "resource": query.resource_policy.as_ref().map(|it| &it.policy),
+        "identity": query.identity,
+        "boundary": query.boundary,
+        "session": query.session,
     });
-    let Question {
+    let Query {
         arn,
-        who,
+        caller_type,
         action,
         resource,
         owner,
         facts,
         grant,
         ..
-    } = question;
+    } = query;
     format!(
-        "{arn} ({who:?}) requests {action} on {resource} of {owner}, grant: {grant:?}, facts: {facts:?}\n{documents:#}"
+        "{arn} ({caller_type:?}) requests {action} on {resource} of {owner}, grant: {grant:?}, facts: {facts:?}\n{documents:#}"
     )
 }
 

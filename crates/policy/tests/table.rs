@@ -6,13 +6,13 @@ mod setup;
 
 use serde_json::{Map, Value};
 
-use crate::question::{Answer, Question};
+use crate::query::{Query, Verdict};
 
 /// A decision of the tables, ready to be asked.
 #[derive(Debug)]
 pub(crate) struct Decision {
     /// File, scene and decision, counted from 1.
-    pub(crate) place: String,
+    pub(crate) location: String,
     pub(crate) rule: String,
     pub(crate) source: String,
     pub(crate) expected: Expected,
@@ -21,7 +21,7 @@ pub(crate) struct Decision {
     /// Why the engine is not asked.
     pub(crate) engine: Option<String>,
     /// One for each permission that the call needs. The first denial is the call's.
-    questions: Vec<Question>,
+    queries: Vec<Query>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -33,21 +33,21 @@ pub(crate) enum Expected {
 
 impl Decision {
     /// Asks `answer`, and says what differs from the table.
-    pub(crate) fn check(&self, answer: &impl Fn(&Question) -> Result<Answer, String>) -> Result<(), String> {
+    pub(crate) fn check(&self, answer: &impl Fn(&Query) -> Result<Verdict, String>) -> Result<(), String> {
         let mut denied = None;
-        for question in &self.questions {
-            match answer(question) {
+        for query in &self.queries {
+            match answer(query) {
                 Err(_) if self.expected == Expected::Malformed => return Ok(()),
-                Err(refused) => return Err(format!("rejected: {refused}")),
-                Ok(answer) if !answer.allowed && denied.is_none() => denied = Some((question, answer)),
+                Err(error) => return Err(format!("rejected: {error}")),
+                Ok(answer) if !answer.allowed && denied.is_none() => denied = Some((query, answer)),
                 Ok(_) => {}
             }
         }
         match (self.expected, denied) {
             (Expected::Allow, None) => Ok(()),
-            (Expected::Allow, Some((question, answer))) => Err(format!(
+            (Expected::Allow, Some((query, answer))) => Err(format!(
                 "should be allowed; {} on {}: {}",
-                question.action, question.resource, answer.message
+                query.action, query.resource, answer.message
             )),
             (Expected::Deny, None) => Err("should be denied".to_owned()),
             (Expected::Deny, Some((_, answer))) => match &self.message {
@@ -92,7 +92,7 @@ pub(crate) fn decisions() -> Vec<Decision> {
     decisions
 }
 
-fn read(place: String, scene: &Value, decision: &Value) -> Decision {
+fn read(location: String, scene: &Value, decision: &Value) -> Decision {
     let mut all = scene.as_object().unwrap().clone();
     all.remove("decisions");
     for (name, value) in decision.as_object().unwrap() {
@@ -106,12 +106,12 @@ fn read(place: String, scene: &Value, decision: &Value) -> Decision {
             "allow" => Expected::Allow,
             "deny" => Expected::Deny,
             "malformed" => Expected::Malformed,
-            other => panic!("{place}: {other}"),
+            other => panic!("{location}: {other}"),
         },
         message: text("message"),
         engine: text("engine"),
-        questions: setup::questions(&all),
-        place,
+        queries: setup::queries(&all),
+        location,
     }
 }
 

@@ -16,7 +16,7 @@ const TOKENS: [&str; 4] = ["grant_token", "grant_tokens", "marker", "next_marker
 
 /// Gives the messages of the public APIs a `Serialize` for records: with the names of AWS CloudTrail, and without bytes, secrets
 /// and tokens.
-pub(crate) fn tell_without_secrets(config: &mut Config, pool: &DescriptorPool) {
+pub(crate) fn derive_audit_serialize(config: &mut Config, pool: &DescriptorPool) {
     let public = ["concord.kms.v1", "concord.kms.admin.v1"];
     for message in pool.all_messages() {
         if !public.contains(&message.package_name()) || message.is_map_entry() {
@@ -24,13 +24,13 @@ pub(crate) fn tell_without_secrets(config: &mut Config, pool: &DescriptorPool) {
         }
         config.type_attribute(format!(".{}", message.full_name()), "#[derive(serde::Serialize)]");
         for field in message.fields() {
-            config.field_attribute(format!(".{}", field.full_name()), told(&field));
+            config.field_attribute(format!(".{}", field.full_name()), serde_attribute(&field));
         }
     }
 }
 
 /// How a field is told, if it is.
-fn told(field: &FieldDescriptor) -> String {
+fn serde_attribute(field: &FieldDescriptor) -> String {
     let is_secret = is_set(&field.options(), "debug_redact") || TOKENS.contains(&field.name());
     if is_secret || field.kind() == Kind::Bytes {
         return "#[serde(skip)]".to_owned();
@@ -54,7 +54,7 @@ fn told(field: &FieldDescriptor) -> String {
     let is_time =
         matches!(field.kind(), Kind::Message(message) if message.full_name() == "google.protobuf.Timestamp");
     let written = if is_time {
-        ", serialize_with = \"crate::told::time\""
+        ", serialize_with = \"crate::audit_serde::time\""
     } else {
         ""
     };

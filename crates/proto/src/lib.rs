@@ -3,9 +3,9 @@
 
 include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
+mod audit_serde;
 pub mod protocol_text;
 mod redacted;
-mod told;
 
 /// The generated code, in the nesting of the .proto packages, which is what the code itself expects.
 #[allow(missing_docs, unreachable_pub, clippy::all, rustdoc::all)]

@@ -30,7 +30,7 @@ impl Checker<'_> {
             && resources.iter().any(|text| is_relevant(text));
         for text in resources {
             // Malformed ARNs have been reported already.
-            let Some(arn) = ArnPattern::of(text).filter(|arn| arn.mistake().is_none()) else {
+            let Some(arn) = ArnPattern::of(text).filter(|arn| arn.defect().is_none()) else {
                 continue;
             };
             let why = match is_relevant(text) {

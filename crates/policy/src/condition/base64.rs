@@ -13,7 +13,7 @@ mod tests {
     use super::decode;
 
     #[test]
-    fn base64_is_read_in_its_one_spelling() {
+    fn only_canonical_base64_is_decoded() {
         for (text, bytes) in [
             ("", ""),
             ("Zg==", "f"),

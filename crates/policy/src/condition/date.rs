@@ -114,7 +114,7 @@ mod tests {
     use super::Date;
 
     #[test]
-    fn dates_are_taken_in_all_forms_and_mean_the_same() {
+    fn all_date_formats_parse_to_the_expected_instant() {
         for (text, seconds) in [
             ("1970", 0),
             ("1970-01", 0),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_date_is_none() {
+    fn invalid_dates_are_rejected() {
         for text in [
             "",
             "1970-1-1",

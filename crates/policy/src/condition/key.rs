@@ -8,18 +8,16 @@ use crate::malformed::quoted;
 /// What names the key itself is ASCII. Behind that, as in `aws:PrincipalTag/…` and `kms:EncryptionContext:…`, stands what users
 /// chose, in any letters.
 pub(crate) fn key_name(name: &str) -> Result<String, Malformed> {
-    let refused = |why: &str| Err(Malformed::new(format!("{} {why}", quoted(name))));
-    let Some((service, behind)) = name.split_once(':') else {
-        return refused("is not a valid condition key: use service:Name, such as aws:SourceIp");
+    let reject = |why: &str| Err(Malformed::new(format!("{} {why}", quoted(name))));
+    let Some((service, remainder)) = name.split_once(':') else {
+        return reject("is not a valid condition key: use service:Name, such as aws:SourceIp");
     };
-    let (own, chosen) = behind.split_at(behind.find([':', '/']).unwrap_or(behind.len()));
+    let (own, chosen) = remainder.split_at(remainder.find([':', '/']).unwrap_or(remainder.len()));
     if service.is_empty() || own.is_empty() || matches!(chosen, ":" | "/") {
-        return refused("is not a valid condition key: part of its name is missing");
+        return reject("is not a valid condition key: part of its name is missing");
     }
     if !service.chars().chain(own.chars()).all(|c| c.is_ascii_graphic()) {
-        return refused(
-            "is not a valid condition key: its name contains white space or non-ASCII characters",
-        );
+        return reject("is not a valid condition key: its name contains white space or non-ASCII characters");
     }
     Ok(name.to_lowercase())
 }

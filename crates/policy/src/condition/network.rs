@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_is_none() {
+    fn invalid_ranges_are_rejected() {
         for text in [
             "",
             "10.0.0.0/33",

@@ -1,11 +1,11 @@
 use super::{Truth, parse};
+use crate::budget::Context;
 use crate::json::Json;
-use crate::steps::Context;
 use crate::template::Variables;
-use crate::tests::Known;
+use crate::tests::TestFacts;
 
 fn holds(condition: &str) -> Truth {
-    let known = Known::new(&[
+    let known = TestFacts::new(&[
         ("aws:username", "alice"),
         ("aws:principalarn", "arn:aws:iam::111122223333:user/alice"),
         ("aws:currenttime", "2026-12-24T18:00:00Z"),
@@ -39,7 +39,7 @@ fn fail(conditions: &[&str]) {
 }
 
 #[test]
-fn each_operator_compares_as_its_name_says() {
+fn each_operator_applies_its_comparison() {
     hold(&[
         r#"{"StringEquals":{"aws:username":"alice"}}"#,
         r#"{"StringEqualsIgnoreCase":{"aws:username":"ALICE"}}"#,
@@ -74,7 +74,7 @@ fn a_negated_operator_holds_if_none_of_its_values_matches() {
 }
 
 #[test]
-fn an_absent_key_fails_what_asks_for_a_value_and_passes_what_forbids_one() {
+fn absent_key_fails_positive_and_passes_negated_operators() {
     hold(&[
         r#"{"StringNotEquals":{"aws:nobody":"x"}}"#,
         r#"{"StringEqualsIfExists":{"aws:nobody":"x"}}"#,
@@ -95,7 +95,7 @@ fn an_absent_key_fails_what_asks_for_a_value_and_passes_what_forbids_one() {
 }
 
 #[test]
-fn lists_of_the_request_are_tested_with_set_operators_only() {
+fn multivalued_keys_require_a_set_operator() {
     hold(&[
         r#"{"ForAllValues:StringLike":{"aws:TagKeys":["O*","Team","Cost"]}}"#,
         r#"{"ForAnyValue:StringEquals":{"aws:TagKeys":["Team","Cost"]}}"#,
@@ -115,7 +115,7 @@ fn lists_of_the_request_are_tested_with_set_operators_only() {
 }
 
 #[test]
-fn a_list_without_values_is_as_good_as_absent() {
+fn empty_list_counts_as_absent() {
     hold(&[
         r#"{"Null":{"kms:GrantOperations":"true"}}"#,
         r#"{"ForAllValues:StringEquals":{"kms:GrantOperations":"Sign"}}"#,
@@ -136,7 +136,7 @@ fn operators_and_keys_must_all_hold() {
 }
 
 #[test]
-fn names_of_keys_ignore_case_also_behind_the_encryption_context() {
+fn key_names_ignore_case_including_encryption_context_keys() {
     hold(&[
         r#"{"StringEquals":{"AWS:UserName":"alice"}}"#,
         r#"{"StringEquals":{"kms:EncryptionContext:LEVEL":"7"}}"#,
@@ -144,7 +144,7 @@ fn names_of_keys_ignore_case_also_behind_the_encryption_context() {
 }
 
 #[test]
-fn whether_a_word_is_more_than_five_nobody_can_tell() {
+fn value_of_the_wrong_type_evaluates_to_unknown() {
     for condition in [
         r#"{"NumericGreaterThan":{"aws:username":5}}"#,
         r#"{"NumericNotEquals":{"aws:username":5}}"#,
@@ -159,8 +159,8 @@ fn whether_a_word_is_more_than_five_nobody_can_tell() {
 }
 
 #[test]
-fn what_no_request_could_ever_match_is_refused_with_its_place() {
-    for (condition, place) in [
+fn invalid_conditions_are_rejected_with_their_location() {
+    for (condition, location) in [
         (r#"["StringEquals"]"#, "expected an object"),
         (
             r#"{"StringEqual":{"aws:username":"alice"}}"#,
@@ -215,7 +215,7 @@ fn what_no_request_could_ever_match_is_refused_with_its_place() {
         (r#"{"IpAddress":{"aws:x":"10.0.0.0/99"}}"#, "IpAddress.aws:x"),
         (r#"{"ArnLike":{"aws:x":"*"}}"#, "ArnLike.aws:x"),
     ] {
-        let refused = parse(&Json::parse(condition).unwrap(), Variables::Replaced).unwrap_err();
-        assert!(refused.to_string().starts_with(place), "{refused}");
+        let error = parse(&Json::parse(condition).unwrap(), Variables::Replaced).unwrap_err();
+        assert!(error.to_string().starts_with(location), "{error}");
     }
 }

@@ -7,9 +7,9 @@ use super::number::Number;
 use super::operator::{Relation, Test};
 use super::truth::Truth;
 use crate::Malformed;
+use crate::budget::{BudgetExhausted, Context};
 use crate::json::Json;
 use crate::malformed::quoted;
-use crate::steps::{Context, Spent};
 use crate::template::{Comparison, Template, Variables};
 
 /// Colons between the six parts of an ARN.
@@ -42,12 +42,12 @@ impl Values {
                 let date = "a date: use 2026-12-24, 2026-12-24T18:00:00Z or seconds since 1970";
                 each(values, read_as(date, Date::parse)).map(|dates| Self::Dates(relation, dates))
             }
-            Test::Bool => each(values, read_as("true or false", truth_value)).map(Self::Bools),
+            Test::Bool => each(values, read_as("true or false", parse_bool)).map(Self::Bools),
             Test::Binary => each(values, read_as("base64", base64::decode)).map(Self::Binary),
             Test::Address => {
                 each(values, read_as("an IP address or range", Network::parse)).map(Self::Networks)
             }
-            Test::Null => each(values, read_as("true or false", truth_value)).map(Self::Null),
+            Test::Null => each(values, read_as("true or false", parse_bool)).map(Self::Null),
         }
     }
 
@@ -61,11 +61,15 @@ impl Values {
     }
 
     /// Whether one of them matches a value of the request.
-    pub(super) fn any_matches(&self, value: &str, context: &mut Context<'_>) -> Result<Truth, Spent> {
-        context.pay_for_bytes(value.len())?;
+    pub(super) fn any_matches(
+        &self,
+        value: &str,
+        context: &mut Context<'_>,
+    ) -> Result<Truth, BudgetExhausted> {
+        context.charge_bytes(value.len())?;
         match self {
             Self::Texts(comparison, templates) => {
-                any_template(templates, &comparison.ready(value, context)?, 0, context)
+                any_template(templates, &comparison.normalize(value, context)?, 0, context)
             }
             Self::Arns(patterns) => match value.match_indices(':').nth(ARN_COLONS - 1) {
                 Some((fifth, _)) => any_template(patterns, value, fifth + 1, context),
@@ -79,7 +83,7 @@ impl Values {
             Self::Dates(relation, dates) => any(dates, Date::parse(value), context, |date, value| {
                 relation.holds(value.cmp(date))
             }),
-            Self::Bools(bools) => any(bools, truth_value(value), context, PartialEq::eq),
+            Self::Bools(bools) => any(bools, parse_bool(value), context, PartialEq::eq),
             Self::Binary(binary) => any(binary, Some(value.as_bytes()), context, |bytes, value| {
                 bytes == value
             }),
@@ -97,7 +101,10 @@ fn each<T>(values: &Json, read: impl Fn(&str) -> Result<T, Malformed>) -> Result
         Json::Bool(true) => read("true"),
         Json::Bool(false) => read("false"),
         other => {
-            let why = format!("expected a string, number or boolean, found {}", other.article());
+            let why = format!(
+                "expected a string, number or boolean, found {}",
+                other.type_name()
+            );
             Err(Malformed::new(why))
         }
     })
@@ -120,7 +127,7 @@ fn arn(text: &str, variables: Variables) -> Result<Template, Malformed> {
     Ok(template)
 }
 
-fn truth_value(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         _ if text.eq_ignore_ascii_case("true") => Some(true),
         _ if text.eq_ignore_ascii_case("false") => Some(false),
@@ -131,11 +138,11 @@ fn truth_value(text: &str) -> Option<bool> {
 fn any_template(
     templates: &[Template],
     value: &str,
-    fence: usize,
+    segments_end: usize,
     context: &mut Context<'_>,
-) -> Result<Truth, Spent> {
+) -> Result<Truth, BudgetExhausted> {
     for template in templates {
-        if template.matches_fenced(value, fence, context)? {
+        if template.matches_segmented(value, segments_end, context)? {
             return Ok(Truth::True);
         }
     }
@@ -144,14 +151,16 @@ fn any_template(
 
 /// Whether a value of the request matches one of the policy's. Nobody can tell if it is not of their kind.
 fn any<T, V>(
-    wanted: &[T],
+    expected: &[T],
     value: Option<V>,
     context: &mut Context<'_>,
     matches: impl Fn(&T, &V) -> bool,
-) -> Result<Truth, Spent> {
+) -> Result<Truth, BudgetExhausted> {
     let Some(value) = value else {
         return Ok(Truth::Unknown);
     };
-    context.pay(wanted.len())?;
-    Ok(Truth::from(wanted.iter().any(|wanted| matches(wanted, &value))))
+    context.charge(expected.len())?;
+    Ok(Truth::from(
+        expected.iter().any(|expected| matches(expected, &value)),
+    ))
 }

@@ -12,10 +12,10 @@ const KEY: &str = r#""Effect":"Allow","Principal":"*","Action":"kms:*","Resource
 const TRUST: &str = r#""Effect":"Allow","Principal":"*","Action":"sts:AssumeRole""#;
 
 #[track_caller]
-fn refused(text: &str, kind: Kind, place: &str) {
-    let refused = Document::parse(text, kind).expect_err(text).to_string();
-    assert!(refused.starts_with(place), "{refused}");
-    assert!(!refused.contains('\n') && refused.len() < 500, "{refused}");
+fn assert_rejected(text: &str, kind: Kind, location: &str) {
+    let error = Document::parse(text, kind).expect_err(text).to_string();
+    assert!(error.starts_with(location), "{error}");
+    assert!(!error.contains('\n') && error.len() < 500, "{error}");
 }
 
 #[test]
@@ -23,20 +23,20 @@ fn each_kind_of_document_has_its_own_elements() {
     assert!(Document::parse(&with(IDENTITY), Kind::Identity).is_ok());
     assert!(Document::parse(&with(KEY), Kind::Key).is_ok());
     assert!(Document::parse(&with(TRUST), Kind::Trust).is_ok());
-    refused(
+    assert_rejected(
         &with(KEY),
         Kind::Identity,
         "Statement[0]: an identity policy cannot have a Principal",
     );
-    refused(&with(TRUST), Kind::Identity, "Statement[0]");
-    refused(&with(IDENTITY), Kind::Key, "Statement[0]: Principal is missing");
-    refused(
+    assert_rejected(&with(TRUST), Kind::Identity, "Statement[0]");
+    assert_rejected(&with(IDENTITY), Kind::Key, "Statement[0]: Principal is missing");
+    assert_rejected(
         &with(KEY),
         Kind::Trust,
         "Statement[0]: a trust policy cannot have a Resource",
     );
     let without_resource = with(r#""Effect":"Allow","Action":"kms:*""#);
-    refused(
+    assert_rejected(
         &without_resource,
         Kind::Identity,
         "Statement[0]: Resource is missing",
@@ -44,7 +44,7 @@ fn each_kind_of_document_has_its_own_elements() {
 }
 
 #[test]
-fn a_document_may_have_one_statement_without_a_list_and_an_id() {
+fn single_statement_id_and_empty_condition_are_accepted() {
     for text in [
         format!(r#"{{"Statement":{{{IDENTITY}}}}}"#),
         format!(r#"{{"Id":"a b","Version":"2008-10-17","Statement":[{{{IDENTITY}}},{{{IDENTITY}}}]}}"#),
@@ -55,9 +55,9 @@ fn a_document_may_have_one_statement_without_a_list_and_an_id() {
 }
 
 #[test]
-fn what_is_no_policy_is_refused_with_its_place() {
+fn invalid_policies_are_rejected_with_their_location() {
     let statement = |members: &str| with(&format!("{IDENTITY},{members}"));
-    for (text, place) in [
+    for (text, location) in [
         (String::new(), "EOF"),
         ("[]".into(), "a policy must be a JSON object"),
         ("{}".into(), "Statement is missing"),
@@ -116,23 +116,23 @@ fn what_is_no_policy_is_refused_with_its_place() {
             "Statement[0].Condition.Bool.aws:x: ",
         ),
     ] {
-        refused(&text, Kind::Identity, place);
+        assert_rejected(&text, Kind::Identity, location);
     }
 }
 
 #[test]
-fn two_statements_of_an_identity_policy_have_different_sids() {
+fn duplicate_sids_are_rejected_in_identity_policies() {
     let twice = format!(r#"{{"Statement":[{{"Sid":"a",{IDENTITY}}},{{"Sid":"a",{IDENTITY}}}]}}"#);
-    refused(&twice, Kind::Identity, "two statements have the Sid \"a\"");
+    assert_rejected(&twice, Kind::Identity, "two statements have the Sid \"a\"");
 }
 
 #[test]
-fn allow_with_not_principal_is_refused() {
+fn allow_with_not_principal_is_rejected() {
     let text = with(
         &KEY.replace("Principal", "NotPrincipal")
             .replace("\"*\",", "{\"AWS\":\"111122223333\"},"),
     );
-    refused(
+    assert_rejected(
         &text,
         Kind::Key,
         "Statement[0]: NotPrincipal requires the effect Deny",
@@ -141,19 +141,19 @@ fn allow_with_not_principal_is_refused() {
 }
 
 #[test]
-fn all_but_everybody_is_refused() {
+fn wildcard_not_principal_is_rejected() {
     let text = with(&KEY.replace("Allow", "Deny").replace("Principal", "NotPrincipal"));
-    refused(&text, Kind::Key, "Statement[0].NotPrincipal: ");
+    assert_rejected(&text, Kind::Key, "Statement[0].NotPrincipal: ");
 }
 
 #[test]
-fn key_policies_know_neither_tags_nor_aliases_of_the_key() {
+fn key_policies_reject_resource_tag_and_alias_conditions() {
     for condition in [
         r#"{"StringEquals":{"aws:ResourceTag/team":"red"}}"#,
         r#"{"StringEquals":{"aws:username":"${AWS:resourcetag/team}"}}"#,
         r#"{"ForAnyValue:StringEquals":{"KMS:ResourceAliases":"alias/a"}}"#,
     ] {
-        refused(
+        assert_rejected(
             &with(&format!("{KEY},\"Condition\":{condition}")),
             Kind::Key,
             "Statement[0]: ",
@@ -164,17 +164,17 @@ fn key_policies_know_neither_tags_nor_aliases_of_the_key() {
 }
 
 #[test]
-fn for_all_values_on_a_key_with_one_value_is_refused_in_key_policies() {
+fn key_policies_reject_for_all_values_on_single_valued_keys() {
     for key in ["kms:EncryptionContext:Department", "aws:RequestTag/team"] {
         let condition = format!(r#"{KEY},"Condition":{{"ForAllValues:StringEquals":{{"{key}":"IT"}}}}"#);
-        refused(&with(&condition), Kind::Key, "Statement[0]: ");
+        assert_rejected(&with(&condition), Kind::Key, "Statement[0]: ");
         let any = condition.replace("ForAllValues", "ForAnyValue");
         assert!(Document::parse(&with(&any), Kind::Key).is_ok());
     }
 }
 
 #[test]
-fn a_document_tells_whom_and_what_it_names() {
+fn document_lists_its_principals_keys_and_sids() {
     let text = r#"{"Version":"2012-10-17","Statement":[
         {"Sid":"first one","Effect":"Allow","Principal":{"AWS":["444455556666","AIDAEXAMPLE"]},"Action":"*","Resource":"*"},
         {"Effect":"Deny","NotPrincipal":{"Service":"s3.amazonaws.com","AWS":"arn:aws:iam::444455556666:root"},

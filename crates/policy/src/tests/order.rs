@@ -1,6 +1,6 @@
 //! Who wins where documents disagree.
 
-use super::{ACCOUNT, Ask, OTHER, document, role_session, root, user};
+use super::{ACCOUNT, OTHER, Scenario, document, role_session, root, user};
 use crate::{CallerKind, Grantee, Kind, Layer, Reason};
 
 const ALLOW: &str = r#""Effect":"Allow","Action":"kms:Encrypt","Resource":"*""#;
@@ -13,8 +13,8 @@ fn to(principal: &str, statement: &str) -> String {
 }
 
 #[track_caller]
-fn allowed(ask: &Ask, layer: Layer) {
-    let decision = ask.decide();
+fn allowed(scenario: &Scenario, layer: Layer) {
+    let decision = scenario.decide();
     match decision.reason {
         Reason::Allowed(statement) => assert_eq!(statement.layer, layer),
         other => panic!("{other:?}"),
@@ -23,8 +23,8 @@ fn allowed(ask: &Ask, layer: Layer) {
 }
 
 #[track_caller]
-fn denied(ask: &Ask, layer: Layer) {
-    let decision = ask.decide();
+fn denied(scenario: &Scenario, layer: Layer) {
+    let decision = scenario.decide();
     match decision.reason {
         Reason::Denied(statement) => assert_eq!(statement.layer, layer),
         other => panic!("{other:?}"),
@@ -33,8 +33,8 @@ fn denied(ask: &Ask, layer: Layer) {
 }
 
 #[track_caller]
-fn not_allowed(ask: &Ask, layer: Layer) {
-    let decision = ask.decide();
+fn not_allowed(scenario: &Scenario, layer: Layer) {
+    let decision = scenario.decide();
     assert_eq!(decision.reason, Reason::NotAllowed(layer));
     assert!(!decision.allowed);
 }
@@ -42,7 +42,7 @@ fn not_allowed(ask: &Ask, layer: Layer) {
 #[test]
 fn a_deny_in_any_document_beats_every_allow_and_every_grant() {
     let everybody = || {
-        Ask::from(role_session())
+        Scenario::from(role_session())
             .key(&to("*", ALLOW))
             .identity(ALLOW)
             .grant(Grantee::Session)
@@ -55,12 +55,12 @@ fn a_deny_in_any_document_beats_every_allow_and_every_grant() {
 }
 
 #[test]
-fn a_key_policy_that_names_the_user_needs_nobody_else() {
-    let alice = || Ask::from(user()).key(&to(user().arn, ALLOW));
+fn key_policy_naming_the_user_is_sufficient() {
+    let alice = || Scenario::from(user()).key(&to(user().arn, ALLOW));
     allowed(&alice(), Layer::Resource);
     allowed(&alice().boundary(ALLOW_OTHER), Layer::Resource);
     not_allowed(
-        &Ask::from(user())
+        &Scenario::from(user())
             .key(&to(user().arn, ALLOW_OTHER))
             .identity(ALLOW),
         Layer::Resource,
@@ -68,11 +68,11 @@ fn a_key_policy_that_names_the_user_needs_nobody_else() {
 }
 
 #[test]
-fn a_key_policy_that_names_the_role_is_bound_by_boundary_and_session_policy() {
+fn role_principal_is_limited_by_boundary_and_session_policy() {
     let CallerKind::Session { role_arn, .. } = role_session().kind else {
         unreachable!();
     };
-    let clerk = || Ask::from(role_session()).key(&to(role_arn, ALLOW));
+    let clerk = || Scenario::from(role_session()).key(&to(role_arn, ALLOW));
     allowed(&clerk(), Layer::Resource);
     not_allowed(&clerk().boundary(ALLOW_OTHER), Layer::Boundary);
     not_allowed(&clerk().boundary(ALLOW).session(ALLOW_OTHER), Layer::Session);
@@ -80,7 +80,7 @@ fn a_key_policy_that_names_the_role_is_bound_by_boundary_and_session_policy() {
         &clerk().boundary(ALLOW).session(ALLOW_OTHER).session(ALLOW),
         Layer::Resource,
     );
-    let by_session = || Ask::from(role_session()).key(&to(role_session().arn, ALLOW));
+    let by_session = || Scenario::from(role_session()).key(&to(role_session().arn, ALLOW));
     allowed(
         &by_session().boundary(ALLOW_OTHER).session(ALLOW_OTHER),
         Layer::Resource,
@@ -88,8 +88,8 @@ fn a_key_policy_that_names_the_role_is_bound_by_boundary_and_session_policy() {
 }
 
 #[test]
-fn a_key_policy_that_names_the_account_leaves_it_to_the_account() {
-    let delegated = || Ask::from(user()).key(&to(ACCOUNT, ALLOW));
+fn account_principal_delegates_to_identity_policies() {
+    let delegated = || Scenario::from(user()).key(&to(ACCOUNT, ALLOW));
     not_allowed(&delegated(), Layer::Identity);
     allowed(&delegated().identity(ALLOW), Layer::Identity);
     not_allowed(
@@ -100,34 +100,37 @@ fn a_key_policy_that_names_the_account_leaves_it_to_the_account() {
 }
 
 #[test]
-fn the_account_itself_needs_the_key_policy_and_no_other() {
-    allowed(&Ask::from(root()).key(&to(ACCOUNT, ALLOW)), Layer::Resource);
-    not_allowed(&Ask::from(root()).key(&to(user().arn, ALLOW)), Layer::Resource);
-    assert_eq!(Ask::from(root()).decide().reason, Reason::AllowedAsRoot);
+fn root_needs_only_the_key_policy() {
+    allowed(&Scenario::from(root()).key(&to(ACCOUNT, ALLOW)), Layer::Resource);
+    not_allowed(
+        &Scenario::from(root()).key(&to(user().arn, ALLOW)),
+        Layer::Resource,
+    );
+    assert_eq!(Scenario::from(root()).decide().reason, Reason::AllowedAsRoot);
 }
 
 #[test]
 fn callers_of_another_account_need_both_accounts() {
-    let foreign = || Ask::from(user()).owned_by(OTHER).key(&to(user().arn, ALLOW));
+    let foreign = || Scenario::from(user()).owned_by(OTHER).key(&to(user().arn, ALLOW));
     not_allowed(&foreign(), Layer::Identity);
     allowed(&foreign().identity(ALLOW), Layer::Resource);
     not_allowed(&foreign().identity(ALLOW).boundary(ALLOW_OTHER), Layer::Boundary);
     not_allowed(
-        &Ask::from(user())
+        &Scenario::from(user())
             .owned_by(OTHER)
             .key(&to(OTHER, ALLOW))
             .identity(ALLOW),
         Layer::Resource,
     );
     allowed(
-        &Ask::from(user())
+        &Scenario::from(user())
             .owned_by(OTHER)
             .key(&to(ACCOUNT, ALLOW))
             .identity(ALLOW),
         Layer::Identity,
     );
     not_allowed(
-        &Ask::from(user()).owned_by(OTHER).identity(ALLOW),
+        &Scenario::from(user()).owned_by(OTHER).identity(ALLOW),
         Layer::Resource,
     );
 }
@@ -135,21 +138,25 @@ fn callers_of_another_account_need_both_accounts() {
 #[test]
 fn keys_are_managed_from_their_own_account_only() {
     let all = r#""Effect":"Allow","Action":"kms:*","Resource":"*""#;
-    let ask = |action| {
-        Ask::from(user())
+    let scenario = |action| {
+        Scenario::from(user())
             .owned_by(OTHER)
             .key(&to("*", all))
             .identity(all)
             .action(action)
     };
-    allowed(&ask("kms:DescribeKey"), Layer::Resource);
-    not_allowed(&ask("kms:PutKeyPolicy"), Layer::Resource);
-    not_allowed(&ask("kms:ScheduleKeyDeletion"), Layer::Resource);
+    allowed(&scenario("kms:DescribeKey"), Layer::Resource);
+    not_allowed(&scenario("kms:PutKeyPolicy"), Layer::Resource);
+    not_allowed(&scenario("kms:ScheduleKeyDeletion"), Layer::Resource);
 }
 
 #[test]
-fn a_grant_stands_in_for_the_key_policy() {
-    let granted = |grantee| Ask::from(role_session()).key(&to(OTHER, ALLOW)).grant(grantee);
+fn grant_substitutes_for_the_key_policy() {
+    let granted = |grantee| {
+        Scenario::from(role_session())
+            .key(&to(OTHER, ALLOW))
+            .grant(grantee)
+    };
     assert_eq!(granted(Grantee::Session).decide().reason, Reason::AllowedByGrant);
     assert_eq!(granted(Grantee::Role).decide().reason, Reason::AllowedByGrant);
     not_allowed(&granted(Grantee::Role).session(ALLOW_OTHER), Layer::Session);
@@ -159,37 +166,41 @@ fn a_grant_stands_in_for_the_key_policy() {
 }
 
 #[test]
-fn an_operation_without_a_key_is_decided_by_the_caller_s_own_policies() {
-    not_allowed(&Ask::from(user()), Layer::Identity);
-    allowed(&Ask::from(user()).identity(ALLOW), Layer::Identity);
+fn operation_without_a_key_depends_on_identity_policies() {
+    not_allowed(&Scenario::from(user()), Layer::Identity);
+    allowed(&Scenario::from(user()).identity(ALLOW), Layer::Identity);
 }
 
 #[test]
-fn not_principal_spares_whom_it_lists_together_with_the_account() {
+fn not_principal_exempts_caller_only_with_its_account() {
     let deny_but = |principals: &str| format!(r#""NotPrincipal":{{"AWS":[{principals}]}},{DENY}"#);
-    let ask = |caller, principals: &str| Ask::from(caller).key(&to("*", ALLOW)).key(&deny_but(principals));
+    let scenario = |caller, principals: &str| {
+        Scenario::from(caller)
+            .key(&to("*", ALLOW))
+            .key(&deny_but(principals))
+    };
     let alice = format!("{:?}", user().arn);
     let account = format!("{ACCOUNT:?}");
-    denied(&ask(user(), &alice), Layer::Resource);
-    denied(&ask(user(), &account), Layer::Resource);
-    allowed(&ask(user(), &format!("{alice},{account}")), Layer::Resource);
-    allowed(&ask(root(), &account), Layer::Resource);
+    denied(&scenario(user(), &alice), Layer::Resource);
+    denied(&scenario(user(), &account), Layer::Resource);
+    allowed(&scenario(user(), &format!("{alice},{account}")), Layer::Resource);
+    allowed(&scenario(root(), &account), Layer::Resource);
 
     let clerk = format!("{:?},{account}", role_session().arn);
-    denied(&ask(role_session(), &clerk), Layer::Resource);
+    denied(&scenario(role_session(), &clerk), Layer::Resource);
     let clerk = format!("{clerk},\"arn:aws:iam::{ACCOUNT}:role/clerks\"");
-    allowed(&ask(role_session(), &clerk), Layer::Resource);
-    denied(&ask(role_session(), &clerk).boundary(ALLOW), Layer::Resource);
+    allowed(&scenario(role_session(), &clerk), Layer::Resource);
+    denied(&scenario(role_session(), &clerk).boundary(ALLOW), Layer::Resource);
 }
 
 #[test]
-fn a_user_made_again_under_the_same_name_inherits_nothing() {
-    let alice = || Ask::from(user()).key(&to(user().arn, ALLOW));
+fn recreated_user_inherits_no_permissions() {
+    let alice = || Scenario::from(user()).key(&to(user().arn, ALLOW));
     allowed(&alice().ids(user().arn, "AIDAALICE"), Layer::Resource);
     not_allowed(&alice().ids(user().arn, "AIDAFORMER"), Layer::Resource);
     // Whoever was renamed is still meant, by a Deny too.
     let before = "arn:aws:iam::111122223333:user/alice-before";
-    let renamed = Ask::from(user())
+    let renamed = Scenario::from(user())
         .key(&to("*", ALLOW))
         .key(&to(before, DENY))
         .ids(before, "AIDAALICE");
@@ -199,27 +210,39 @@ fn a_user_made_again_under_the_same_name_inherits_nothing() {
 #[test]
 fn a_statement_of_a_key_policy_without_resource_has_no_effect() {
     let statement = |effect| to("*", &format!(r#""Effect":"{effect}","Action":"kms:Encrypt""#));
-    not_allowed(&Ask::from(user()).key(&statement("Allow")), Layer::Resource);
+    not_allowed(&Scenario::from(user()).key(&statement("Allow")), Layer::Resource);
     allowed(
-        &Ask::from(user()).key(&to("*", ALLOW)).key(&statement("Deny")),
+        &Scenario::from(user())
+            .key(&to("*", ALLOW))
+            .key(&statement("Deny")),
         Layer::Resource,
     );
 }
 
 #[test]
-fn a_grant_is_retired_by_whom_it_names_and_by_the_account_but_not_by_key_policy() {
+fn key_policy_can_deny_but_not_allow_retire_grant() {
     let retire = r#""Effect":"Allow","Action":"kms:RetireGrant","Resource":"*""#;
     let deny = r#""Effect":"Deny","Action":"kms:RetireGrant","Resource":"*""#;
-    let ask = || Ask::from(user()).key(&to("*", retire)).action("kms:RetireGrant");
-    not_allowed(&ask(), Layer::Identity);
-    allowed(&ask().identity(retire), Layer::Identity);
-    assert_eq!(ask().grant(Grantee::User).decide().reason, Reason::AllowedByGrant);
+    let scenario = || {
+        Scenario::from(user())
+            .key(&to("*", retire))
+            .action("kms:RetireGrant")
+    };
+    not_allowed(&scenario(), Layer::Identity);
+    allowed(&scenario().identity(retire), Layer::Identity);
     assert_eq!(
-        ask().owned_by(OTHER).grant(Grantee::User).decide().reason,
+        scenario().grant(Grantee::User).decide().reason,
         Reason::AllowedByGrant
     );
-    not_allowed(&ask().owned_by(OTHER).identity(retire), Layer::Resource);
-    denied(&ask().key(&to("*", deny)).grant(Grantee::User), Layer::Resource);
+    assert_eq!(
+        scenario().owned_by(OTHER).grant(Grantee::User).decide().reason,
+        Reason::AllowedByGrant
+    );
+    not_allowed(&scenario().owned_by(OTHER).identity(retire), Layer::Resource);
+    denied(
+        &scenario().key(&to("*", deny)).grant(Grantee::User),
+        Layer::Resource,
+    );
 }
 
 #[test]
@@ -233,7 +256,7 @@ fn an_arn_that_ends_early_is_completed() {
         ("arn:aws:kms:eu-central-1:111122223333:KEY/*", false),
     ] {
         let statement = format!(r#""Effect":"Allow","Action":"kms:Encrypt","Resource":"{resource}""#);
-        let decision = Ask::from(user())
+        let decision = Scenario::from(user())
             .key(&to(ACCOUNT, ALLOW))
             .identity(&statement)
             .decide();
@@ -242,10 +265,10 @@ fn an_arn_that_ends_early_is_completed() {
 }
 
 #[test]
-fn nobody_is_asked_for_facts_that_only_statements_about_others_need() {
+fn condition_keys_are_read_only_for_relevant_statements() {
     let when = |key: &str| format!(r#""Condition":{{"StringNotEquals":{{"{key}":"x"}}}}"#);
     let bob = "arn:aws:iam::111122223333:user/bob";
-    let ask = Ask::from(user())
+    let scenario = Scenario::from(user())
         .key(&to(bob, &format!("{DENY},{}", when("aws:of-others"))))
         .key(&to(bob, &format!("{ALLOW},{}", when("aws:of-others"))))
         .key(&to(
@@ -254,21 +277,21 @@ fn nobody_is_asked_for_facts_that_only_statements_about_others_need() {
         ))
         .key(&to(user().arn, &format!("{ALLOW},{}", when("aws:Needed"))))
         .key(&to("*", &format!("{ALLOW},{}", when("aws:not-needed-any-more"))));
-    allowed(&ask, Layer::Resource);
-    assert_eq!(ask.known.asked(), ["aws:needed"]);
+    allowed(&scenario, Layer::Resource);
+    assert_eq!(scenario.known.requested_keys(), ["aws:needed"]);
 }
 
 #[test]
-fn a_document_in_a_place_that_is_not_its_own_allows_nothing_and_still_denies() {
-    let as_key_policy = |statement| Ask {
+fn document_of_the_wrong_kind_can_deny_but_not_allow() {
+    let as_key_policy = |statement| Scenario {
         resource_kind: Kind::Identity,
-        ..Ask::from(user()).key(statement)
+        ..Scenario::from(user()).key(statement)
     };
     not_allowed(&as_key_policy(ALLOW), Layer::Resource);
     denied(&as_key_policy(DENY), Layer::Resource);
-    let as_identity_policy = |statement| Ask {
+    let as_identity_policy = |statement| Scenario {
         identity: vec![document(&[to("*", statement)], Kind::Key)],
-        ..Ask::from(user())
+        ..Scenario::from(user())
     };
     not_allowed(&as_identity_policy(ALLOW), Layer::Identity);
     denied(&as_identity_policy(DENY), Layer::Identity);

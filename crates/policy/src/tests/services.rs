@@ -1,6 +1,6 @@
 //! Statements for service principals, when a user is a service or a service acts on a user's behalf.
 
-use super::{NOTHING_KNOWN, OTHER, user};
+use super::{NO_FACTS, OTHER, user};
 use crate::{Caller, Document, Kind, Policies, Request, ResourcePolicy, Services, decide};
 
 const ALLOW_S3: &str = r#""Effect":"Allow","Principal":{"Service":"s3.amazonaws.com"}"#;
@@ -16,7 +16,7 @@ fn is_allowed(services: Services<'_>, owner: &str, statements: &[&str]) -> bool 
         action: "kms:Encrypt",
         resource: "arn:aws:kms:us-east-1:111122223333:key/1",
         owner,
-        facts: &NOTHING_KNOWN,
+        facts: &NO_FACTS,
     };
     let policies = Policies {
         resource: Some(ResourcePolicy {

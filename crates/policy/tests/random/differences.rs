@@ -5,38 +5,38 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::question::{Question, Said, Who};
+use crate::query::{CallerType, FactValue, Query};
 
-type Facts = BTreeMap<String, Said>;
-type TakeOut = fn(&mut Question);
+type Facts = BTreeMap<String, FactValue>;
+type Remove = fn(&mut Query);
 
-pub(super) const DIFFERENCES: &[(&str, TakeOut)] = &[
-    ("grants", |question| question.grant = None),
-    ("RetireGrant", |question| {
-        if question.action == "kms:RetireGrant" {
-            question.action = "kms:RevokeGrant".to_owned();
+pub(super) const DIFFERENCES: &[(&str, Remove)] = &[
+    ("grants", |query| query.grant = None),
+    ("RetireGrant", |query| {
+        if query.action == "kms:RetireGrant" {
+            query.action = "kms:RevokeGrant".to_owned();
         }
     }),
-    ("managing keys of other accounts", |question| {
-        if question.action == "kms:DisableKey" && question.account != question.owner {
-            question.action = "kms:DescribeKey".to_owned();
+    ("managing keys of other accounts", |query| {
+        if query.action == "kms:DisableKey" && query.account != query.owner {
+            query.action = "kms:DescribeKey".to_owned();
         }
     }),
-    ("the account itself", |question| {
-        if question.who == Who::Root {
-            question.arn = question.arn.replace("root", "user/carol");
-            question.who = Who::User {
+    ("the account itself", |query| {
+        if query.caller_type == CallerType::Root {
+            query.arn = query.arn.replace("root", "user/carol");
+            query.caller_type = CallerType::User {
                 id: "AIDA4".to_owned(),
             };
         }
     }),
-    ("users made again", |question| {
-        if let Some(key) = &mut question.guarded {
+    ("users made again", |query| {
+        if let Some(key) = &mut query.resource_policy {
             key.ids.clear();
         }
     }),
-    ("no Resource", |question| {
-        for statement in statements(question) {
+    ("no Resource", |query| {
+        for statement in statements(query) {
             if statement
                 .get("Resource")
                 .or(statement.get("NotResource"))
@@ -46,9 +46,9 @@ pub(super) const DIFFERENCES: &[(&str, TakeOut)] = &[
             }
         }
     }),
-    ("short ARNs", |question| {
+    ("short ARNs", |query| {
         for element in ["Resource", "NotResource"] {
-            without_resources(question, element, |arn| {
+            without_resources(query, element, |arn| {
                 arn.split(':')
                     .nth(4)
                     .is_some_and(|account| account.starts_with("key/"))
@@ -57,96 +57,98 @@ pub(super) const DIFFERENCES: &[(&str, TakeOut)] = &[
     }),
     ("NotPrincipal", partly_listed_callers),
     ("sessions that a key policy names", named_sessions),
-    ("Version", |question| {
-        for document in documents(question) {
+    ("Version", |query| {
+        for document in documents(query) {
             document["Version"] = json!("2012-10-17");
         }
     }),
-    ("negated variables without a value", |question| {
-        without_tests(question, |test| {
-            test.operator.contains("Not") && test.wants(|text| lacks_value(text, test.facts))
+    ("negated variables without a value", |query| {
+        without_tests(query, |test| {
+            test.operator.contains("Not") && test.expects(|text| lacks_value(text, test.facts))
         });
-        let facts = question.facts.clone();
-        without_resources(question, "NotResource", |text| lacks_value(text, &facts));
+        let facts = query.facts.clone();
+        without_resources(query, "NotResource", |text| lacks_value(text, &facts));
     }),
-    ("escapes", |question| {
-        without_tests(question, |test| {
+    ("escapes", |query| {
+        without_tests(query, |test| {
             let has_escape = |text: &str| {
                 ["${*}", "${?}", "${$}"]
                     .iter()
                     .any(|escape| text.contains(escape))
             };
-            test.operator.contains("Equals") && test.wants(has_escape)
+            test.operator.contains("Equals") && test.expects(has_escape)
         });
     }),
-    ("what cannot be compared", |question| {
-        without_tests(question, |test| {
+    ("what cannot be compared", |query| {
+        without_tests(query, |test| {
             test.denies
-                && match test.said {
-                    Some(Said::Many(values)) => !values.is_empty() && test.operator.starts_with("String"),
-                    Some(Said::One(value)) => {
+                && match test.actual {
+                    Some(FactValue::Many(values)) => {
+                        !values.is_empty() && test.operator.starts_with("String")
+                    }
+                    Some(FactValue::One(value)) => {
                         test.operator.starts_with("Numeric") && value.parse::<f64>().is_err()
                     }
                     None => false,
                 }
         });
     }),
-    ("negated tests of what is no ARN", |question| {
-        without_tests(question, |test| {
+    ("negated tests of what is no ARN", |query| {
+        without_tests(query, |test| {
             test.operator.starts_with("ArnNot") && test.has(|text| !text.starts_with("arn:"))
         });
     }),
-    ("ForAnyValue with IfExists", |question| {
-        without_tests(question, |test| {
+    ("ForAnyValue with IfExists", |query| {
+        without_tests(query, |test| {
             test.operator.starts_with("ForAnyValue")
                 && test.operator.ends_with("IfExists")
                 && !test.has(|_| true)
         });
     }),
-    ("epoch times", |question| {
-        without_tests(question, |test| {
+    ("epoch times", |query| {
+        without_tests(query, |test| {
             let is_epoch = |text: &str| !text.contains('-');
-            test.operator.starts_with("Date") && (test.wants(is_epoch) || test.has(is_epoch))
+            test.operator.starts_with("Date") && (test.expects(is_epoch) || test.has(is_epoch))
         });
     }),
-    ("long numbers", |question| {
-        without_tests(question, |test| {
-            test.operator.starts_with("Numeric") && test.wants(|text| text.len() > 16)
+    ("long numbers", |query| {
+        without_tests(query, |test| {
+            test.operator.starts_with("Numeric") && test.expects(|text| text.len() > 16)
         });
     }),
-    ("all addresses", |question| {
-        without_tests(question, |test| test.wants(|text| text == "0.0.0.0/0"))
+    ("all addresses", |query| {
+        without_tests(query, |test| test.expects(|text| text == "0.0.0.0/0"))
     }),
-    ("addresses of two kinds", |question| {
-        without_tests(question, |test| {
+    ("addresses of two kinds", |query| {
+        without_tests(query, |test| {
             test.operator.starts_with("NotIp")
-                && test.wants(|range| {
+                && test.expects(|range| {
                     !range.contains('/') && test.has(|address| address.contains(':') != range.contains(':'))
                 })
         });
     }),
-    ("BinaryEquals", |question| {
-        without_tests(question, |test| {
-            test.operator.starts_with("Binary") && test.said.is_some()
+    ("BinaryEquals", |query| {
+        without_tests(query, |test| {
+            test.operator.starts_with("Binary") && test.actual.is_some()
         });
     }),
 ];
 
 /// What stays of NotPrincipal lists the caller wholly or not at all, and never one with a boundary.
-fn partly_listed_callers(question: &mut Question) {
+fn partly_listed_callers(query: &mut Query) {
     let mut names = vec![
-        question.arn.clone(),
-        question.account.clone(),
-        format!("arn:aws:iam::{}:root", question.account),
+        query.arn.clone(),
+        query.account.clone(),
+        format!("arn:aws:iam::{}:root", query.account),
     ];
-    if let Who::Session { role_arn, .. } = &question.who {
+    if let CallerType::Session { role_arn, .. } = &query.caller_type {
         names.push(role_arn.clone());
     }
-    let instead = match question.boundary {
+    let instead = match query.boundary {
         Some(_) => json!(["333333333333"]),
         None => json!(names),
     };
-    for listed in statements(question).filter_map(|it| it.pointer_mut("/NotPrincipal/AWS")) {
+    for listed in statements(query).filter_map(|it| it.pointer_mut("/NotPrincipal/AWS")) {
         if each(listed).any(|listed| names.iter().any(|name| *listed == *name)) {
             *listed = instead.clone();
         }
@@ -154,14 +156,14 @@ fn partly_listed_callers(question: &mut Question) {
 }
 
 /// Where a session has policies, its own account's key allows its role in the place of the session or of everybody.
-fn named_sessions(question: &mut Question) {
-    let (Who::Session { role_arn, .. }, arn) = (question.who.clone(), question.arn.clone()) else {
+fn named_sessions(query: &mut Query) {
+    let (CallerType::Session { role_arn, .. }, arn) = (query.caller_type.clone(), query.arn.clone()) else {
         return;
     };
-    if question.session.is_empty() || question.account != question.owner {
+    if query.session.is_empty() || query.account != query.owner {
         return;
     }
-    let allows = statements(question).filter(|it| it["Effect"] == "Allow");
+    let allows = statements(query).filter(|it| it["Effect"] == "Allow");
     for principal in allows.filter_map(|it| it.get_mut("Principal")) {
         if *principal == "*" || each(&mut principal["AWS"]).any(|name| *name == "*" || *name == arn) {
             *principal = json!({ "AWS": role_arn });
@@ -175,7 +177,7 @@ fn lacks_value(text: &str, facts: &Facts) -> bool {
     names.any(|name| {
         name.len() > 1
             && !name.contains(',')
-            && !matches!(facts.get(&name.to_lowercase()), Some(Said::One(_)))
+            && !matches!(facts.get(&name.to_lowercase()), Some(FactValue::One(_)))
     })
 }
 
@@ -183,41 +185,41 @@ fn lacks_value(text: &str, facts: &Facts) -> bool {
 struct Test<'a> {
     denies: bool,
     operator: &'a str,
-    wanted: Vec<&'a str>,
-    said: Option<&'a Said>,
+    expected: Vec<&'a str>,
+    actual: Option<&'a FactValue>,
     facts: &'a Facts,
 }
 
 impl Test<'_> {
     /// Whether the policy has such a value.
-    fn wants(&self, is_such: impl Fn(&str) -> bool) -> bool {
-        self.wanted.iter().copied().any(is_such)
+    fn expects(&self, is_such: impl Fn(&str) -> bool) -> bool {
+        self.expected.iter().copied().any(is_such)
     }
 
     /// Whether the request has such a value.
     fn has(&self, is_such: impl Fn(&str) -> bool) -> bool {
-        self.said.is_some_and(|said| match said {
-            Said::One(value) => is_such(value),
-            Said::Many(values) => values.iter().any(|value| is_such(value)),
+        self.actual.is_some_and(|actual| match actual {
+            FactValue::One(value) => is_such(value),
+            FactValue::Many(values) => values.iter().any(|value| is_such(value)),
         })
     }
 }
 
-fn without_tests(question: &mut Question, goes: impl Fn(&Test<'_>) -> bool) {
-    let facts = question.facts.clone();
-    for statement in statements(question) {
+fn without_tests(query: &mut Query, should_remove: impl Fn(&Test<'_>) -> bool) {
+    let facts = query.facts.clone();
+    for statement in statements(query) {
         let denies = statement["Effect"] == "Deny";
         let Some(Value::Object(condition)) = statement.get_mut("Condition") else {
             continue;
         };
         condition.retain(|operator, tests| {
             let tests = tests.as_object_mut().unwrap();
-            tests.retain(|key, wanted| {
-                !goes(&Test {
+            tests.retain(|key, expected| {
+                !should_remove(&Test {
                     denies,
                     operator,
-                    wanted: each(wanted).filter_map(|value| value.as_str()).collect(),
-                    said: facts.get(&key.to_lowercase()),
+                    expected: each(expected).filter_map(|value| value.as_str()).collect(),
+                    actual: facts.get(&key.to_lowercase()),
                     facts: &facts,
                 })
             });
@@ -226,26 +228,26 @@ fn without_tests(question: &mut Question, goes: impl Fn(&Test<'_>) -> bool) {
     }
 }
 
-fn without_resources(question: &mut Question, element: &str, goes: impl Fn(&str) -> bool) {
-    for resource in statements(question)
+fn without_resources(query: &mut Query, element: &str, should_remove: impl Fn(&str) -> bool) {
+    for resource in statements(query)
         .filter_map(|it| it.get_mut(element))
         .flat_map(each)
     {
-        if goes(resource.as_str().unwrap()) {
+        if should_remove(resource.as_str().unwrap()) {
             *resource = json!("arn:aws:kms:eu:111111111111:key/none");
         }
     }
 }
 
-fn documents(question: &mut Question) -> impl Iterator<Item = &mut Value> {
-    let key = question.guarded.iter_mut().map(|it| &mut it.policy);
-    key.chain(&mut question.identity)
-        .chain(&mut question.boundary)
-        .chain(&mut question.session)
+fn documents(query: &mut Query) -> impl Iterator<Item = &mut Value> {
+    let key = query.resource_policy.iter_mut().map(|it| &mut it.policy);
+    key.chain(&mut query.identity)
+        .chain(&mut query.boundary)
+        .chain(&mut query.session)
 }
 
-fn statements(question: &mut Question) -> impl Iterator<Item = &mut Value> {
-    documents(question).flat_map(|document| each(&mut document["Statement"]))
+fn statements(query: &mut Query) -> impl Iterator<Item = &mut Value> {
+    documents(query).flat_map(|document| each(&mut document["Statement"]))
 }
 
 /// One value, or those of a list.

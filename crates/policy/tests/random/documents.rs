@@ -15,10 +15,10 @@ pub(super) fn key_policy() -> impl Strategy<Value = Value> {
     let this_key =
         || prop_oneof![12 => Just(json!("*")), 1 => Just(json!(KEY))].prop_map(|it| Some(("Resource", it)));
     let with_principal = |statement: BoxedStrategy<Value>| {
-        (statement, principal()).prop_map(|(statement, who)| with(statement, "Principal", who))
+        (statement, principal()).prop_map(|(statement, principal)| with(statement, "Principal", principal))
     };
     let with_exceptions = (statement(Just("Deny"), this_key()), not_principal())
-        .prop_map(|(statement, who)| with(statement, "NotPrincipal", who));
+        .prop_map(|(statement, principal)| with(statement, "NotPrincipal", principal));
     let random = document(prop_oneof![
         12 => with_principal(statement(effect(), this_key()).boxed()),
         1 => with_principal(statement(effect(), Just(None)).boxed()),
@@ -156,9 +156,9 @@ const PRINCIPALS: [&str; 12] = [
 ];
 
 fn principal() -> impl Strategy<Value = Value> {
-    prop_oneof![1 => Just(json!("*")), 12 => some_of(&PRINCIPALS).prop_map(|who| json!({ "AWS": who }))]
+    prop_oneof![1 => Just(json!("*")), 12 => some_of(&PRINCIPALS).prop_map(|principal| json!({ "AWS": principal }))]
 }
 
 fn not_principal() -> impl Strategy<Value = Value> {
-    vec(select(&PRINCIPALS[1..]), 1..5).prop_map(|who| json!({ "AWS": who }))
+    vec(select(&PRINCIPALS[1..]), 1..5).prop_map(|principal| json!({ "AWS": principal }))
 }

@@ -9,18 +9,18 @@ use serde_json::{Map, Value, json};
 
 use super::differences::DIFFERENCES;
 use super::{number, requests, runner, shown};
-use crate::question::{Question, Said, ask_engine};
+use crate::query::{FactValue, Query, evaluate_with_engine};
 
 /// Enough for each known difference to show.
 const CASES: u64 = 30_000;
 
 /// iam-simulate, in a process that ends with its input.
-struct Public {
+struct IamSimulate {
     process: Child,
     answers: BufReader<ChildStdout>,
 }
 
-impl Public {
+impl IamSimulate {
     #[allow(
         clippy::disallowed_methods,
         reason = "locates a test tool and does not affect decisions"
@@ -42,24 +42,24 @@ impl Public {
         Self { process, answers }
     }
 
-    fn ask(&mut self, question: &Question) -> String {
-        let facts = question.facts.iter().filter_map(|(key, said)| match said {
-            Said::One(value) => Some((key.clone(), json!(value))),
+    fn evaluate(&mut self, query: &Query) -> String {
+        let facts = query.facts.iter().filter_map(|(key, actual)| match actual {
+            FactValue::One(value) => Some((key.clone(), json!(value))),
             // A request without tags or a context has no such key.
-            Said::Many(values) => (!values.is_empty()).then(|| (key.clone(), json!(values))),
+            FactValue::Many(values) => (!values.is_empty()).then(|| (key.clone(), json!(values))),
         });
-        let asked = json!({
-            "caller": question.arn,
-            "action": question.action,
-            "resource": question.resource,
-            "owner": question.owner,
+        let request = json!({
+            "caller": query.arn,
+            "action": query.action,
+            "resource": query.resource,
+            "owner": query.owner,
             "facts": facts.collect::<Map<String, Value>>(),
-            "key": question.guarded.as_ref().map(|it| &it.policy),
-            "identity": question.identity,
-            "boundary": question.boundary,
-            "session": question.session,
+            "key": query.resource_policy.as_ref().map(|it| &it.policy),
+            "identity": query.identity,
+            "boundary": query.boundary,
+            "session": query.session,
         });
-        let line = format!("{asked}\n");
+        let line = format!("{request}\n");
         self.process
             .stdin
             .as_mut()
@@ -68,14 +68,14 @@ impl Public {
             .unwrap();
         let mut answer = String::new();
         self.answers.read_line(&mut answer).unwrap();
-        assert!(!answer.is_empty(), "no response to {asked}");
+        assert!(!answer.is_empty(), "no response to {request}");
         answer.trim().to_owned()
     }
 }
 
 /// The engine's answer in the other's words.
-fn ours(question: &Question) -> &'static str {
-    match ask_engine(question).unwrap() {
+fn engine_result(query: &Query) -> &'static str {
+    match evaluate_with_engine(query).unwrap() {
         answer if answer.allowed => "Allowed",
         answer if answer.is_explicit_denial() => "ExplicitlyDenied",
         _ => "ImplicitlyDenied",
@@ -84,30 +84,32 @@ fn ours(question: &Question) -> &'static str {
 
 #[test]
 #[ignore = "needs iam-simulate, which scripts/test --long installs"]
-fn a_public_evaluator_gives_the_same_answer_but_for_what_is_explained() {
-    let mut public = Public::start();
+fn iam_simulate_agrees_except_for_documented_differences() {
+    let mut simulator = IamSimulate::start();
     let cases = number("CONCORD_POLICY_CASES").unwrap_or(CASES);
-    let (mut runner, questions) = (
+    let (mut runner, queries) = (
         runner(number("CONCORD_POLICY_SEED").unwrap_or(0)),
-        requests::question(),
+        requests::query(),
     );
     let (mut explained, mut answers) = (BTreeMap::new(), BTreeMap::new());
     for _ in 0..cases {
-        let mut question = questions.new_tree(&mut runner).unwrap().current();
-        let mut agree = public.ask(&question) == ours(&question);
-        for (name, take_out) in DIFFERENCES {
-            let before = (!agree).then(|| question.clone());
-            take_out(&mut question);
-            if before.is_some_and(|before| before != question) && public.ask(&question) == ours(&question) {
+        let mut query = queries.new_tree(&mut runner).unwrap().current();
+        let mut agree = simulator.evaluate(&query) == engine_result(&query);
+        for (name, remove) in DIFFERENCES {
+            let before = (!agree).then(|| query.clone());
+            remove(&mut query);
+            if before.is_some_and(|before| before != query)
+                && simulator.evaluate(&query) == engine_result(&query)
+            {
                 *explained.entry(*name).or_insert(0) += 1;
                 agree = true;
             }
         }
-        let answer = ours(&question);
-        assert_eq!(answer, public.ask(&question), "{}", shown(&question));
+        let answer = engine_result(&query);
+        assert_eq!(answer, simulator.evaluate(&query), "{}", shown(&query));
         *answers.entry(answer).or_insert(0) += 1;
     }
-    assert!(public.process.wait().unwrap().success());
+    assert!(simulator.process.wait().unwrap().success());
     let differing: u64 = explained.values().sum();
     eprintln!(
         "iam-simulate: {cases} queries, {differing} differences, all explained\n{explained:#?}\n{answers:?}"
@@ -122,7 +124,7 @@ fn a_public_evaluator_gives_the_same_answer_but_for_what_is_explained() {
 }
 
 #[test]
-fn every_difference_to_the_public_evaluator_is_explained_in_writing() {
+fn every_iam_simulate_difference_is_documented() {
     let page = include_str!("../iam-simulate/README.md");
     let rows = page
         .lines()

@@ -10,7 +10,7 @@ use proptest::sample::select;
 
 use super::conditions::MOMENTS;
 use super::documents::{generous_policy, key_policy};
-use crate::question::{Guarded, Question, Said, Who};
+use crate::query::{CallerType, FactValue, Query, ResourceDocument};
 
 pub(super) const OWNER: &str = "111111111111";
 pub(super) const OTHER: &str = "222222222222";
@@ -31,8 +31,8 @@ const TEXTS: [&str; 10] = [
     "${aws:username}",
 ];
 
-pub(super) fn question() -> impl Strategy<Value = Question> {
-    let asked = (
+pub(super) fn query() -> impl Strategy<Value = Query> {
+    let request = (
         caller(),
         select(vec![
             "kms:Encrypt",
@@ -50,27 +50,31 @@ pub(super) fn question() -> impl Strategy<Value = Question> {
         weighted(0.3, generous_policy()),
         vec(generous_policy(), 0..3),
     );
-    (asked, documents, facts(), weighted(0.15, any::<bool>())).prop_map(
+    (request, documents, facts(), weighted(0.15, any::<bool>())).prop_map(
         |((caller, action, resource), documents, facts, grant)| {
-            let (account, arn, who) = caller;
+            let (account, arn, caller_type) = caller;
             let (key_policy, identity, boundary, session) = documents;
             let has_key_policy = key_policy.is_some();
-            let is_session = matches!(who, Who::Session { .. });
-            Question {
+            let is_session = matches!(caller_type, CallerType::Session { .. });
+            Query {
                 account: account.to_owned(),
                 arn,
                 action: action.to_owned(),
                 resource: resource.to_owned(),
                 owner: OWNER.to_owned(),
                 facts,
-                guarded: key_policy.map(|policy| Guarded {
+                resource_policy: key_policy.map(|policy| ResourceDocument {
                     policy,
                     kind: Kind::Key,
                     ids: ids(),
                 }),
                 // Neither the account itself nor a user's own access key can have what limits others.
-                identity: if who == Who::Root { Vec::new() } else { identity },
-                boundary: boundary.filter(|_| who != Who::Root),
+                identity: if caller_type == CallerType::Root {
+                    Vec::new()
+                } else {
+                    identity
+                },
+                boundary: boundary.filter(|_| caller_type != CallerType::Root),
                 session: if is_session { session } else { Vec::new() },
                 // Only keys have grants, and every key has a policy.
                 grant: grant
@@ -81,14 +85,14 @@ pub(super) fn question() -> impl Strategy<Value = Question> {
                         (true, true) => Grantee::Session,
                         (true, false) => Grantee::Role,
                     }),
-                who,
+                caller_type,
             }
         },
     )
 }
 
 /// Users, a role's sessions, and the accounts themselves. One user was made again after the policies were put.
-fn caller() -> impl Strategy<Value = (&'static str, String, Who)> {
+fn caller() -> impl Strategy<Value = (&'static str, String, CallerType)> {
     // Ids of the other account's identities end with its first digit.
     let in_account = |id: &str, account: &str| {
         if account == OWNER {
@@ -101,7 +105,7 @@ fn caller() -> impl Strategy<Value = (&'static str, String, Who)> {
         move |account: &str| {
             (
                 format!("arn:aws:iam::{account}:user/{name}"),
-                Who::User {
+                CallerType::User {
                     id: in_account(id, account),
                 },
             )
@@ -112,7 +116,7 @@ fn caller() -> impl Strategy<Value = (&'static str, String, Who)> {
             let role_arn = format!("arn:aws:iam::{account}:role/clerks");
             (
                 format!("arn:aws:sts::{account}:assumed-role/clerks/{name}"),
-                Who::Session {
+                CallerType::Session {
                     role_arn,
                     role_id: in_account("AROA1", account),
                 },
@@ -121,15 +125,15 @@ fn caller() -> impl Strategy<Value = (&'static str, String, Who)> {
     };
     let account = select(vec![OWNER, OWNER, OWNER, OTHER]);
     (account, 0..12_u8).prop_map(move |(account, which)| {
-        let (arn, who) = match which {
+        let (arn, caller_type) = match which {
             0..=4 => user("alice", "AIDA1")(account),
             5 => user("alice", "AIDA2")(account),
             6 => user("bob", "AIDA3")(account),
             7..=9 => session("monday")(account),
             10 => session("friday")(account),
-            _ => (format!("arn:aws:iam::{account}:root"), Who::Root),
+            _ => (format!("arn:aws:iam::{account}:root"), CallerType::Root),
         };
-        (account, arn, who)
+        (account, arn, caller_type)
     })
 }
 
@@ -147,17 +151,17 @@ fn ids() -> BTreeMap<String, String> {
         .into()
 }
 
-fn facts() -> impl Strategy<Value = BTreeMap<String, Said>> {
+fn facts() -> impl Strategy<Value = BTreeMap<String, FactValue>> {
     let one = |key: &'static str, values: &'static [&'static str]| {
         weighted(0.7, select(values))
-            .prop_map(move |value| value.map(|value| (key.to_owned(), Said::One(value.to_owned()))))
+            .prop_map(move |value| value.map(|value| (key.to_owned(), FactValue::One(value.to_owned()))))
     };
     let many = |key: &'static str| {
         weighted(0.8, vec(select(&TEXTS[..]), 0..3)).prop_map(move |values| {
             values.map(|values| {
                 (
                     key.to_owned(),
-                    Said::Many(values.into_iter().map(ToOwned::to_owned).collect()),
+                    FactValue::Many(values.into_iter().map(ToOwned::to_owned).collect()),
                 )
             })
         })

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::setup::{ACCOUNT, On, REGION, Setup};
-use crate::question::{Said, Who};
+use crate::query::{CallerType, FactValue};
 
 /// By the key in lower case.
 #[derive(Default)]
-struct Collected(BTreeMap<String, Said>);
+struct Collected(BTreeMap<String, FactValue>);
 
 impl Collected {
     fn one(&mut self, key: &str, value: impl Into<String>) {
-        self.0.insert(key.to_lowercase(), Said::One(value.into()));
+        self.0.insert(key.to_lowercase(), FactValue::One(value.into()));
     }
 
     /// A parameter that the request has; numbers and truth values count as their text.
@@ -28,7 +28,7 @@ impl Collected {
     fn many(&mut self, key: &str, values: impl IntoIterator<Item = String>) {
         let values: Vec<_> = values.into_iter().collect();
         if !values.is_empty() {
-            self.0.insert(key.to_lowercase(), Said::Many(values));
+            self.0.insert(key.to_lowercase(), FactValue::Many(values));
         }
     }
 
@@ -39,18 +39,18 @@ impl Collected {
     }
 }
 
-pub(super) fn facts(setup: &Setup, action: &str, on: &On<'_>) -> BTreeMap<String, Said> {
+pub(super) fn facts(setup: &Setup, action: &str, on: &On<'_>) -> BTreeMap<String, FactValue> {
     let mut facts = Collected::default();
-    of_the_caller(&mut facts, setup);
-    of_the_call(&mut facts, setup, action);
+    add_caller_keys(&mut facts, setup);
+    add_request_keys(&mut facts, setup, action);
     match on {
-        On::Key { key, .. } => of_the_key(&mut facts, setup, action, key),
+        On::Key { key, .. } => add_key_keys(&mut facts, setup, action, key),
         On::Role { role, .. } => facts.tags("aws:ResourceTag", &role["tags"]),
         On::Other { .. } => facts.tags("aws:ResourceTag", setup.get("resource_tags")),
     }
     // A statement about an alias knows nothing of the key, nor of the request's parameters.
     if !matches!(on, On::Other { arn } if arn.contains(":alias/")) {
-        of_the_parameters(&mut facts, setup, action);
+        add_parameter_keys(&mut facts, setup, action);
     }
     for (key, value) in setup.get("context").as_object().into_iter().flatten() {
         facts.given(key, value);
@@ -58,11 +58,11 @@ pub(super) fn facts(setup: &Setup, action: &str, on: &On<'_>) -> BTreeMap<String
     facts.0
 }
 
-fn of_the_caller(facts: &mut Collected, setup: &Setup) {
+fn add_caller_keys(facts: &mut Collected, setup: &Setup) {
     let caller = &setup.caller;
-    match &caller.who {
-        Who::Service { name } => return facts.one("aws:PrincipalServiceName", name.clone()),
-        Who::Federated { .. } => {
+    match &caller.caller_type {
+        CallerType::Service { name } => return facts.one("aws:PrincipalServiceName", name.clone()),
+        CallerType::Federated { .. } => {
             for (claim, value) in setup.get("caller")["claims"].as_object().into_iter().flatten() {
                 facts.given(&format!("{}:{claim}", caller.name), value);
             }
@@ -74,17 +74,17 @@ fn of_the_caller(facts: &mut Collected, setup: &Setup) {
     facts.one("aws:PrincipalAccount", caller.account.clone());
     facts.tags("aws:PrincipalTag", &setup.get("caller")["tags"]);
     facts.tags("aws:PrincipalTag", &setup.get("caller")["session_tags"]);
-    match &caller.who {
-        Who::Root => {
+    match &caller.caller_type {
+        CallerType::Root => {
             facts.one("aws:PrincipalType", "Account");
             facts.one("aws:userid", caller.account.clone());
         }
-        Who::User { id } => {
+        CallerType::User { id } => {
             facts.one("aws:PrincipalType", "User");
             facts.one("aws:userid", id.clone());
             facts.one("aws:username", caller.name.clone());
         }
-        Who::Session { role_id, .. } => {
+        CallerType::Session { role_id, .. } => {
             facts.one("aws:PrincipalType", "AssumedRole");
             facts.one(
                 "aws:userid",
@@ -92,11 +92,11 @@ fn of_the_caller(facts: &mut Collected, setup: &Setup) {
             );
             facts.one("aws:TokenIssueTime", "2026-03-01T11:00:00Z");
         }
-        Who::Service { .. } | Who::Federated { .. } => {}
+        CallerType::Service { .. } | CallerType::Federated { .. } => {}
     }
 }
 
-fn of_the_call(facts: &mut Collected, setup: &Setup, action: &str) {
+fn add_request_keys(facts: &mut Collected, setup: &Setup, action: &str) {
     facts.one("aws:CurrentTime", "2026-03-01T12:00:00Z");
     facts.one("aws:EpochTime", "1772366400");
     facts.one("aws:SecureTransport", "true");
@@ -111,7 +111,7 @@ fn of_the_call(facts: &mut Collected, setup: &Setup, action: &str) {
     facts.one("aws:RequestedRegion", region.unwrap_or(REGION));
 }
 
-fn of_the_key(facts: &mut Collected, setup: &Setup, action: &str, key: &Value) {
+fn add_key_keys(facts: &mut Collected, setup: &Setup, action: &str, key: &Value) {
     let text = |name: &str, default: &str| key[name].as_str().unwrap_or(default).to_owned();
     facts.one("kms:CallerAccount", setup.caller.account.clone());
     facts.one("kms:KeySpec", text("spec", "SYMMETRIC_DEFAULT"));
@@ -135,7 +135,7 @@ fn of_the_key(facts: &mut Collected, setup: &Setup, action: &str, key: &Value) {
 }
 
 /// Those with a default are there also when the call leaves them out, except where AWS says otherwise.
-fn of_the_parameters(facts: &mut Collected, setup: &Setup, action: &str) {
+fn add_parameter_keys(facts: &mut Collected, setup: &Setup, action: &str) {
     let parameter = |name: &str| setup.parameter(name);
     let mut or = |key: &str, name: &str, default: &str| {
         facts.one(key, parameter(name).as_str().unwrap_or(default));
@@ -158,7 +158,7 @@ fn of_the_parameters(facts: &mut Collected, setup: &Setup, action: &str) {
             let days = parameter("PendingWindowInDays").as_u64().unwrap_or(30);
             facts.one("kms:ScheduleKeyDeletionPendingWindowInDays", days.to_string());
         }
-        "CreateGrant" => of_a_new_grant(facts, setup),
+        "CreateGrant" => add_grant_keys(facts, setup),
         "ListGrants" | "RevokeGrant" => facts.one("kms:GrantIsForAWSResource", "false"),
         _ if operation.starts_with("GenerateDataKey") => {
             facts.one("kms:EncryptionAlgorithm", "SYMMETRIC_DEFAULT")
@@ -184,7 +184,7 @@ fn of_the_parameters(facts: &mut Collected, setup: &Setup, action: &str) {
     ] {
         facts.given(key, parameter(name));
     }
-    of_a_context(facts, parameter("EncryptionContext"));
+    add_context_keys(facts, parameter("EncryptionContext"));
     let mut keys = texts(parameter("TagKeys"));
     for tag in parameter("Tags").as_array().into_iter().flatten() {
         let (key, value) = if tag["TagKey"].is_string() {
@@ -198,18 +198,18 @@ fn of_the_parameters(facts: &mut Collected, setup: &Setup, action: &str) {
     facts.many("aws:TagKeys", keys);
 }
 
-fn of_a_new_grant(facts: &mut Collected, setup: &Setup) {
+fn add_grant_keys(facts: &mut Collected, setup: &Setup) {
     facts.one("kms:GrantIsForAWSResource", "false");
     facts.given("kms:GranteePrincipal", setup.parameter("GranteePrincipal"));
     facts.given("kms:RetiringPrincipal", setup.parameter("RetiringPrincipal"));
     facts.many("kms:GrantOperations", texts(setup.parameter("Operations")));
     for (kind, pairs) in setup.parameter("Constraints").as_object().into_iter().flatten() {
         facts.one("kms:GrantConstraintType", kind.clone());
-        of_a_context(facts, pairs);
+        add_context_keys(facts, pairs);
     }
 }
 
-fn of_a_context(facts: &mut Collected, pairs: &Value) {
+fn add_context_keys(facts: &mut Collected, pairs: &Value) {
     let pairs = pairs.as_object().into_iter().flatten();
     facts.many(
         "kms:EncryptionContextKeys",

@@ -4,7 +4,7 @@ use kms_policy::Grantee;
 use serde_json::{Map, Value};
 
 use super::setup::Setup;
-use crate::question::Who;
+use crate::query::CallerType;
 
 /// Operations with an encryption context. Constraints count for these, and for CreateGrant in their own way.
 const WITH_CONTEXT: [&str; 8] = [
@@ -18,7 +18,7 @@ const WITH_CONTEXT: [&str; 8] = [
     "ReEncryptTo",
 ];
 
-pub(super) fn fitting(setup: &Setup, action: &str) -> Option<Grantee> {
+pub(super) fn matching_grant(setup: &Setup, action: &str) -> Option<Grantee> {
     let operation = action.strip_prefix("kms:")?;
     let is_caller = |principal: &Value| {
         principal == setup.caller.identity_arn.as_str() || principal == setup.caller.arn.as_str()
@@ -51,10 +51,10 @@ pub(super) fn fitting(setup: &Setup, action: &str) -> Option<Grantee> {
         .as_array()?
         .iter()
         .find(fits)
-        .map(|_| match setup.caller.who {
-            Who::Session { .. } => Grantee::Role,
-            Who::Service { .. } => Grantee::Service,
-            Who::User { .. } | Who::Root | Who::Federated { .. } => Grantee::User,
+        .map(|_| match setup.caller.caller_type {
+            CallerType::Session { .. } => Grantee::Role,
+            CallerType::Service { .. } => Grantee::Service,
+            CallerType::User { .. } | CallerType::Root | CallerType::Federated { .. } => Grantee::User,
         })
 }
 

@@ -6,7 +6,7 @@ use kms_policy::{Grantee, Kind};
 use serde_json::{Map, Value, json};
 
 use super::{facts, grants};
-use crate::question::{Guarded, Question, Who};
+use crate::query::{CallerType, Query, ResourceDocument};
 
 pub(crate) const ACCOUNT: &str = "111122223333";
 pub(crate) const OTHER: &str = "444455556666";
@@ -32,7 +32,7 @@ pub(crate) struct Caller {
     /// The user's or role's ARN.
     pub(crate) identity_arn: String,
     pub(crate) name: String,
-    pub(crate) who: Who,
+    pub(crate) caller_type: CallerType,
 }
 
 /// What a permission is needed for.
@@ -53,14 +53,14 @@ pub(crate) enum On<'a> {
 
 impl Setup {
     fn new(all: &Map<String, Value>) -> Self {
-        let said = &all["caller"];
-        let account = if said["account"] == "{other}" {
+        let spec = &all["caller"];
+        let account = if spec["account"] == "{other}" {
             OTHER
         } else {
             ACCOUNT
         }
         .to_owned();
-        let caller = caller(said, account);
+        let caller = caller(spec, account);
         let arn = |name: &str, id: &str| {
             let prefix = if all.get(name).is_some_and(|key| key.get("multi_region").is_some()) {
                 "mrk-"
@@ -165,7 +165,7 @@ impl Setup {
     fn grant(&self, action: &str, on: &On<'_>) -> Option<Grantee> {
         let first = matches!(on, On::Key { key, .. } if key["arn"] == self.all["key"]["arn"]);
         if first {
-            grants::fitting(self, action)
+            grants::matching_grant(self, action)
         } else {
             None
         }
@@ -185,21 +185,21 @@ fn on_key(key: &Value) -> On<'_> {
     }
 }
 
-pub(crate) fn questions(all: &Map<String, Value>) -> Vec<Question> {
+pub(crate) fn queries(all: &Map<String, Value>) -> Vec<Query> {
     let setup = Setup::new(all);
-    let said = setup.get("caller");
-    let mut identity: Vec<_> = list(&said["policies"]).map(document).collect();
-    for policies in said["groups"].as_object().into_iter().flat_map(Map::values) {
+    let spec = setup.get("caller");
+    let mut identity: Vec<_> = list(&spec["policies"]).map(document).collect();
+    for policies in spec["groups"].as_object().into_iter().flat_map(Map::values) {
         identity.extend(list(policies).map(document));
     }
-    let optional = |name: &str| said.get(name).map(document);
-    let ask = |(action, on): (String, On<'_>)| Question {
+    let optional = |name: &str| spec.get(name).map(document);
+    let to_query = |(action, on): (String, On<'_>)| Query {
         account: setup.caller.account.clone(),
         arn: setup.caller.arn.clone(),
-        who: setup.caller.who.clone(),
+        caller_type: setup.caller.caller_type.clone(),
         facts: facts::facts(&setup, &action, &on),
         grant: setup.grant(&action, &on),
-        guarded: guarded(&on),
+        resource_policy: resource_policy(&on),
         action,
         resource: match on {
             On::Key { arn, .. } | On::Role { arn, .. } | On::Other { arn } => arn,
@@ -209,7 +209,7 @@ pub(crate) fn questions(all: &Map<String, Value>) -> Vec<Question> {
         boundary: optional("boundary"),
         session: optional("session_policy").into_iter().collect(),
     };
-    setup.permissions().into_iter().map(ask).collect()
+    setup.permissions().into_iter().map(to_query).collect()
 }
 
 fn list(value: &Value) -> impl Iterator<Item = &Value> {
@@ -224,7 +224,7 @@ fn document(policy: &Value) -> Value {
     }
 }
 
-fn guarded(on: &On<'_>) -> Option<Guarded> {
+fn resource_policy(on: &On<'_>) -> Option<ResourceDocument> {
     let (policy, kind) = match on {
         On::Key { key, .. } => (
             key.get("policy").map_or_else(default_key_policy, document),
@@ -235,7 +235,7 @@ fn guarded(on: &On<'_>) -> Option<Guarded> {
     };
     let mut ids = BTreeMap::new();
     collect_ids(&policy, &mut ids);
-    Some(Guarded { policy, kind, ids })
+    Some(ResourceDocument { policy, kind, ids })
 }
 
 fn default_key_policy() -> Value {
@@ -268,27 +268,27 @@ fn id(arn: &str) -> String {
     format!("{prefix}{digest:017}")
 }
 
-fn caller(said: &Value, account: String) -> Caller {
+fn caller(spec: &Value, account: String) -> Caller {
     let renewed = |id: String| {
-        if said["made_again"] == true {
+        if spec["made_again"] == true {
             id.replace("AIDA", "AIDANEW").replace("AROA", "AROANEW")
         } else {
             id
         }
     };
-    if said["root"] == true {
+    if spec["root"] == true {
         let arn = format!("arn:aws:iam::{account}:root");
         return Caller {
             account,
             arn: arn.clone(),
             identity_arn: arn,
             name: "root".to_owned(),
-            who: Who::Root,
+            caller_type: CallerType::Root,
         };
     }
-    if let Some(name) = said["user"].as_str() {
+    if let Some(name) = spec["user"].as_str() {
         let arn = format!("arn:aws:iam::{account}:user/{name}");
-        let who = Who::User {
+        let caller_type = CallerType::User {
             id: renewed(id(&arn)),
         };
         return Caller {
@@ -296,22 +296,22 @@ fn caller(said: &Value, account: String) -> Caller {
             arn: arn.clone(),
             identity_arn: arn,
             name: name.to_owned(),
-            who,
+            caller_type,
         };
     }
-    if let Some(name) = said["service"].as_str().map(ToOwned::to_owned) {
-        let who = Who::Service { name: name.clone() };
+    if let Some(name) = spec["service"].as_str().map(ToOwned::to_owned) {
+        let caller_type = CallerType::Service { name: name.clone() };
         return Caller {
             account,
             arn: name.clone(),
             identity_arn: name.clone(),
             name,
-            who,
+            caller_type,
         };
     }
-    if let Some(host) = said["web_identity"].as_str() {
+    if let Some(host) = spec["web_identity"].as_str() {
         let provider = format!("arn:aws:iam::{account}:oidc-provider/{host}");
-        let who = Who::Federated {
+        let caller_type = CallerType::Federated {
             provider: provider.clone(),
         };
         return Caller {
@@ -319,16 +319,16 @@ fn caller(said: &Value, account: String) -> Caller {
             arn: provider.clone(),
             identity_arn: provider,
             name: host.to_owned(),
-            who,
+            caller_type,
         };
     }
-    let name = said["role"].as_str().unwrap().to_owned();
+    let name = spec["role"].as_str().unwrap().to_owned();
     let role_arn = format!("arn:aws:iam::{account}:role/{name}");
     let arn = format!(
         "arn:aws:sts::{account}:assumed-role/{name}/{}",
-        said["session"].as_str().unwrap_or("any")
+        spec["session"].as_str().unwrap_or("any")
     );
-    let who = Who::Session {
+    let caller_type = CallerType::Session {
         role_arn: role_arn.clone(),
         role_id: renewed(id(&role_arn)),
     };
@@ -337,6 +337,6 @@ fn caller(said: &Value, account: String) -> Caller {
         arn,
         identity_arn: role_arn,
         name,
-        who,
+        caller_type,
     }
 }

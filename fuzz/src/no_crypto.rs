@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 /// A region that believes every seal and signature: a shipment meets the rules alone, as one does from a region that
 /// was taken over and signs what it likes.
-pub(crate) struct Trusting;
+pub(crate) struct NoCrypto;
 
-impl Reseal for Trusting {
+impl Reseal for NoCrypto {
     type Sealed = Arc<[u8]>;
 
     fn seal(

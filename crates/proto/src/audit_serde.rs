@@ -15,7 +15,7 @@ mod tests {
     use crate::{admin, kms};
 
     #[test]
-    fn what_is_told_has_the_names_of_cloudtrail_and_no_secrets() {
+    fn audit_json_uses_cloudtrail_names_and_omits_secrets() {
         let request = kms::v1::EncryptRequest {
             key_id: "alias/a".into(),
             plaintext: b"secret".to_vec(),
@@ -23,9 +23,9 @@ mod tests {
             grant_tokens: vec!["token".into()],
             ..Default::default()
         };
-        let told = serde_json::to_string(&request).unwrap();
+        let json = serde_json::to_string(&request).unwrap();
         assert_eq!(
-            told,
+            json,
             r#"{"keyId":"alias/a","encryptionContext":{"purpose":"test"}}"#
         );
         let response = admin::v1::CreateAccessKeyResponse {

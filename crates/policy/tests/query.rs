@@ -11,17 +11,17 @@ use serde_json::Value;
 
 /// Who may do what to which resource.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Question {
+pub(crate) struct Query {
     /// The caller's account.
     pub(crate) account: String,
     pub(crate) arn: String,
-    pub(crate) who: Who,
+    pub(crate) caller_type: CallerType,
     pub(crate) action: String,
     pub(crate) resource: String,
     pub(crate) owner: String,
     /// By the condition key in lower case.
-    pub(crate) facts: BTreeMap<String, Said>,
-    pub(crate) guarded: Option<Guarded>,
+    pub(crate) facts: BTreeMap<String, FactValue>,
+    pub(crate) resource_policy: Option<ResourceDocument>,
     pub(crate) identity: Vec<Value>,
     pub(crate) boundary: Option<Value>,
     pub(crate) session: Vec<Value>,
@@ -30,7 +30,7 @@ pub(crate) struct Question {
 
 /// What the caller is.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Who {
+pub(crate) enum CallerType {
     Root,
     User {
         id: String,
@@ -50,14 +50,14 @@ pub(crate) enum Who {
 
 /// What a request says under a condition key.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Said {
+pub(crate) enum FactValue {
     One(String),
     Many(Vec<String>),
 }
 
 /// The policy of the resource itself.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Guarded {
+pub(crate) struct ResourceDocument {
     pub(crate) policy: Value,
     pub(crate) kind: Kind,
     /// The ids that principals had when the policy was put, by their ARN.
@@ -66,7 +66,7 @@ pub(crate) struct Guarded {
 
 /// What an evaluator says.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Answer {
+pub(crate) struct Verdict {
     pub(crate) allowed: bool,
     /// The words of AWS's message for the cause of a denial.
     pub(crate) message: &'static str,
@@ -74,19 +74,19 @@ pub(crate) struct Answer {
     pub(crate) statement: Option<Statement>,
 }
 
-impl Answer {
+impl Verdict {
     /// Whether a statement denies it, instead of none allowing it.
     pub(crate) fn is_explicit_denial(&self) -> bool {
         !self.allowed && self.message.starts_with("explicit")
     }
 }
 
-impl Facts for Question {
+impl Facts for Query {
     fn fact(&self, key: &str) -> Fact<'_> {
         match self.facts.get(key) {
             None => Fact::Absent,
-            Some(Said::One(value)) => Fact::One(Cow::Borrowed(value)),
-            Some(Said::Many(values)) => {
+            Some(FactValue::One(value)) => Fact::One(Cow::Borrowed(value)),
+            Some(FactValue::Many(values)) => {
                 Fact::Many(values.iter().map(|value| Cow::Borrowed(value.as_str())).collect())
             }
         }
@@ -94,33 +94,33 @@ impl Facts for Question {
 }
 
 /// The engine's answer, or why it refuses a document.
-pub(crate) fn ask_engine(question: &Question) -> Result<Answer, String> {
+pub(crate) fn evaluate_with_engine(query: &Query) -> Result<Verdict, String> {
     let parse = |policy: &Value, kind| {
         Document::parse(&policy.to_string(), kind).map_err(|malformed| format!("{malformed} in {policy}"))
     };
-    let identity = question
+    let identity = query
         .identity
         .iter()
         .map(|it| parse(it, Kind::Identity))
         .collect::<Result<Vec<_>, _>>()?;
-    let session = question
+    let session = query
         .session
         .iter()
         .map(|it| parse(it, Kind::Identity))
         .collect::<Result<Vec<_>, _>>()?;
-    let boundary = question
+    let boundary = query
         .boundary
         .as_ref()
         .map(|it| parse(it, Kind::Identity))
         .transpose()?;
-    let guarded = question
-        .guarded
+    let resource_policy = query
+        .resource_policy
         .as_ref()
         .map(|it| parse(&it.policy, it.kind))
         .transpose()?;
     let ids = |arn: &str| {
-        question
-            .guarded
+        query
+            .resource_policy
             .as_ref()
             .and_then(|it| it.ids.get(arn))
             .map(String::as_str)
@@ -129,37 +129,37 @@ pub(crate) fn ask_engine(question: &Question) -> Result<Answer, String> {
     let request = Request {
         caller: Caller {
             services: kms_policy::Services::default(),
-            account: &question.account,
-            arn: &question.arn,
-            kind: match &question.who {
-                Who::Root => CallerKind::Root,
-                Who::User { id } => CallerKind::User { id },
-                Who::Session { role_arn, role_id } => CallerKind::Session { role_arn, role_id },
-                Who::Federated { provider } => CallerKind::Federated { provider },
-                Who::Service { name } => CallerKind::Service { name },
+            account: &query.account,
+            arn: &query.arn,
+            kind: match &query.caller_type {
+                CallerType::Root => CallerKind::Root,
+                CallerType::User { id } => CallerKind::User { id },
+                CallerType::Session { role_arn, role_id } => CallerKind::Session { role_arn, role_id },
+                CallerType::Federated { provider } => CallerKind::Federated { provider },
+                CallerType::Service { name } => CallerKind::Service { name },
             },
         },
-        action: &question.action,
-        resource: &question.resource,
-        owner: &question.owner,
-        facts: question,
+        action: &query.action,
+        resource: &query.resource,
+        owner: &query.owner,
+        facts: query,
     };
     let decision = kms_policy::decide(
         &request,
         &Policies {
-            resource: guarded
+            resource: resource_policy
                 .as_ref()
                 .map(|document| ResourcePolicy { document, ids: &ids }),
             identity: &identity.iter().collect::<Vec<_>>(),
             boundary: boundary.as_ref(),
             session: &session.iter().collect::<Vec<_>>(),
-            grant: question.grant,
+            grant: query.grant,
         },
     );
     // Whoever comes in from another account by the resource's policy is among those whom that says it may let in.
-    if decision.allowed && question.account != question.owner && question.grant.is_none() {
+    if decision.allowed && query.account != query.owner && query.grant.is_none() {
         assert!(
-            guarded
+            resource_policy
                 .as_ref()
                 .is_some_and(|document| document.may_let_in(&request.caller))
         );
@@ -171,7 +171,7 @@ pub(crate) fn ask_engine(question: &Question) -> Result<Answer, String> {
         Reason::NotAllowed(layer) => (implicit(layer), None),
         Reason::TooCostly(_) => ("too costly", None),
     };
-    Ok(Answer {
+    Ok(Verdict {
         allowed: decision.allowed,
         message,
         statement,

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::one_or_many;
 use super::patterns::{Facts, Piece, like, like_arn, pieces};
-use crate::question::Said;
+use crate::query::FactValue;
 
 /// What a request is compared with.
 struct Context<'a> {
@@ -28,9 +28,9 @@ pub(super) fn hold(statement: &Value, facts: &Facts, with_variables: bool) -> bo
         .into_iter()
         .flatten()
         .all(|(operator, tests)| {
-            tests.as_object().unwrap().iter().all(|(key, wanted)| {
-                let wanted: Vec<_> = one_or_many(wanted).map(text).collect();
-                test(operator, facts.get(&key.to_lowercase()), &wanted, &context)
+            tests.as_object().unwrap().iter().all(|(key, expected)| {
+                let expected: Vec<_> = one_or_many(expected).map(text).collect();
+                test(operator, facts.get(&key.to_lowercase()), &expected, &context)
             })
         })
 }
@@ -42,18 +42,18 @@ fn text(value: &Value) -> String {
         .map_or_else(|| value.to_string(), ToOwned::to_owned)
 }
 
-fn test(operator: &str, said: Option<&Said>, wanted: &[String], context: &Context<'_>) -> bool {
+fn test(operator: &str, actual: Option<&FactValue>, expected: &[String], context: &Context<'_>) -> bool {
     let (set, operator) = operator
         .split_once(':')
         .map_or(("", operator), |(set, operator)| (set, operator));
     // A list without members is as good as none.
-    let values: Option<&[String]> = match said {
+    let values: Option<&[String]> = match actual {
         None => None,
-        Some(Said::One(value)) => Some(std::slice::from_ref(value)),
-        Some(Said::Many(values)) => Some(values.as_slice()).filter(|values| !values.is_empty()),
+        Some(FactValue::One(value)) => Some(std::slice::from_ref(value)),
+        Some(FactValue::Many(values)) => Some(values.as_slice()).filter(|values| !values.is_empty()),
     };
     if operator == "Null" {
-        return wanted.contains(&values.is_none().to_string());
+        return expected.contains(&values.is_none().to_string());
     }
     let (operator, if_exists) = operator
         .strip_suffix("IfExists")
@@ -67,16 +67,16 @@ fn test(operator: &str, said: Option<&Said>, wanted: &[String], context: &Contex
         if is_unclear(&operator, value) {
             return context.if_unclear;
         }
-        wanted
+        expected
             .iter()
-            .any(|wanted| compare(&operator, value, wanted, variables))
+            .any(|expected| compare(&operator, value, expected, variables))
             != negated
     };
-    match (set, said) {
+    match (set, actual) {
         ("ForAllValues", _) => values.iter().all(holds),
         ("ForAnyValue", _) => values.iter().any(holds),
         // A list needs a set operator; without one it cannot be compared.
-        (_, Some(Said::Many(_))) => context.if_unclear,
+        (_, Some(FactValue::Many(_))) => context.if_unclear,
         _ => holds(&values[0]),
     }
 }
@@ -99,28 +99,28 @@ fn is_unclear(operator: &str, value: &str) -> bool {
     }
 }
 
-fn compare(operator: &str, value: &str, wanted: &str, variables: Option<&Facts>) -> bool {
-    let pattern = || pieces(wanted, variables);
+fn compare(operator: &str, value: &str, expected: &str, variables: Option<&Facts>) -> bool {
+    let pattern = || pieces(expected, variables);
     let chars = |text: &str| text.chars().collect::<Vec<_>>();
     let plain = || pattern().map(|pieces| pieces.into_iter().map(character).collect::<String>());
     match operator {
-        "StringEquals" => plain().is_some_and(|wanted| wanted == value),
+        "StringEquals" => plain().is_some_and(|expected| expected == value),
         "StringEqualsIgnoreCase" => {
-            plain().is_some_and(|wanted| wanted.to_lowercase() == value.to_lowercase())
+            plain().is_some_and(|expected| expected.to_lowercase() == value.to_lowercase())
         }
         "StringLike" => pattern().is_some_and(|pattern| like(&pattern, &chars(value))),
         "ArnLike" | "ArnEquals" => pattern().is_some_and(|pattern| like_arn(&pattern, value)),
-        "Bool" => value.eq_ignore_ascii_case(wanted),
-        "IpAddress" => is_within(value, wanted),
-        "BinaryEquals" => base64(value.as_bytes()) == wanted,
+        "Bool" => value.eq_ignore_ascii_case(expected),
+        "IpAddress" => is_within(value, expected),
+        "BinaryEquals" => base64(value.as_bytes()) == expected,
         _ => {
             if let Some(how) = operator.strip_prefix("Numeric") {
-                in_order(how, decimal(value), decimal(wanted))
+                in_order(how, decimal(value), decimal(expected))
             } else {
                 in_order(
                     operator.strip_prefix("Date").unwrap(),
                     moment(value),
-                    moment(wanted),
+                    moment(expected),
                 )
             }
         }
@@ -136,16 +136,16 @@ const fn character(piece: Piece) -> char {
     }
 }
 
-fn in_order<T: PartialOrd>(how: &str, value: Option<T>, wanted: Option<T>) -> bool {
-    let (Some(value), Some(wanted)) = (value, wanted) else {
+fn in_order<T: PartialOrd>(how: &str, value: Option<T>, expected: Option<T>) -> bool {
+    let (Some(value), Some(expected)) = (value, expected) else {
         return false;
     };
     match how {
-        "Equals" => value == wanted,
-        "LessThan" => value < wanted,
-        "LessThanEquals" => value <= wanted,
-        "GreaterThan" => value > wanted,
-        "GreaterThanEquals" => value >= wanted,
+        "Equals" => value == expected,
+        "LessThan" => value < expected,
+        "LessThanEquals" => value <= expected,
+        "GreaterThan" => value > expected,
+        "GreaterThanEquals" => value >= expected,
         other => panic!("{other}"),
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::question::Said;
+use crate::query::FactValue;
 
-pub(super) type Facts = BTreeMap<String, Said>;
+pub(super) type Facts = BTreeMap<String, FactValue>;
 
 /// A piece of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -54,7 +54,7 @@ fn value(variable: &str, facts: &Facts) -> Option<String> {
         None => (variable, None),
     };
     match facts.get(&key.to_lowercase()) {
-        Some(Said::One(value)) => Some(value.clone()),
+        Some(FactValue::One(value)) => Some(value.clone()),
         _ => default,
     }
 }
@@ -70,7 +70,7 @@ pub(super) fn like(pattern: &[Piece], text: &[char]) -> bool {
         }
         (Some((Piece::One, later)), Some((_, rest))) => like(later, rest),
         (Some((Piece::OneWithin, later)), Some((found, rest))) => *found != ':' && like(later, rest),
-        (Some((Piece::Char(wanted), later)), Some((found, rest))) => wanted == found && like(later, rest),
+        (Some((Piece::Char(expected), later)), Some((found, rest))) => expected == found && like(later, rest),
         _ => false,
     }
 }

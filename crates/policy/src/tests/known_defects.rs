@@ -1,6 +1,6 @@
 //! Defects that other evaluators had, each under its name.
 
-use super::{ACCOUNT, Ask, OTHER, provider, role_session, user};
+use super::{ACCOUNT, OTHER, Scenario, provider, role_session, user};
 use crate::{Document, Grantee, Kind, Layer, Reason};
 
 const ALL: &str = r#""Effect":"Allow","Action":"*","Resource":"*""#;
@@ -10,25 +10,25 @@ fn delegating() -> String {
 }
 
 #[test]
-fn minio_ghsa_jjjj_jwhf_8rgr_a_limited_session_makes_itself_an_unlimited_key() {
+fn minio_ghsa_jjjj_jwhf_8rgr_session_policy_limits_key_creation() {
     let limited = r#""Effect":"Allow","Action":"kms:Encrypt","Resource":"*""#;
-    let session = Ask::from(role_session()).identity(ALL).session(limited);
+    let session = Scenario::from(role_session()).identity(ALL).session(limited);
     let decision = session.action("iam:CreateAccessKey").decide();
     assert_eq!(decision.reason, Reason::NotAllowed(Layer::Session));
 }
 
 #[test]
-fn minio_cve_2022_24842_keys_are_made_for_other_users() {
+fn minio_cve_2022_24842_no_access_keys_for_other_users() {
     let own = r#""Effect":"Allow","Action":"iam:CreateAccessKey","Resource":"arn:aws:iam::111122223333:user/${aws:username}""#;
-    let ask = || {
-        Ask::from(user())
+    let scenario = || {
+        Scenario::from(user())
             .identity(own)
             .action("iam:CreateAccessKey")
             .fact("aws:username", "alice")
     };
-    assert!(ask().resource(user().arn).decide().allowed);
+    assert!(scenario().resource(user().arn).decide().allowed);
     assert!(
-        !ask()
+        !scenario()
             .resource("arn:aws:iam::111122223333:user/bob")
             .decide()
             .allowed
@@ -36,17 +36,17 @@ fn minio_cve_2022_24842_keys_are_made_for_other_users() {
 }
 
 #[test]
-fn minio_3660_string_not_equals_is_evaluated_as_string_equals() {
+fn minio_3660_string_not_equals_is_negated() {
     let not_alice = format!(r#"{ALL},"Condition":{{"StringNotEquals":{{"aws:username":"alice"}}}}"#);
     assert!(
-        !Ask::from(user())
+        !Scenario::from(user())
             .identity(&not_alice)
             .fact("aws:username", "alice")
             .decide()
             .allowed
     );
     assert!(
-        Ask::from(user())
+        Scenario::from(user())
             .identity(&not_alice)
             .fact("aws:username", "bob")
             .decide()
@@ -55,11 +55,11 @@ fn minio_3660_string_not_equals_is_evaluated_as_string_equals() {
 }
 
 #[test]
-fn localstack_7540_a_policy_on_an_alias_denies_everything() {
+fn localstack_7540_deny_on_alias_does_not_affect_key() {
     let alias =
         r#""Effect":"Deny","Action":"kms:*","Resource":"arn:aws:kms:eu-central-1:111122223333:alias/a""#;
     assert!(
-        Ask::from(user())
+        Scenario::from(user())
             .key(&delegating())
             .identity(ALL)
             .identity(alias)
@@ -69,30 +69,30 @@ fn localstack_7540_a_policy_on_an_alias_denies_everything() {
 }
 
 #[test]
-fn localstack_11838_conditions_on_web_identities_are_ignored() {
+fn localstack_11838_web_identity_conditions_are_enforced() {
     let statement = r#""Effect":"Allow","Principal":{"Federated":"issuer.example"},"Action":"sts:AssumeRoleWithWebIdentity",
         "Condition":{"StringEquals":{"issuer.example:sub":"ci"}}"#;
-    let ask = || {
-        Ask::from(provider("issuer.example"))
+    let scenario = || {
+        Scenario::from(provider("issuer.example"))
             .trust(statement)
             .action("sts:AssumeRoleWithWebIdentity")
     };
-    assert!(ask().fact("issuer.example:sub", "ci").decide().allowed);
-    assert!(!ask().fact("issuer.example:sub", "other").decide().allowed);
-    assert!(!ask().decide().allowed);
-    let other = Ask::from(provider("other.example"))
+    assert!(scenario().fact("issuer.example:sub", "ci").decide().allowed);
+    assert!(!scenario().fact("issuer.example:sub", "other").decide().allowed);
+    assert!(!scenario().decide().allowed);
+    let other = Scenario::from(provider("other.example"))
         .trust(statement)
         .action("sts:AssumeRoleWithWebIdentity");
     assert!(!other.fact("issuer.example:sub", "ci").decide().allowed);
 }
 
 #[test]
-fn everybody_does_not_mean_whoever_some_provider_vouches_for() {
+fn wildcard_principal_does_not_admit_web_identities() {
     let everybody = r#""Effect":"Allow","Principal":"*","Action":"sts:*""#;
-    let ask = Ask::from(provider("issuer.example")).trust(everybody);
-    assert!(!ask.action("sts:AssumeRoleWithWebIdentity").decide().allowed);
+    let scenario = Scenario::from(provider("issuer.example")).trust(everybody);
+    assert!(!scenario.action("sts:AssumeRoleWithWebIdentity").decide().allowed);
     assert!(
-        Ask::from(user())
+        Scenario::from(user())
             .trust(everybody)
             .action("sts:AssumeRole")
             .decide()
@@ -101,27 +101,39 @@ fn everybody_does_not_mean_whoever_some_provider_vouches_for() {
 }
 
 #[test]
-fn moto_conditions_key_policies_grants_and_boundaries_are_ignored() {
+fn moto_conditions_key_policies_grants_and_boundaries_apply() {
     let with_condition = format!(r#"{ALL},"Condition":{{"Bool":{{"aws:SecureTransport":"true"}}}}"#);
     let nothing = r#""Effect":"Allow","Action":"s3:*","Resource":"*""#;
-    assert!(!Ask::from(user()).identity(&with_condition).decide().allowed);
+    assert!(!Scenario::from(user()).identity(&with_condition).decide().allowed);
     let foreign_key = format!(r#""Principal":{{"AWS":"{OTHER}"}},{ALL}"#);
-    assert!(!Ask::from(user()).key(&foreign_key).identity(ALL).decide().allowed);
     assert!(
-        Ask::from(user())
+        !Scenario::from(user())
+            .key(&foreign_key)
+            .identity(ALL)
+            .decide()
+            .allowed
+    );
+    assert!(
+        Scenario::from(user())
             .key(&foreign_key)
             .grant(Grantee::User)
             .decide()
             .allowed
     );
-    assert!(!Ask::from(user()).identity(ALL).boundary(nothing).decide().allowed);
+    assert!(
+        !Scenario::from(user())
+            .identity(ALL)
+            .boundary(nothing)
+            .decide()
+            .allowed
+    );
 }
 
 #[test]
-fn moto_a_statement_about_somebody_else_denies() {
+fn moto_deny_for_another_principal_does_not_apply() {
     let bob = r#""Effect":"Deny","Principal":{"AWS":"arn:aws:iam::111122223333:user/bob"},"Action":"*","Resource":"*""#;
     assert!(
-        Ask::from(user())
+        Scenario::from(user())
             .key(&delegating())
             .key(bob)
             .identity(ALL)
@@ -131,36 +143,37 @@ fn moto_a_statement_about_somebody_else_denies() {
 }
 
 #[test]
-fn vault_ghsa_xp3c_3jw3_4vcr_listing_escapes_a_denial() {
+fn vault_ghsa_xp3c_3jw3_4vcr_deny_applies_to_listing() {
     let deny = r#""Effect":"Deny","Action":"kms:List*","Resource":"*""#;
     for resource in ["*", "arn:aws:kms:eu-central-1:111122223333:*"] {
-        let ask = Ask::from(user())
+        let scenario = Scenario::from(user())
             .identity(ALL)
             .identity(deny)
             .action("kms:ListKeys")
             .resource(resource);
-        assert!(!ask.decide().allowed, "{resource}");
+        assert!(!scenario.decide().allowed, "{resource}");
     }
 }
 
 #[test]
-fn openbao_ghsa_59w7_v8rr_pr4p_wildcards_enter_through_names() {
+fn openbao_ghsa_59w7_v8rr_pr4p_wildcard_in_name_is_literal() {
     let own = r#""Effect":"Allow","Action":"*","Resource":"arn:aws:iam::111122223333:user/${aws:username}""#;
-    let ask = Ask::from(user()).identity(own).fact("aws:username", "*");
+    let scenario = Scenario::from(user()).identity(own).fact("aws:username", "*");
     assert!(
-        !ask.resource("arn:aws:iam::111122223333:user/bob")
+        !scenario
+            .resource("arn:aws:iam::111122223333:user/bob")
             .decide()
             .allowed
     );
 }
 
 #[test]
-fn vault_8813_a_precise_allow_beats_a_denial() {
+fn vault_8813_broad_deny_overrides_specific_allow() {
     let precise =
         r#""Effect":"Allow","Action":"kms:Encrypt","Resource":"arn:aws:kms:eu-central-1:111122223333:key/1""#;
     let broad = r#""Effect":"Deny","Action":"kms:*","Resource":"*""#;
     assert!(
-        !Ask::from(user())
+        !Scenario::from(user())
             .key(&delegating())
             .identity(precise)
             .identity(broad)
@@ -170,45 +183,45 @@ fn vault_8813_a_precise_allow_beats_a_denial() {
 }
 
 #[test]
-fn cedar_2428_a_denial_that_fails_is_skipped() {
+fn cedar_2428_deny_that_cannot_be_evaluated_applies() {
     let deny = r#""Effect":"Deny","Action":"*","Resource":"*","Condition":{"NumericGreaterThan":{"kms:EncryptionContext:level":5}}"#;
-    let ask = |level| {
-        Ask::from(user())
+    let scenario = |level| {
+        Scenario::from(user())
             .identity(ALL)
             .identity(deny)
             .fact("kms:encryptioncontext:level", level)
     };
-    assert!(ask("5").decide().allowed);
-    assert!(!ask("6").decide().allowed);
-    assert!(matches!(ask("six").decide().reason, Reason::Denied(_)));
+    assert!(scenario("5").decide().allowed);
+    assert!(!scenario("6").decide().allowed);
+    assert!(matches!(scenario("six").decide().reason, Reason::Denied(_)));
 }
 
 #[test]
-fn cedar_2428_a_denial_that_costs_too_much_is_skipped() {
+fn cedar_2428_deny_that_exhausts_the_budget_denies() {
     let pattern = format!("*{}b*", "a".repeat(1500));
     let deny = format!(
         r#""Effect":"Deny","Action":"*","Resource":"*","Condition":{{"StringLike":{{"aws:useragent":"{pattern}"}}}}"#
     );
     let agent: &'static str = "a".repeat(8000).leak();
-    let ask = Ask::from(user())
+    let scenario = Scenario::from(user())
         .identity(ALL)
         .identity(&deny)
         .fact("aws:useragent", agent);
-    assert_eq!(ask.decide().reason, Reason::TooCostly(Layer::Identity));
+    assert_eq!(scenario.decide().reason, Reason::TooCostly(Layer::Identity));
 }
 
 #[test]
-fn ceph_66999_naming_an_account_lets_in_all_its_users() {
+fn ceph_66999_account_principal_does_not_admit_its_users() {
     assert_eq!(
-        Ask::from(user()).key(&delegating()).decide().reason,
+        Scenario::from(user()).key(&delegating()).decide().reason,
         Reason::NotAllowed(Layer::Identity)
     );
 }
 
 #[test]
-fn scratchstack_aspen_an_account_in_a_key_policy_delegates_nothing() {
+fn scratchstack_aspen_account_principal_delegates_to_iam() {
     assert!(
-        Ask::from(user())
+        Scenario::from(user())
             .key(&delegating())
             .identity(ALL)
             .decide()
@@ -217,10 +230,10 @@ fn scratchstack_aspen_an_account_in_a_key_policy_delegates_nothing() {
 }
 
 #[test]
-fn scratchstack_aspen_a_pattern_is_a_regular_expression() {
+fn scratchstack_aspen_regex_syntax_in_patterns_is_literal() {
     let allow = r#""Effect":"Allow","Action":"*","Resource":"*","Condition":{"StringLike":{"aws:useragent":"(a.b|c)+*"}}"#;
     let allows = |agent| {
-        Ask::from(user())
+        Scenario::from(user())
             .key(&delegating())
             .identity(allow)
             .fact("aws:useragent", agent)
@@ -232,7 +245,7 @@ fn scratchstack_aspen_a_pattern_is_a_regular_expression() {
 }
 
 #[test]
-fn a_deny_that_stands_twice_or_under_a_wrong_name_is_never_lost() {
+fn duplicate_or_misspelled_members_cannot_hide_a_deny() {
     for text in [
         r#"{"Statement":[{"Effect":"Deny","Effect":"Allow","Action":"*","Resource":"*"}]}"#,
         r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"},"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#,

@@ -16,7 +16,7 @@ const STEP_BYTES: usize = 16;
 
 /// There are no steps left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Spent;
+pub(crate) struct BudgetExhausted;
 
 /// What the request says, for as many questions as there are steps.
 pub(crate) struct Context<'a> {
@@ -33,22 +33,22 @@ impl<'a> Context<'a> {
     }
 
     /// Pays for work that is about to be done.
-    pub(crate) fn pay(&mut self, steps: usize) -> Result<(), Spent> {
-        self.steps_left = self.steps_left.checked_sub(steps).ok_or(Spent)?;
+    pub(crate) fn charge(&mut self, steps: usize) -> Result<(), BudgetExhausted> {
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or(BudgetExhausted)?;
         Ok(())
     }
 
     /// Pays for going once over so many bytes.
-    pub(crate) fn pay_for_bytes(&mut self, bytes: usize) -> Result<(), Spent> {
-        self.pay(1 + bytes / STEP_BYTES)
+    pub(crate) fn charge_bytes(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
+        self.charge(1 + bytes / STEP_BYTES)
     }
 
     /// What the request says under a key, whose name is in lower case. A list without values says nothing.
-    pub(crate) fn fact(&mut self, key: &str) -> Result<Fact<'a>, Spent> {
-        self.pay(FACT_STEPS)?;
+    pub(crate) fn fact(&mut self, key: &str) -> Result<Fact<'a>, BudgetExhausted> {
+        self.charge(FACT_STEPS)?;
         match self.facts.fact(key) {
             Fact::Many(values) if values.is_empty() => Ok(Fact::Absent),
-            Fact::Many(values) => self.pay(values.len()).map(|()| Fact::Many(values)),
+            Fact::Many(values) => self.charge(values.len()).map(|()| Fact::Many(values)),
             one => Ok(one),
         }
     }

@@ -11,7 +11,7 @@ mod patterns;
 use kms_policy::{Grantee, Kind, Layer, Statement};
 use serde_json::Value;
 
-use crate::question::{Answer, Guarded, Question, Who, explicit, implicit};
+use crate::query::{CallerType, Query, ResourceDocument, Verdict, explicit, implicit};
 use patterns::{matches_action, matches_resource};
 
 /// Operations that work on keys of other accounts, besides the cryptographic ones.
@@ -29,23 +29,23 @@ enum Named {
     Itself,
 }
 
-pub(crate) fn decide(question: &Question) -> Answer {
-    let denied = |message| Answer {
+pub(crate) fn decide(query: &Query) -> Verdict {
+    let denied = |message| Verdict {
         allowed: false,
         message,
         statement: None,
     };
-    for (layer, documents) in layers(question) {
+    for (layer, documents) in layers(query) {
         if documents
             .iter()
-            .any(|document| some(question, "Deny", layer, document))
+            .any(|document| some(query, "Deny", layer, document))
         {
             return denied(explicit(layer));
         }
     }
-    match missing_allow(question) {
+    match missing_allow(query) {
         Some(layer) => denied(implicit(layer)),
-        None => Answer {
+        None => Verdict {
             allowed: true,
             message: "",
             statement: None,
@@ -54,32 +54,32 @@ pub(crate) fn decide(question: &Question) -> Answer {
 }
 
 /// Where an Allow is missing, if one is.
-fn missing_allow(question: &Question) -> Option<Layer> {
-    let limits = limits(question);
-    let by_identity = question
+fn missing_allow(query: &Query) -> Option<Layer> {
+    let limits = limits(query);
+    let by_identity = query
         .identity
         .iter()
-        .any(|it| some(question, "Allow", Layer::Identity, it));
-    let own_account = if by_identity || question.who == Who::Root {
+        .any(|it| some(query, "Allow", Layer::Identity, it));
+    let own_account = if by_identity || query.caller_type == CallerType::Root {
         limits
     } else {
         Some(Layer::Identity)
     };
 
-    let same_account = question.account == question.owner;
-    let Some(guarded) = &question.guarded else {
+    let same_account = query.account == query.owner;
+    let Some(resource_policy) = &query.resource_policy else {
         return if same_account {
             own_account
         } else {
             Some(Layer::Resource)
         };
     };
-    if !same_account && guarded.kind == Kind::Key && !works_across_accounts(&question.action) {
+    if !same_account && resource_policy.kind == Kind::Key && !works_across_accounts(&query.action) {
         return Some(Layer::Resource);
     }
     // Whoever a grant lets retire it needs no permission besides.
-    let retires_by_grant = question.action == "kms:RetireGrant" && question.grant.is_some();
-    match given_by_the_owner(question) {
+    let retires_by_grant = query.action == "kms:RetireGrant" && query.grant.is_some();
+    match resource_access(query) {
         None => Some(Layer::Resource),
         Some(Named::ByAccount) => own_account,
         Some(_) if !same_account && !retires_by_grant => own_account,
@@ -89,15 +89,15 @@ fn missing_allow(question: &Question) -> Option<Layer> {
 }
 
 /// What of boundary and session policy leaves the request unsaid.
-fn limits(question: &Question) -> Option<Layer> {
-    let allows = |layer, document| some(question, "Allow", layer, document);
-    if question
+fn limits(query: &Query) -> Option<Layer> {
+    let allows = |layer, document| some(query, "Allow", layer, document);
+    if query
         .boundary
         .as_ref()
         .is_some_and(|it| !allows(Layer::Boundary, it))
     {
         Some(Layer::Boundary)
-    } else if !question.session.is_empty() && !question.session.iter().any(|it| allows(Layer::Session, it)) {
+    } else if !query.session.is_empty() && !query.session.iter().any(|it| allows(Layer::Session, it)) {
         Some(Layer::Session)
     } else {
         None
@@ -105,44 +105,44 @@ fn limits(question: &Question) -> Option<Layer> {
 }
 
 /// Whether some statement with this effect applies.
-fn some(question: &Question, effect: &str, layer: Layer, document: &Value) -> bool {
-    statements(document).any(|it| it["Effect"] == effect && applies(question, layer, document, it))
+fn some(query: &Query, effect: &str, layer: Layer, document: &Value) -> bool {
+    statements(document).any(|it| it["Effect"] == effect && applies(query, layer, document, it))
 }
 
 /// Whether the statement that an evaluator names is there, does what it says, and fits the request.
-pub(crate) fn confirms(question: &Question, named: Statement, effect: &str) -> bool {
-    let layers = layers(question);
+pub(crate) fn confirms(query: &Query, named: Statement, effect: &str) -> bool {
+    let layers = layers(query);
     let (_, documents) = layers.iter().find(|(layer, _)| *layer == named.layer).unwrap();
     let document = documents[named.document];
     let statement = statements(document).nth(named.statement).unwrap();
-    statement["Effect"] == effect && applies(question, named.layer, document, statement)
+    statement["Effect"] == effect && applies(query, named.layer, document, statement)
 }
 
-fn layers(question: &Question) -> [(Layer, Vec<&Value>); 4] {
+fn layers(query: &Query) -> [(Layer, Vec<&Value>); 4] {
     [
         (
             Layer::Resource,
-            question.guarded.iter().map(|it| &it.policy).collect(),
+            query.resource_policy.iter().map(|it| &it.policy).collect(),
         ),
-        (Layer::Identity, question.identity.iter().collect()),
-        (Layer::Boundary, question.boundary.iter().collect()),
-        (Layer::Session, question.session.iter().collect()),
+        (Layer::Identity, query.identity.iter().collect()),
+        (Layer::Boundary, query.boundary.iter().collect()),
+        (Layer::Session, query.session.iter().collect()),
     ]
 }
 
 /// The best that the resource's policy and a grant give to the caller.
-fn given_by_the_owner(question: &Question) -> Option<Named> {
-    let policy = &question.guarded.as_ref()?.policy;
-    let by_policy = if question.action == "kms:RetireGrant" {
+fn resource_access(query: &Query) -> Option<Named> {
+    let policy = &query.resource_policy.as_ref()?.policy;
+    let by_policy = if query.action == "kms:RetireGrant" {
         // No key policy can allow it. It belongs to the account that owns the key, and to those whom the grant names.
-        (question.account == question.owner).then_some(Named::ByAccount)
+        (query.account == query.owner).then_some(Named::ByAccount)
     } else {
         statements(policy)
-            .filter(|it| it["Effect"] == "Allow" && applies(question, Layer::Resource, policy, it))
-            .filter_map(|it| names_caller(question, &it["Principal"]))
+            .filter(|it| it["Effect"] == "Allow" && applies(query, Layer::Resource, policy, it))
+            .filter_map(|it| names_caller(query, &it["Principal"]))
             .max()
     };
-    let by_grant = question.grant.map(|grantee| match grantee {
+    let by_grant = query.grant.map(|grantee| match grantee {
         Grantee::Account => Named::ByAccount,
         Grantee::Role => Named::ByRole,
         Grantee::User | Grantee::Session | Grantee::Service => Named::Itself,
@@ -169,17 +169,17 @@ fn one_or_many(value: &Value) -> impl Iterator<Item = &Value> {
     }
 }
 
-fn applies(question: &Question, layer: Layer, document: &Value, statement: &Value) -> bool {
+fn applies(query: &Query, layer: Layer, document: &Value, statement: &Value) -> bool {
     let with_variables = document["Version"] == "2012-10-17";
-    let action = |pattern: &Value| matches_action(pattern.as_str().unwrap(), &question.action);
+    let action = |pattern: &Value| matches_action(pattern.as_str().unwrap(), &query.action);
     let resource = |pattern: &Value| {
         matches_resource(
             pattern.as_str().unwrap(),
-            &question.resource,
-            with_variables.then_some(&question.facts),
+            &query.resource,
+            with_variables.then_some(&query.facts),
         )
     };
-    let is_trust = layer == Layer::Resource && question.guarded.as_ref().unwrap().kind == Kind::Trust;
+    let is_trust = layer == Layer::Resource && query.resource_policy.as_ref().unwrap().kind == Kind::Trust;
 
     let about_action = match statement.get("NotAction") {
         Some(others) => !one_or_many(others).any(action),
@@ -191,16 +191,16 @@ fn applies(question: &Question, layer: Layer, document: &Value, statement: &Valu
     };
     let about_caller = layer != Layer::Resource
         || match statement.get("NotPrincipal") {
-            Some(others) => !spares_caller(question, others),
-            None => names_caller(question, &statement["Principal"]).is_some(),
+            Some(others) => !exempts_caller(query, others),
+            None => names_caller(query, &statement["Principal"]).is_some(),
         };
     about_action
         && about_resource
         && about_caller
-        && conditions::hold(statement, &question.facts, with_variables)
+        && conditions::hold(statement, &query.facts, with_variables)
 }
 
-fn names_caller(question: &Question, principal: &Value) -> Option<Named> {
+fn names_caller(query: &Query, principal: &Value) -> Option<Named> {
     if principal == "*" {
         return Some(Named::Itself);
     }
@@ -209,48 +209,48 @@ fn names_caller(question: &Question, principal: &Value) -> Option<Named> {
             .any(|it| it == name)
             .then_some(Named::Itself)
     };
-    match &question.who {
-        Who::Service { name } => names("Service", name),
-        Who::Federated { provider } => names("Federated", provider),
+    match &query.caller_type {
+        CallerType::Service { name } => names("Service", name),
+        CallerType::Federated { provider } => names("Federated", provider),
         _ => one_or_many(&principal["AWS"])
-            .filter_map(|it| is_caller(question, it.as_str().unwrap()))
+            .filter_map(|it| is_caller(query, it.as_str().unwrap()))
             .max(),
     }
 }
 
-fn is_caller(question: &Question, principal: &str) -> Option<Named> {
-    let account_arn = format!("arn:aws:iam::{}:root", question.account);
+fn is_caller(query: &Query, principal: &str) -> Option<Named> {
+    let account_arn = format!("arn:aws:iam::{}:root", query.account);
     if principal == "*" {
         return Some(Named::Itself);
     }
-    if principal == question.account || principal == account_arn {
+    if principal == query.account || principal == account_arn {
         return Some(Named::ByAccount);
     }
     // A user or role that was made again has another id than the one that the policy was written for.
     let is = |arn: &str, id: &str| {
-        let Guarded { ids, .. } = question.guarded.as_ref().unwrap();
+        let ResourceDocument { ids, .. } = query.resource_policy.as_ref().unwrap();
         principal == arn && ids.get(principal).is_none_or(|written_for| written_for == id)
     };
-    match &question.who {
-        Who::User { id } if is(&question.arn, id) => Some(Named::Itself),
-        Who::Session { .. } if principal == question.arn => Some(Named::Itself),
-        Who::Session { role_arn, role_id } if is(role_arn, role_id) => Some(Named::ByRole),
+    match &query.caller_type {
+        CallerType::User { id } if is(&query.arn, id) => Some(Named::Itself),
+        CallerType::Session { .. } if principal == query.arn => Some(Named::Itself),
+        CallerType::Session { role_arn, role_id } if is(role_arn, role_id) => Some(Named::ByRole),
         _ => None,
     }
 }
 
 /// A user is spared if it is named together with its account; a session, if its role is named as well; nobody who has a
 /// permissions boundary.
-fn spares_caller(question: &Question, others: &Value) -> bool {
+fn exempts_caller(query: &Query, others: &Value) -> bool {
     let named: Vec<_> = one_or_many(&others["AWS"])
-        .filter_map(|it| is_caller(question, it.as_str().unwrap()))
+        .filter_map(|it| is_caller(query, it.as_str().unwrap()))
         .collect();
-    question.boundary.is_none()
+    query.boundary.is_none()
         && named.contains(&Named::ByAccount)
-        && match question.who {
-            Who::Root => true,
-            Who::Service { .. } | Who::Federated { .. } => false,
-            Who::User { .. } => named.contains(&Named::Itself),
-            Who::Session { .. } => named.contains(&Named::Itself) && named.contains(&Named::ByRole),
+        && match query.caller_type {
+            CallerType::Root => true,
+            CallerType::Service { .. } | CallerType::Federated { .. } => false,
+            CallerType::User { .. } => named.contains(&Named::Itself),
+            CallerType::Session { .. } => named.contains(&Named::Itself) && named.contains(&Named::ByRole),
         }
 }

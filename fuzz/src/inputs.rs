@@ -1,7 +1,7 @@
 //! What the targets for sealed bytes share: a fuzzer never guesses a tag, but it can leave one alone.
 
 /// `sealed` with the bits flipped that are set in `difference`, and the rest of `difference` behind it.
-pub(crate) fn changed_by(sealed: &[u8], difference: &[u8]) -> Vec<u8> {
+pub(crate) fn mutate(sealed: &[u8], difference: &[u8]) -> Vec<u8> {
     let mut changed = sealed.to_vec();
     let (within, beyond) = difference.split_at(difference.len().min(sealed.len()));
     for (byte, flips) in changed.iter_mut().zip(within) {
