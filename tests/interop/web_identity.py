@@ -171,7 +171,7 @@ def whatever_is_wrong_with_a_token_it_is_refused(shop):
     unknown = shop.iam.create_open_id_connect_provider(Url="https://issuer.example", ClientIDList=["sts.amazonaws.com"])
     elsewhere = shop.make_role("elsewhere", unknown["OpenIDConnectProviderArn"], SUBJECT)
     token = issuer.token(SUBJECT, iss="https://issuer.example")
-    assert "may not ask" in turned_away("IDPCommunicationError", region, token, elsewhere)
+    assert "may not contact" in turned_away("IDPCommunicationError", region, token, elsewhere)
 
 
 def a_key_policy_tells_the_jobs_of_one_role_apart(shop: Shop) -> None:

@@ -352,7 +352,7 @@ async fn another_region_shows_that_all_disks_were_put_back() -> anyhow::Result<(
     damaged(&cluster, &node, |_| copy_folder(&data, &copy)).await?;
     until("the witness to have seen something", SOON, || async { verify() }).await?;
     let own = cluster.kmsctl(&["--context", REGION, "audit", "verify", "--witness", REGION]);
-    assert!(own.unwrap_err().to_string().contains("name another region"));
+    assert!(own.unwrap_err().to_string().contains("choose another region"));
     let copied = fs::read_to_string(only_segment(&copy.join("audit"))?)?
         .lines()
         .count() as u64;

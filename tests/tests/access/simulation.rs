@@ -110,7 +110,7 @@ async fn a_simulation_on_a_key_says_what_the_call_and_its_record_say() -> anyhow
 
     let mistyped = simulate(&["Encrpyt"]).unwrap_err().to_string();
     assert!(
-        mistyped.contains("kms:Encrpyt is no action on a key"),
+        mistyped.contains("kms:Encrpyt is not an action on a key"),
         "{mistyped}"
     );
 

@@ -36,12 +36,12 @@ async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_ou
     }
     let refused = raise(&cluster, next).unwrap_err().to_string();
     assert!(
-        refused.contains(&format!("node 3 knows feature level {known} and not {next}")),
+        refused.contains(&format!("node 3 supports feature level {known} but not {next}")),
         "{refused}"
     );
     cluster.stop(&nodes[2])?;
     let refused = raise(&cluster, next).unwrap_err().to_string();
-    assert!(refused.contains("node 3 does not say"), "{refused}");
+    assert!(refused.contains("node 3 did not report"), "{refused}");
     cluster.start(&nodes[2])?;
     restart_knowing(&cluster, &nodes[2], next).await?;
     let raised = raise(&cluster, next)?;
@@ -68,7 +68,7 @@ async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_ou
     cluster.start(&nodes[0])?;
     until("the old program to say that it is too old", SETTLED, || async {
         let log = std::fs::read_to_string(cluster.node(&nodes[0]).log())?;
-        let said = format!("feature level {later}, and this program knows {known}");
+        let said = format!("feature level {later}, but this binary supports only level {known}");
         anyhow::ensure!(log.contains(&said), "{log}");
         anyhow::ensure!(cluster.node(&nodes[0]).running().is_none(), "it runs");
         Ok(())

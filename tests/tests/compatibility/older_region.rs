@@ -47,7 +47,7 @@ async fn a_region_without_users_hears_of_administrators_only_and_inherits_no_acc
     };
     until("the older region to be no heir", SETTLED, || async {
         let said = format!("{:?}", promote(HEIR, "--dry-run"));
-        anyhow::ensure!(said.contains(&format!("give --to {THIRD}")), "{said}");
+        anyhow::ensure!(said.contains(&format!("pass --to {THIRD}")), "{said}");
         Ok(())
     })
     .await?;

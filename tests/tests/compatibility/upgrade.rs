@@ -150,7 +150,7 @@ async fn raise_feature_level(cluster: &Cluster, released_level: u32, key: &str) 
     let put = ["--context", EAST, "policy", "put", key, &file];
     if released_level == FIRST_LEVEL {
         let refused = cluster.kmsctl(&put).unwrap_err().to_string();
-        anyhow::ensure!(refused.contains("this needs feature level 2"), "{refused}");
+        anyhow::ensure!(refused.contains("needs feature level 2"), "{refused}");
     }
     cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
     cluster.kmsctl(&put)?;

@@ -79,11 +79,11 @@ async fn regions_decide_together_while_most_of_them_answer() -> anyhow::Result<(
         (&"INC-4211".into(), vec![THERE, HERE])
     );
     knows(&cluster, HERE, 2, &[THERE, HERE]).await?;
-    assert!(refused(HERE, &["form"]).contains("has been formed"));
+    assert!(refused(HERE, &["form"]).contains("the council already exists"));
     cluster.start(&third)?;
     cluster.region_ready(THIRD).await?;
     knows(&cluster, THIRD, 2, &[THERE, HERE]).await?;
-    assert!(refused(THIRD, &["admit", THIRD]).contains("no member of the council"));
+    assert!(refused(THIRD, &["admit", THIRD]).contains("not a member of the council"));
 
     // Of two, both are a majority.
     cluster.kill(&NodeName::new(THERE, 1))?;

@@ -228,21 +228,21 @@ async fn promote_and_replicate_to_a_region_that_is_down_say_so_before_they_wait(
     replicate(&cluster, HERE, THERE, moved).await?;
     replicate(&cluster, HERE, THERE, moved_too).await?;
     cluster.kill_all(&cluster.nodes_of(THERE))?;
-    let away = "eu-west-1 does not answer us-east-1";
+    let away = "eu-west-1 is unreachable from us-east-1";
     let wait = format!("--wait={}s", SETTLED.as_secs());
     let began = Instant::now();
     let mut promoting = Told::start(&cluster, &["promote", moved, THERE, &wait])?;
     let said = promoting.line().await?;
     let took = began.elapsed();
     assert!(
-        said.contains(away) && said.contains("it last answered at 2"),
+        said.contains(away) && said.contains("it last responded at 2"),
         "{said}"
     );
-    assert!(said.contains("The move goes on by itself"), "{said}");
+    assert!(said.contains("The move resumes automatically"), "{said}");
     let mut replicating = Told::start(&cluster, &["replicate", copied, THERE, &wait])?;
     let said = replicating.line().await?;
     assert!(
-        said.contains(away) && said.contains("The replica is made when it does"),
+        said.contains(away) && said.contains("The replica is created when the region is reachable"),
         "{said}"
     );
     // Who does not wait is told, too.

@@ -97,13 +97,11 @@ async fn a_log_that_nobody_reads_holds_nobody_up_and_tells_how_much_is_missing()
     let reader = std::thread::spawn(move || std::io::read_to_string(output));
     cluster.stop(&node)?;
     let log = reader.join().ok().context("the reader panicked")??;
-    let gap = log
-        .lines()
-        .find(|line| line.contains("lines of the log are missing"));
+    let gap = log.lines().find(|line| line.contains("log lines were dropped"));
     let lost = gap.and_then(|line| line.split_once("lost=")?.1.parse::<u64>().ok());
     assert!(lost.is_some_and(|lost| lost >= 1_000), "{gap:?}");
     let end = &log[log.floor_char_boundary(log.len().saturating_sub(2_000))..];
-    assert!(log.contains("the node has ended"), "the log ends with {end}");
+    assert!(log.contains("the node has shut down"), "the log ends with {end}");
     cluster.passed();
     Ok(())
 }
@@ -154,7 +152,7 @@ async fn a_first_start_warns_of_nothing_and_a_dead_member_is_told_once_and_when_
         assert_eq!(warnings, [""; 0], "at the first start of {node}");
     }
     let victim = nodes.iter().find(|node| **node != leader).context("a follower")?;
-    let silent = format!("a member does not answer peer={}", victim.id);
+    let silent = format!("a member is not responding peer={}", victim.id);
     let told = |what: &str| log_lines(&cluster, &leader, &format!("{what}{silent}"));
     cluster.kill(victim)?;
     until_true("the leader to tell of it", SETTLED, || async {

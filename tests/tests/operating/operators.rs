@@ -162,11 +162,14 @@ async fn a_leader_that_was_overtaken_in_its_sleep_advises_nobody_to_remove_healt
     let is_honest = [
         "nothing was changed",
         "no leader is known",
-        "only the leader does this",
+        "only the leader can do this",
     ]
     .iter()
     .any(|words| said.contains(words));
-    assert!(is_honest && !said.contains("remove a silent node"), "{refused:?}");
+    assert!(
+        is_honest && !said.contains("remove an unresponsive node"),
+        "{refused:?}"
+    );
     // Where a majority confirms the leader, it is done.
     cluster.region_ready(REGION).await?;
     remove_once(&cluster, &others[0])?;

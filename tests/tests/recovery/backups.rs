@@ -225,7 +225,7 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
         (&Value::from(LOST), &Value::from(3))
     );
     let taken = cluster.kmsctl(&["--context", LOST, "backup", "create", "--out", &file]);
-    assert!(taken.unwrap_err().to_string().contains("it is not overwritten"));
+    assert!(taken.unwrap_err().to_string().contains("already exists"));
     let node = cluster.nodes_of(LOST)[0].clone();
     let config = cluster.node(&node).config().display().to_string();
     let opened = kmsd(&cluster, &["verify-backup", "--config", &config, &file])?;
@@ -251,9 +251,7 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
     let began = Instant::now();
     let wrong = kmsd(&cluster, &["restore", "--config", &config, "--from", &file]).unwrap_err();
     assert!(
-        wrong
-            .to_string()
-            .contains("give this node the id 4 or a higher one"),
+        wrong.to_string().contains("set node_id to 4 or higher"),
         "{wrong}"
     );
     let first = restore(&mut cluster, LOST, ["--from", &file]).await?;
@@ -310,7 +308,7 @@ async fn a_region_begins_anew_from_the_one_disk_that_is_left() -> anyhow::Result
         refused.unwrap_err().to_string()
     };
     assert!(refusal(&other).contains("in use"));
-    assert!(refusal(&own).contains("must be another one"));
+    assert!(refusal(&own).contains("must be separate"));
     cluster.kill_all(&nodes)?;
     for gone in &nodes[..2] {
         std::fs::remove_dir_all(cluster.node(gone).data())?;

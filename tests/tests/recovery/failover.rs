@@ -237,7 +237,9 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     assert_eq!(foretold["Successors"][0]["Keys"], keys.len() + 1, "{foretold}");
     let refused = disaster(&cluster, HEIR, &[&ask[..], &["--yes"]].concat()).unwrap_err();
     assert!(
-        refused.to_string().contains("us-east-1 answers: move its keys"),
+        refused
+            .to_string()
+            .contains("us-east-1 is reachable: move its keys"),
         "{refused}"
     );
 
@@ -277,7 +279,7 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
         .await?;
     assert_eq!(opened.plaintext, Some(Blob::new(some.as_bytes())));
     let stale = disaster(&cluster, HEIR, &[&ask[..], &go].concat()).unwrap_err();
-    assert!(stale.to_string().contains("since you looked"), "{stale}");
+    assert!(stale.to_string().contains("since the plan was shown"), "{stale}");
     let records = cluster.kmsctl(&[
         "--context",
         HEIR,

@@ -38,7 +38,7 @@ async fn the_commands_for_a_lost_region_work_as_they_are_printed() -> anyhow::Re
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let shown = run(&cluster, PAGE, "## 1. Look").await?;
-    assert!(shown.contains("1 keys would get another primary"), "{shown}");
+    assert!(shown.contains("1 key would fail over"), "{shown}");
     let shown = run(&cluster, PAGE, "## 2. Let others take over").await?;
     assert!(shown.contains("INC-4211"), "{shown}");
     is_primary(OTHERS[0]).await?;

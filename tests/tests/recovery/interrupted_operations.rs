@@ -363,7 +363,7 @@ async fn a_repeated_change_of_a_linked_key_is_called_done_only_if_it_has_outlive
         .await?;
         ask(kept)?;
         let said = ask(undone).unwrap_err().to_string();
-        assert!(said.contains("was named lost"), "{said}");
+        assert!(said.contains("was declared lost"), "{said}");
     }
     scene.cluster.passed();
     Ok(())
@@ -427,7 +427,7 @@ async fn nobody_is_named_lost_while_another_region_is_silent() -> anyhow::Result
     let scene = Scene::new("two-down", LOST, &[HEIR]).await?;
     scene.cluster.kill_all(&scene.cluster.nodes_of(THIRD))?;
     let said = kill_and_promote(&scene.cluster).unwrap_err().to_string();
-    assert!(said.contains("wait for it, or name it lost, too"), "{said}");
+    assert!(said.contains("wait for it, or declare it lost too"), "{said}");
     assert_eq!(primary(&scene.cluster, HEIR, &scene.key).await?, LOST);
     scene.cluster.passed();
     Ok(())

@@ -37,14 +37,18 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
     ];
     until("a majority to be heard", SETTLED, || async {
         let said = format!("{:?}", ask(HEIR, &alone));
-        anyhow::ensure!(said.contains("a majority answers"), "{said}");
+        anyhow::ensure!(said.contains("a majority of regions is reachable"), "{said}");
         Ok(())
     })
     .await?;
     let other = create_key(&mut any_kms(&cluster, THIRD)?, false).await?;
     ask(LOST, &["aliases", "create", "alias/orders", &key])?;
     ask(THIRD, &["aliases", "create", "alias/orders", &other])?;
-    refused(HEIR, &["replication", "link", &key, "--yes"], "this is a replica");
+    refused(
+        HEIR,
+        &["replication", "link", &key, "--yes"],
+        "is a replica in this region",
+    );
 
     let page = include_str!("../../../docs/runbooks/lost-region.md").replace("KEY-ID", &key);
     let linked = documented_commands::run(&cluster, &page, "## Beforehand: linked keys").await?;
@@ -63,7 +67,7 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
         .join(" ")
         .replace(':', "");
     assert!(
-        drilled.contains("changes lost 0") && drilled.contains("keys given back 21"),
+        drilled.contains("changes lost 0") && drilled.contains("keys failed back 21"),
         "{drilled}"
     );
     figure("a drill", &drilled);
@@ -125,7 +129,10 @@ async fn a_key_with_replicas_is_made_once_although_a_region_is_down_at_first() -
     );
     let create: Vec<&str> = create.split(' ').collect();
     let said = cluster.kmsctl(&create).unwrap_err().to_string();
-    assert!(said.contains(&format!("has no replica in {THIRD} yet")), "{said}");
+    assert!(
+        said.contains(&format!("replicating it to {THIRD} failed")),
+        "{said}"
+    );
     let key = said.split(' ').find(|word| word.starts_with("mrk-")).unwrap();
     enabled(&cluster, HEIR, key).await?;
     cluster.start_all()?;

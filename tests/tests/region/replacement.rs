@@ -28,7 +28,7 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
 /// What the peers answer to a node that was removed.
 fn not_a_member(old: &NodeName) -> String {
     format!(
-        "node {} is not a member any more: it was removed for good",
+        "node {} is not a member any more: it was permanently removed",
         old.id
     )
 }
@@ -36,7 +36,7 @@ fn not_a_member(old: &NodeName) -> String {
 /// What the node itself says of it, in its log, to operators and to callers.
 fn was_removed(old: &NodeName) -> String {
     format!(
-        "node {} was removed from the region, and neither its id nor its disk can come back",
+        "node {} was removed from the region, and neither its id nor its disk can be reused",
         old.id
     )
 }

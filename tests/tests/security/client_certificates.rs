@@ -304,7 +304,7 @@ async fn a_removed_node_is_refused_although_its_certificate_is_still_valid() -> 
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
     assert_eq!(
         refused.message(),
-        format!("node {id} is not a member any more: it was removed for good")
+        format!("node {id} is not a member any more: it was permanently removed")
     );
     cluster.passed();
     Ok(())

@@ -267,7 +267,7 @@ async fn back_up_without_room(cluster: &TestCluster, folder: &Path) -> anyhow::R
         "the region to say that it is not backed up",
         REFUSED_WITHIN,
         || async {
-            let said = log_lines(cluster, &node, "the region was not backed up")?;
+            let said = log_lines(cluster, &node, "the scheduled backup failed")?;
             let said = said.first().context("it says nothing")?;
             anyhow::ensure!(said.contains("No space left"), "{said}");
             Ok(())
@@ -391,11 +391,7 @@ async fn a_node_whose_sync_fails_stops_at_once_and_rejoins_after_a_restart() -> 
             Ok(File::open(files.data().join("lock"))?.try_lock()?)
         })
         .await?;
-        let said = log_lines(
-            &cluster,
-            node,
-            "the log cannot be written; the process ends at once",
-        )?;
+        let said = log_lines(&cluster, node, "the log cannot be written; aborting the process")?;
         anyhow::ensure!(said.len() == 1, "its last words: {said:?}");
         std::fs::remove_file(&fault)?;
         cluster.start(node)?;

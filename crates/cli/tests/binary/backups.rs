@@ -21,7 +21,7 @@ fn truncated_backup_leaves_no_file() {
     let output = regions.kmsctl(&arguments, b"");
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(8), "{text}");
-    assert!(text.contains("it is no backup of a region"), "{text}");
+    assert!(text.contains("not a Concord KMS backup"), "{text}");
     assert_eq!(leftover_files(&regions), Vec::<String>::new());
 }
 

@@ -69,7 +69,7 @@ async fn a_fenced_region_does_no_cryptography_destroys_nothing_and_makes_no_back
     let unfence = |more: &str| cluster.kmsctl(&["--context", LOST, "region", "unfence", more]);
     let told = unfence("--dry-run")?;
     assert!(
-        told.contains("goes on as of 20") && told.contains("is enabled again: any of 6 keys"),
+        told.contains("resume from its state as of 20") && told.contains("affect up to 6 keys"),
         "{told}"
     );
     cluster.kmsctl(&["--context", LOST, "keys", "disable", &key_id])?;

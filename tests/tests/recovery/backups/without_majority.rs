@@ -35,7 +35,7 @@ async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow:
         &["region", "pair", "--with", LOST, "--mutual", "--yes"],
     )?;
     let few = cluster.kmsctl(&["--context", OTHER, "disaster", "readmit", LOST, "--yes"]);
-    assert!(few.unwrap_err().to_string().contains("no majority"));
+    assert!(few.unwrap_err().to_string().contains("not a majority"));
     two_operators(&cluster, OTHER, &["disaster", "readmit", LOST])?;
     until("the region to serve again", SETTLED, || async {
         let fence = json(&cluster, LOST, &["region", "unfence", "--dry-run"])?;

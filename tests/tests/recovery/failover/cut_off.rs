@@ -82,7 +82,7 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
             let name = format!("kms_peer_region_silent_seconds{{peer=\"{LOST}\"}}");
             anyhow::ensure!(gauge(&cluster, &NodeName::new(HEIR, 1), &name)? > 2.0, "{name}");
             let refused = cluster.kmsctl(&dismiss).unwrap_err().to_string();
-            assert!(refused.contains("name it lost first"), "{refused}");
+            assert!(refused.contains("fail over first"), "{refused}");
             Ok(())
         })
         .await?;
@@ -126,7 +126,7 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
         })
         .await?;
         let repeated = rotate_every(&mut here, &key, done + 1).await.unwrap_err();
-        assert!(repeated.message().contains("was named lost"), "{repeated}");
+        assert!(repeated.message().contains("was declared lost"), "{repeated}");
         until("its return to be noted", SETTLED, || async {
             let shown = disaster(&cluster, HEIR, &["status"])?;
             anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");

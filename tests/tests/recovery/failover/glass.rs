@@ -46,7 +46,7 @@ pub(crate) fn two_operators(cluster: &Cluster, region: &str, command: &[&str]) -
     let asked = run(&["--break-glass"])?;
     let approval = asked["Approval"].as_str().context("an approval")?;
     let alone = run(&["--break-glass", approval]).unwrap_err().to_string();
-    assert!(alone.contains("must be another one than operator"), "{alone}");
+    assert!(alone.contains("operator requested this approval"), "{alone}");
     become_operator(cluster, "olga")?;
     run(&["--break-glass", approval])
 }
@@ -84,7 +84,7 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
     );
     let refused = refused.unwrap_err().to_string();
     assert!(
-        refused.contains("no majority") && refused.contains("--break-glass"),
+        refused.contains("not a majority") && refused.contains("--break-glass"),
         "{refused}"
     );
     // Each side takes the other's key, and rotates both.

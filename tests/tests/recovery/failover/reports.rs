@@ -28,9 +28,13 @@ async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result
         Ok(())
     })
     .await?;
-    both_are_refused(&cluster, &["--lost", LOST], "us-east-1 answers");
+    both_are_refused(&cluster, &["--lost", LOST], "us-east-1 is reachable");
     let lost = ["--lost", LOST, "--although-it-answers"];
-    both_are_refused(&cluster, &[&lost[..], &["--lost", THIRD]].concat(), "no majority");
+    both_are_refused(
+        &cluster,
+        &[&lost[..], &["--lost", THIRD]].concat(),
+        "not a majority",
+    );
     both_are_refused(
         &cluster,
         &[&lost[..], &["--reason", &"x".repeat(257)]].concat(),
@@ -40,7 +44,7 @@ async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result
     both_are_refused(
         &cluster,
         &[&lost[..], &alone].concat(),
-        "the approval is for something else",
+        "the approval is for another action",
     );
     disaster(&cluster, HEIR, &[&["promote", "--dry-run"], &lost[..]].concat())?;
     kill_and_promote(&cluster)?;
@@ -106,7 +110,7 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
     .await?;
     let (code, text) = give_back()?;
     assert_eq!(code, Some(5), "{text}");
-    for expected in ["1 keys moved to us-east-1", &doomed, "pending deletion"] {
+    for expected in ["1 key moved to us-east-1", &doomed, "pending deletion"] {
         assert!(text.contains(expected), "{text}");
     }
     assert_eq!(primary(&cluster, HEIR, &doomed).await?, HEIR);
@@ -116,10 +120,7 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
         cluster.kmsctl(&["--context", LOST, "keys", command, &doomed])?;
     }
     let (code, text) = give_back()?;
-    assert!(
-        code == Some(0) && text.contains("1 keys moved"),
-        "{code:?} {text}"
-    );
+    assert!(code == Some(0) && text.contains("1 key moved"), "{code:?} {text}");
     assert_eq!(primary(&cluster, HEIR, &doomed).await?, LOST);
     cluster.passed();
     Ok(())
