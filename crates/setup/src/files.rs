@@ -49,3 +49,31 @@ pub fn private_folder(path: &Path) -> anyhow::Result<()> {
         .create(path)
         .with_context(|| format!("cannot make {}", path.display()))
 }
+
+/// Like [`write_private`], and also syncs the folder, so that the file survives a power failure.
+///
+/// # Errors
+/// If the file cannot be written. The error includes the path.
+pub fn write_durable(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    write_private(path, bytes)?;
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    std::fs::File::open(folder.unwrap_or(Path::new(".")))
+        .and_then(|folder| folder.sync_all())
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Reads a text file in UTF-8 or UTF-16, without its byte-order mark.
+///
+/// # Errors
+/// If the file cannot be read. The error includes the path.
+pub fn read_text(path: &Path) -> anyhow::Result<String> {
+    kms_text::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Reads and parses a TOML file.
+///
+/// # Errors
+/// If the file is unreadable or does not match `T`. The error includes the path.
+pub fn read_toml<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+    toml::from_str(&read_text(path)?).with_context(|| format!("{} is invalid", path.display()))
+}

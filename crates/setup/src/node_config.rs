@@ -1,21 +1,25 @@
 //! The configuration of one node, for a folder that holds its certificates.
 
-use crate::plan::{Listener, Node, Plan};
+use crate::topology::{Listener, Node, Topology};
 
 /// `kmsd.toml` of a node; `region` has all nodes of its region.
-pub(crate) fn node_config(plan: &Plan, node: &Node, region: &[Node]) -> String {
+pub(crate) fn node_config(topology: &Topology, node: &Node, region: &[Node]) -> anyhow::Result<String> {
     // Development listens on loopback only.
-    let any = match plan.mode.as_str() {
+    let any = match topology.mode.as_str() {
         "development" => "127.0.0.1",
         _ => "0.0.0.0",
     };
     let endpoint = |node: &Node| format!("\"https://{}\"", node.address(Listener::Replication));
     let endpoints: Vec<String> = region.iter().map(endpoint).collect();
     let mut text = format!(
-        "# Written by `kmsctl setup`. Every setting is described in cluster-configs/single-node/node-1.toml.\n\
-         cluster = \"{}\"\nregion = \"{}\"\nnode_id = {}\nmode = \"{}\"\ndata_dir = \"{}\"\n\n\
+        "# Written by `kmsctl setup`. docs/reference/configuration.md describes every setting.\n\
+         cluster = \"{}\"\nregion = \"{}\"\nnode_id = {}\nmode = \"{}\"\ndata_dir = {}\n\n\
          [seal]\nprovider = \"file\"\npath = \"root.key\"\n\n",
-        plan.cluster, node.region, node.id, plan.mode, plan.data_dir
+        topology.cluster,
+        node.region,
+        node.id,
+        topology.mode,
+        toml::Value::from(topology.data_dir.as_str())
     );
     for (name, listener) in [
         ("client", Listener::Client),
@@ -38,10 +42,17 @@ pub(crate) fn node_config(plan: &Plan, node: &Node, region: &[Node]) -> String {
         text += "\n";
     }
     text += &format!(
-        "# AWS clients trust tls/client-ca.pem (AWS_CA_BUNDLE).\n[http]\nlisten = \"{any}:{}\"\ncertificate = \
+        "# AWS clients must trust tls/client-ca.pem (set AWS_CA_BUNDLE).\n[http]\nlisten = \"{any}:{}\"\ncertificate = \
          \"tls/client.pem\"\nkey = \"tls/client-key.pem\"\n\n[metrics]\nlisten = \"127.0.0.1:{}\"\n",
         node.port(Listener::Http),
         node.port(Listener::Metrics)
     );
-    text
+    match &topology.backup {
+        Some(backup) => text += &format!("\n[backup]\n{}", toml::to_string(backup)?),
+        None => {
+            text += "\n# Scheduled backups are off. To enable them, see docs/operations/backups.md.\n# [backup]\n\
+                     # folder = \"/mnt/backups\"\n";
+        }
+    }
+    Ok(text)
 }

@@ -10,8 +10,8 @@
 use crate::certificates::{Authority, CertificateFiles, Subject, expires};
 use crate::files::{private_folder, write_private, write_public};
 use crate::node_config::node_config;
-use crate::plan::{Listener, Node, Plan};
 use crate::root_key::make_root_key;
+use crate::topology::{Listener, Node, Topology};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -26,7 +26,7 @@ const AUTHORITY_VALID_FOR: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// Where things go, and what helps.
 #[derive(Debug)]
-pub struct Places {
+pub struct Paths {
     /// The nodes' and operators' folders.
     pub out: PathBuf,
     /// The authorities' private keys, which stay with the operator.
@@ -35,60 +35,55 @@ pub struct Places {
     pub kmsd: PathBuf,
 }
 
-/// What was done, a line each, and what is to be done next.
-#[derive(Debug, Default)]
-pub struct Done {
-    /// Files that were made or renewed.
-    pub written: Vec<PathBuf>,
-    /// Steps for a person.
-    pub next: String,
+/// Returns the folder with an operator's certificates and `kmsctl.toml`.
+pub fn operator_folder(out: &Path, operator: &str) -> PathBuf {
+    out.join("operators").join(operator)
 }
 
 struct Writer<'a> {
-    plan: &'a Plan,
-    places: &'a Places,
-    done: Done,
+    topology: &'a Topology,
+    paths: &'a Paths,
+    written: Vec<PathBuf>,
 }
 
 /// Writes what is missing or ends soon.
 ///
 /// # Errors
 /// When something is lost that cannot be made again; what the file system says, or the program that makes root keys.
-pub fn write(plan: &Plan, places: &Places) -> anyhow::Result<Done> {
-    private_folder(&places.out)?;
+pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>> {
+    private_folder(&paths.out)?;
     let mut writer = Writer {
-        plan,
-        places,
-        done: Done::default(),
+        topology,
+        paths,
+        written: Vec::new(),
     };
-    for region in plan.regions.keys() {
+    for region in topology.regions.keys() {
         writer.must_have_kept(region)?;
     }
-    for region in plan.regions.keys() {
+    for region in topology.regions.keys() {
         writer.region(region)?;
     }
-    for operator in &plan.operators {
+    for operator in &topology.operators {
         writer.operator(operator)?;
     }
-    writer.tell_next()?;
-    Ok(writer.done)
+    Ok(writer.written)
 }
 
 impl Writer<'_> {
     fn authority(&self, name: &str) -> anyhow::Result<Authority> {
-        Authority::open_or_make_for(&self.places.authorities, name, MARK, AUTHORITY_VALID_FOR)
+        Authority::open_or_make_for(&self.paths.authorities, name, MARK, AUTHORITY_VALID_FOR)
     }
 
     /// Refuses to put new authorities or a new root key in the place of those that a region was made with: its nodes would
     /// shut each other out, or open nothing that they hold.
     fn must_have_kept(&self, region: &str) -> anyhow::Result<()> {
-        let folder = self.places.out.join(region);
+        let folder = self.paths.out.join(region);
         let has_key = |authority: &str| {
             let key = format!("{authority}-ca-key.pem");
-            self.places.authorities.join(key).exists()
+            self.paths.authorities.join(key).exists()
         };
         let own = |purpose: &str| format!("{region}-{purpose}");
-        for node in self.plan.nodes_of(region)? {
+        for node in self.topology.nodes_of(region)? {
             let tls = folder.join(format!("node-{}/tls", node.id));
             for (listener, authority) in [
                 ("client", "client".to_owned()),
@@ -101,7 +96,7 @@ impl Writer<'_> {
                     "node {} of {region} trusts an authority whose key, {authority}-ca-key.pem, is not in {}: put it \
                      there, or say with --authorities where it is",
                     node.id,
-                    self.places.authorities.display()
+                    self.paths.authorities.display()
                 );
             }
         }
@@ -116,13 +111,13 @@ impl Writer<'_> {
     }
 
     fn region(&mut self, region: &str) -> anyhow::Result<()> {
-        let nodes = self.plan.nodes_of(region)?;
-        let folder = self.places.out.join(region);
+        let nodes = self.topology.nodes_of(region)?;
+        let folder = self.paths.out.join(region);
         private_folder(&folder)?;
         let root_key = folder.join("root.key");
         if !root_key.exists() {
-            make_root_key(&self.places.kmsd, &root_key, self.plan.mode == "development")?;
-            self.done.written.push(root_key.clone());
+            make_root_key(&self.paths.kmsd, &root_key, self.topology.is_development())?;
+            self.written.push(root_key.clone());
         }
         for node in &nodes {
             self.node(node, &nodes, &root_key)?;
@@ -132,13 +127,13 @@ impl Writer<'_> {
 
     fn node(&mut self, node: &Node, region: &[Node], root_key: &Path) -> anyhow::Result<()> {
         let folder = self
-            .places
+            .paths
             .out
             .join(&node.region)
             .join(format!("node-{}", node.id));
         let tls = folder.join("tls");
         private_folder(&tls)?;
-        let (cluster, name) = (&self.plan.cluster, &node.region);
+        let (cluster, name) = (&self.topology.cluster, &node.region);
         let uri = format!("spiffe://{cluster}/region/{name}/node/{}", node.id);
         let raft_dns = format!("node-{}.{name}.{cluster}.concord.internal", node.id);
         let replication_dns = format!("{name}.{cluster}.concord.internal");
@@ -165,16 +160,18 @@ impl Writer<'_> {
             );
         } else {
             write_private(&own_key, &std::fs::read(root_key)?)?;
-            self.done.written.push(own_key);
+            self.written.push(own_key);
         }
-        self.put_beside(&folder, "kmsd.toml", &node_config(self.plan, node, region))
+        self.put_beside(&folder, "kmsd.toml", &node_config(self.topology, node, region)?)
     }
 
     /// A configuration that an operator may have changed since: a new one comes beside it.
     fn put_beside(&mut self, folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
         let path = folder.join(name);
         match std::fs::read(&path) {
-            Ok(there) if there != text.as_bytes() => self.put(&folder.join(format!("{name}.new")), text),
+            Ok(existing) if !has_same_settings(&existing, text) => {
+                self.put(&folder.join(format!("{name}.new")), text)
+            }
             Ok(_) => Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => self.put(&path, text),
             Err(error) => anyhow::bail!("cannot read {}: {error}", path.display()),
@@ -184,7 +181,7 @@ impl Writer<'_> {
     /// Who is who among the regions, the pinned identities say.
     fn replication_authorities(&self) -> anyhow::Result<String> {
         let mut all = String::new();
-        for region in self.plan.regions.keys() {
+        for region in self.topology.regions.keys() {
             let authority = self.authority(&format!("{region}-replication"))?;
             all += &kms_text::read(authority.certificate())?;
         }
@@ -200,7 +197,7 @@ impl Writer<'_> {
         dns: &str,
         uri: &str,
     ) -> anyhow::Result<()> {
-        let valid_for = DAY * u32::from(self.plan.valid_days);
+        let valid_for = DAY * u32::from(self.topology.valid_days);
         let files = CertificateFiles::in_folder(folder, name);
         let is_good = files.key.exists()
             && expires(&files.certificate, dns, uri)
@@ -214,7 +211,7 @@ impl Writer<'_> {
             valid_for,
         };
         self.authority(authority)?.issue(folder, name, &subject)?;
-        self.done.written.push(files.certificate);
+        self.written.push(files.certificate);
         Ok(())
     }
 
@@ -223,14 +220,14 @@ impl Writer<'_> {
             return Ok(());
         }
         write_public(path, text.as_bytes())?;
-        self.done.written.push(path.to_owned());
+        self.written.push(path.to_owned());
         Ok(())
     }
 
     fn operator(&mut self, name: &str) -> anyhow::Result<()> {
-        let folder = self.places.out.join("operators").join(name);
+        let folder = operator_folder(&self.paths.out, name);
         private_folder(&folder)?;
-        let (cluster, account) = (&self.plan.cluster, &self.plan.account);
+        let (cluster, account) = (&self.topology.cluster, &self.topology.account);
         let operator = format!("spiffe://{cluster}/operator/{name}");
         let caller = format!("spiffe://{cluster}/account/{account}/user/{name}");
         for (authority, file, uri) in [("admin", "operator", operator), ("client", "caller", caller)] {
@@ -239,11 +236,9 @@ impl Writer<'_> {
             self.put(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
         }
         let mut text = "# Written by `kmsctl setup`.\n".to_owned();
-        if let Some(first) = self.plan.regions.keys().next() {
-            writeln!(text, "default_context = \"{first}\"")?;
-        }
-        for region in self.plan.regions.keys() {
-            let nodes = self.plan.nodes_of(region)?;
+        writeln!(text, "default_context = \"{}\"", self.topology.home_region())?;
+        for region in self.topology.regions.keys() {
+            let nodes = self.topology.nodes_of(region)?;
             let list = |listener| {
                 let addresses = nodes
                     .iter()
@@ -266,68 +261,10 @@ impl Writer<'_> {
         }
         self.put_beside(&folder, "kmsctl.toml", &text)
     }
+}
 
-    fn tell_next(&mut self) -> anyhow::Result<()> {
-        let operator = self.plan.operators.first().map_or("", String::as_str);
-        let config = self
-            .places
-            .out
-            .join("operators")
-            .join(operator)
-            .join("kmsctl.toml");
-        let mut text = String::new();
-        for changed in self
-            .done
-            .written
-            .iter()
-            .filter(|path| path.extension().is_some_and(|end| end == "new"))
-        {
-            writeln!(
-                text,
-                "Compare {} with the one beside it, which stays as it is.",
-                changed.display()
-            )?;
-        }
-        writeln!(
-            text,
-            "1. Copy each folder REGION/node-N to its machine, as the user that runs kmsd, and start:"
-        )?;
-        writeln!(text, "   kmsd run --config kmsd.toml")?;
-        writeln!(
-            text,
-            "2. Once in each region's life:\n   export KMSCTL_CONFIG={}",
-            config.display()
-        )?;
-        for region in self.plan.regions.keys() {
-            let nodes = self.plan.nodes_of(region)?;
-            let members = nodes
-                .iter()
-                .map(|node| format!(" --member {}={}", node.id, node.address(Listener::Raft)));
-            let members: String = members.collect();
-            writeln!(text, "   kmsctl --context {region} region bootstrap{members}")?;
-        }
-        let regions: Vec<&String> = self.plan.regions.keys().collect();
-        for (index, here) in regions.iter().enumerate() {
-            for there in regions.iter().skip(index + 1) {
-                writeln!(
-                    text,
-                    "   kmsctl --context {here} region pair --with {there} --mutual"
-                )?;
-            }
-        }
-        if let (Some(first), true) = (regions.first(), regions.len() > 1) {
-            writeln!(text, "   kmsctl --context {first} council form")?;
-        }
-        writeln!(
-            text,
-            "A node that is added later: kmsctl region add-node N=HOST:PORT instead of bootstrap."
-        )?;
-        write!(
-            text,
-            "Keep {} and every root.key in a safe place of your own, and off the nodes of others.",
-            self.places.authorities.display()
-        )?;
-        self.done.next = text;
-        Ok(())
-    }
+/// Compares two TOML files, ignoring comments, layout and encoding.
+fn has_same_settings(existing: &[u8], generated: &str) -> bool {
+    let parse = |text: &str| toml::from_str::<toml::Table>(text).ok();
+    kms_text::decode(existing).is_ok_and(|existing| parse(&existing) == parse(generated))
 }

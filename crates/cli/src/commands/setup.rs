@@ -1,65 +1,143 @@
-//! `kmsctl setup`: certificates and configurations of a whole installation, from one short file.
+//! `kmsctl setup` generates an installation's files from a topology file. `kmsctl setup apply` then takes the
+//! started nodes to a working installation. Neither uses `kmsctl.toml`, which is one of the generated files.
 
-use std::path::PathBuf;
+mod account;
+mod apply;
+mod aws_files;
+mod council;
+mod guards;
+mod installation;
+mod regions;
+mod report;
+mod survey;
 
-use clap::Args;
-use kms_setup::plan::{EXAMPLE, Plan};
-use kms_setup::write::{Places, write};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use kms_setup::topology::{EXAMPLE, Topology};
+use kms_setup::write::{Paths, write};
 use serde_json::json;
 
+use self::apply::Apply;
 use crate::failure::Failure;
 use crate::output::{self, Format};
 
 /// Arguments of `kmsctl setup`.
 #[derive(Args, Debug)]
-#[command(after_help = format!("PLAN looks like this:\n\n{EXAMPLE}\nRun it again after a change of PLAN, or to renew certificates: what is \
-                                there and still good stays."))]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    disable_help_subcommand = true,
+    after_help = format!(
+        "A topology file with every field:\n\n{EXAMPLE}\nRun the command again after changing the topology, or to \
+         renew certificates. Valid files are kept.\nSee docs/operations/setup.md."
+    )
+)]
 pub(crate) struct Setup {
-    /// What there is to be
-    plan: PathBuf,
-    /// Where the nodes' and operators' folders go, each to be copied to its place
-    #[arg(long, value_name = "FOLDER")]
-    out: PathBuf,
-    /// Where the private keys of the certificate authorities stay [default: OUT/authorities]
+    /// Topology file (TOML)
+    #[arg(required = true)]
+    plan: Option<PathBuf>,
+    /// Output folder, with one subfolder for each node and each operator
+    #[arg(long, value_name = "FOLDER", required = true)]
+    out: Option<PathBuf>,
+    /// Folder for the private keys of the certificate authorities [default: OUT/authorities]
     #[arg(long, value_name = "FOLDER")]
     authorities: Option<PathBuf>,
-    /// The program that makes root keys [default: kmsd beside kmsctl, or in PATH]
+    /// The kmsd binary, which generates the root keys [default: kmsd beside kmsctl, or in PATH]
     #[arg(long, value_name = "FILE")]
     kmsd: Option<PathBuf>,
+    #[command(subcommand)]
+    command: Option<SetupCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+enum SetupCommand {
+    /// Bootstrap and pair the started regions, form the council, and create the first account and access key
+    Apply(Apply),
 }
 
 impl Setup {
-    /// Runs the command. It calls nobody.
+    /// Runs the command. It must not be called from within an async runtime.
     pub(crate) fn run(&self, format: Format) -> Result<(), Failure> {
-        let wrong = |error| Failure::Usage(format!("{error:#}"));
-        let plan = Plan::read(&self.plan).map_err(wrong)?;
-        // What is told to go on with is typed in other folders, too.
-        let out = std::path::absolute(&self.out).map_err(Failure::local("the folder has no path"))?;
-        let authorities = self.authorities.clone();
-        let places = Places {
-            authorities: authorities.unwrap_or_else(|| out.join("authorities")),
+        match (&self.command, &self.plan, &self.out) {
+            (Some(SetupCommand::Apply(apply)), _, _) => apply.run(format),
+            (None, Some(plan), Some(out)) => self.generate(format, plan, out),
+            (None, _, _) => Err(Failure::Usage("PLAN and --out are required".to_owned())),
+        }
+    }
+
+    fn generate(&self, format: Format, plan: &Path, out: &Path) -> Result<(), Failure> {
+        let topology = Topology::read(plan).map_err(usage)?;
+        let out = absolute(out)?;
+        let paths = Paths {
+            authorities: self
+                .authorities
+                .clone()
+                .unwrap_or_else(|| out.join("authorities")),
             out,
-            kmsd: self.kmsd.clone().unwrap_or_else(kmsd_beside),
+            kmsd: self.kmsd.clone().unwrap_or_else(default_kmsd),
         };
-        let done = write(&plan, &places).map_err(wrong)?;
-        let written: Vec<String> = done
-            .written
-            .iter()
-            .map(|path| path.display().to_string())
-            .collect();
-        output::print(format, &json!({ "Written": written, "Next": done.next }), || {
-            let written = match written.is_empty() {
-                true => "everything is there, and good".to_owned(),
-                false => format!("written:\n  {}", written.join("\n  ")),
+        let written = write(&topology, &paths).map_err(usage)?;
+        let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
+        let next = next_steps(&absolute(plan)?, &paths, &written);
+        let warnings = topology.warnings();
+        let value = json!({ "Written": written, "Next": next, "Warnings": warnings });
+        output::print(format, &value, || {
+            let mut text = match written.is_empty() {
+                true => "All files are up to date.\n".to_owned(),
+                false => format!("Written:\n  {}\n", written.join("\n  ")),
             };
-            format!("{written}\n\n{}", done.next)
+            for warning in &warnings {
+                text += &format!("\nWarning: {warning}\n");
+            }
+            format!("{text}\n{next}")
         })
     }
 }
 
-fn kmsd_beside() -> PathBuf {
-    let own = std::env::current_exe().ok();
-    let beside = own.map(|own| own.with_file_name("kmsd"));
+fn next_steps(plan: &Path, paths: &Paths, written: &[String]) -> String {
+    let mut text = String::new();
+    for current in written.iter().filter_map(|path| path.strip_suffix(".new")) {
+        text += &format!("{current} differs from the topology and was kept. Merge {current}.new into it.\n");
+    }
+    text + &format!(
+        "1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
+         kmsd run --config kmsd.toml\n\
+         2. When all nodes are running, finish the installation:\n   \
+         kmsctl setup apply {} --out {}\n\
+         Keep {} and each region's root.key in a safe place. Backups cannot be restored without the root key.",
+        shell_word(plan),
+        shell_word(&paths.out),
+        paths.authorities.display()
+    )
+}
+
+/// Quotes a path, if necessary, so that it can be pasted into a shell.
+fn shell_word(path: &Path) -> String {
+    let text = path.display().to_string();
+    match text.chars().all(|c| c.is_alphanumeric() || "/._-+@".contains(c)) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+/// Printed commands and generated profiles use absolute paths, so that they work from any folder.
+fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+    std::path::absolute(path).map_err(Failure::local(format!("cannot resolve {}", path.display())))
+}
+
+/// Reports an error of `kms_setup`, with its causes, as a usage error.
+fn usage(error: impl std::fmt::Display) -> Failure {
+    Failure::Usage(format!("{error:#}"))
+}
+
+/// Reports an error of `kms_setup` that occurs after the installation may have been changed.
+fn file_error(error: impl std::fmt::Display) -> Failure {
+    Failure::local("setup stopped")(std::io::Error::other(format!("{error:#}")))
+}
+
+fn default_kmsd() -> PathBuf {
+    let beside = std::env::current_exe().ok().map(|own| own.with_file_name("kmsd"));
     beside
         .filter(|kmsd| kmsd.is_file())
         .unwrap_or_else(|| "kmsd".into())

@@ -1,0 +1,280 @@
+//! The steps that create the first account, its access key and the AWS profiles.
+//!
+//! A node returns an access key's secret only once, so a crash can leave an unusable key. To recover
+//! from that, the key belongs to a user that only this command uses, and a marker file exists from before the
+//! key is requested until its secret is on disk. A run that finds the marker deletes that user's other keys.
+
+use kms_proto::admin::v1::{
+    AccessKey, Account, CreateAccessKeyRequest, CreateAccountRequest, DeleteAccessKeyRequest,
+    DescribeReplicationRequest, ListAccessKeysRequest, ListAccountsRequest,
+};
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+use super::aws_files::{AwsFiles, Credentials};
+use super::installation::{Installation, admin_call, ready_if};
+use super::report::{Report, Step};
+use super::survey::Region;
+use crate::connection::Connection;
+use crate::exit_code::ExitCode;
+use crate::failure::Failure;
+
+/// The user of the first access key. Like every user that an operator creates, it administers its account.
+const USER: &str = "setup-admin";
+
+/// The longest account name that a node accepts.
+const ACCOUNT_NAME_CHARS_MAX: usize = 50;
+
+/// How long to wait for the home region's outbox to empty. In a busy installation it may never be empty.
+const OUTBOX_WAIT: Duration = Duration::from_secs(5);
+
+/// Creates whatever is missing of the account, its first access key and the profiles.
+pub(super) async fn create(
+    installation: &Installation,
+    regions: &[Region],
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let account = ensure_account(installation, regions, report).await?;
+    let id = &account.account_id;
+    let home = regions.iter().find(|region| region.name == account.home_region);
+    let Some(home) = home.filter(|_| account.status == "Active") else {
+        let (status, home) = (&account.status, &account.home_region);
+        report.warn(format!(
+            "account {id} ({status}, home region {home}) is not active in a region of the topology, so its access \
+             key was not checked."
+        ));
+        return Ok(());
+    };
+    let admin = &home.live()?.admin;
+    let files = AwsFiles::new(installation);
+    let keys = list_access_keys(admin, id).await?;
+    let saved = files.read_credentials()?;
+    let credentials = match saved {
+        Some(saved) => {
+            report.skipped(
+                Step::AccessKey,
+                &format!("access key {} is already saved", saved.id),
+            )?;
+            saved
+        }
+        None if keys.is_empty() || files.pending.exists() => {
+            let created = create_access_key(installation, admin, &files).await?;
+            let message = format!(
+                "created access key {} for {}",
+                created.id,
+                principal(installation)
+            );
+            report.done(Step::AccessKey, &message)?;
+            created
+        }
+        None => {
+            let message = format!(
+                "account {id} already had its first access key; `kmsctl access-keys create` creates another"
+            );
+            return report.skipped(Step::AccessKey, &message);
+        }
+    };
+    let has_new_profiles = files.add_profiles(&credentials)?;
+    if files.pending.exists() {
+        // A request from an interrupted run may have been applied only after this run's first cleanup.
+        delete_unsaved_keys(installation, admin, Some(&credentials.id)).await?;
+        let removed = std::fs::remove_file(&files.pending);
+        removed.map_err(Failure::local(format!(
+            "cannot remove {}",
+            files.pending.display()
+        )))?;
+    }
+    let paths = format!("{} and {}", files.config.display(), files.credentials.display());
+    match has_new_profiles {
+        true => report.done(Step::Profiles, &format!("wrote the AWS profiles to {paths}"))?,
+        false => report.skipped(
+            Step::Profiles,
+            &format!("the AWS profiles are already in {paths}"),
+        )?,
+    }
+    wait_for_replication(installation, admin, &credentials.id, report).await
+}
+
+/// Finds the account or creates it. All regions are searched, because it may not have replicated yet.
+async fn ensure_account(
+    installation: &Installation,
+    regions: &[Region],
+    report: &mut Report,
+) -> Result<Account, Failure> {
+    let topology = &installation.topology;
+    let id = &topology.account;
+    let mut copies = Vec::new();
+    for region in regions {
+        copies.extend(find_account(&region.live()?.admin, id).await?);
+    }
+    if let Some(account) = copies.into_iter().max_by_key(|account| account.revision) {
+        let message = format!(
+            "account {id} already exists, with home region {}",
+            account.home_region
+        );
+        report.skipped(Step::Account, &message)?;
+        return Ok(account);
+    }
+    let home = regions
+        .iter()
+        .find(|region| region.name == topology.home_region());
+    let admin = &home.ok_or(Failure::Incomplete("HomeRegion"))?.live()?.admin;
+    let request = CreateAccountRequest {
+        account_id: id.clone(),
+        name: topology.cluster.chars().take(ACCOUNT_NAME_CHARS_MAX).collect(),
+    };
+    let attempt = async || match find_account(admin, id).await? {
+        Some(account) => Ok(account),
+        None => {
+            let response = admin_call!(admin, Safe, create_account, request.clone()).await?;
+            response.account.ok_or(Failure::Incomplete("Account"))
+        }
+    };
+    let account = installation
+        .retry(&format!("account {id} to be created"), attempt)
+        .await?;
+    report.done(
+        Step::Account,
+        &format!("created account {id} in {}", account.home_region),
+    )?;
+    Ok(account)
+}
+
+async fn create_access_key(
+    installation: &Installation,
+    admin: &Connection,
+    files: &AwsFiles<'_>,
+) -> Result<Credentials, Failure> {
+    files.mark_pending()?;
+    let request = CreateAccessKeyRequest {
+        principal: principal(installation),
+    };
+    let attempt = async || {
+        delete_unsaved_keys(installation, admin, None).await?;
+        // `Unsafe`, because a repeated request would not return the secret.
+        admin_call!(admin, Unsafe, create_access_key, request.clone()).await
+    };
+    let response = installation
+        .retry("the access key to be created", attempt)
+        .await?;
+    Ok(Credentials {
+        secret: Zeroizing::new(response.secret_access_key),
+        id: response
+            .access_key
+            .ok_or(Failure::Incomplete("AccessKey"))?
+            .access_key_id,
+    })
+}
+
+/// Deletes the access keys of [`USER`], except for `saved`.
+async fn delete_unsaved_keys(
+    installation: &Installation,
+    admin: &Connection,
+    saved: Option<&str>,
+) -> Result<(), Failure> {
+    for key in list_access_keys(admin, &installation.topology.account).await? {
+        let is_unsaved =
+            key.principal == principal(installation) && Some(key.access_key_id.as_str()) != saved;
+        if is_unsaved && key.status != "Deleted" {
+            let request = DeleteAccessKeyRequest {
+                access_key_id: key.access_key_id,
+            };
+            admin_call!(admin, Safe, delete_access_key, request).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the saved access key works in every region, and warns if it does not work at all.
+async fn wait_for_replication(
+    installation: &Installation,
+    admin: &Connection,
+    id: &str,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let attempt = async || {
+        let keys = list_access_keys(admin, &installation.topology.account).await?;
+        let Some(key) = keys
+            .iter()
+            .find(|key| key.access_key_id == id && key.status == "Active")
+        else {
+            return Ok(false);
+        };
+        for peer in &key.unacknowledged_by {
+            ready_if(!installation.topology.regions.contains_key(&peer.region), || {
+                format!(
+                    "{}: {}",
+                    peer.region,
+                    peer.refusal.as_deref().unwrap_or("no acknowledgement yet")
+                )
+            })?;
+        }
+        Ok(true)
+    };
+    if !installation
+        .retry(&format!("access key {id} to reach every region"), attempt)
+        .await?
+    {
+        report.warn(format!(
+            "the saved access key {id} is not active in this installation. Create another with `kmsctl access-keys create`."
+        ));
+    }
+    if !report.has_changes() {
+        return Ok(());
+    }
+    // The key's user is replicated separately, and only the outbox shows its progress.
+    let attempt = async || {
+        let request = DescribeReplicationRequest {
+            limit: Some(1),
+            ..Default::default()
+        };
+        let peers = admin_call!(admin, Reads, describe_replication, request)
+            .await?
+            .peers;
+        ready_if(peers.iter().all(|peer| peer.outbox_depth == 0), String::new)
+    };
+    match tokio::time::timeout(OUTBOX_WAIT, installation.retry("replication", attempt)).await {
+        Ok(Err(failure)) if failure.exit_code() != ExitCode::Unavailable => Err(failure),
+        _ => Ok(()),
+    }
+}
+
+fn principal(installation: &Installation) -> String {
+    format!("arn:aws:iam::{}:user/{USER}", installation.topology.account)
+}
+
+async fn find_account(admin: &Connection, id: &str) -> Result<Option<Account>, Failure> {
+    let mut marker = None;
+    loop {
+        let page = admin_call!(
+            admin,
+            Reads,
+            list_accounts,
+            ListAccountsRequest { limit: None, marker }
+        )
+        .await?;
+        let found = page.accounts.into_iter().find(|account| account.account_id == id);
+        marker = page.next_marker;
+        if found.is_some() || marker.is_none() {
+            return Ok(found);
+        }
+    }
+}
+
+/// Lists an account's access keys, including deleted ones.
+async fn list_access_keys(admin: &Connection, account: &str) -> Result<Vec<AccessKey>, Failure> {
+    let (mut keys, mut marker) = (Vec::new(), None);
+    loop {
+        let request = ListAccessKeysRequest {
+            limit: None,
+            marker,
+            account_id: Some(account.to_owned()),
+        };
+        let page = admin_call!(admin, Reads, list_access_keys, request).await?;
+        keys.extend(page.access_keys);
+        marker = page.next_marker;
+        if marker.is_none() {
+            return Ok(keys);
+        }
+    }
+}

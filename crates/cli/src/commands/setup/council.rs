@@ -1,0 +1,140 @@
+//! The step that forms the council, or admits the regions that were added to the topology.
+
+use kms_proto::admin::v1::{AdmitToCouncilRequest, Council, FormCouncilRequest, ListRegionPairsRequest};
+
+use super::installation::{Installation, admin_call, ready_if};
+use super::report::{Report, Step};
+use super::survey::{Region, read_council};
+use crate::failure::Failure;
+
+/// The reason that is stored in the resolutions.
+const REASON: &str = "kmsctl setup apply";
+
+/// Makes every region a council member, except those that an operator has dismissed.
+pub(super) async fn complete(
+    installation: &Installation,
+    regions: &mut [Region],
+    report: &mut Report,
+) -> Result<(), Failure> {
+    if regions.len() == 1 {
+        return report.skipped(Step::Council, "a single region needs no council");
+    }
+    let known = regions
+        .iter()
+        .filter_map(|region| region.live.as_ref())
+        .map(|live| &live.council);
+    let mut council = known
+        .max_by_key(|council| council.resolution)
+        .cloned()
+        .unwrap_or_default();
+    let initial_resolution = council.resolution;
+    if initial_resolution == 0 {
+        wait_for_heartbeats(installation, regions).await?;
+        let admin = &regions[0].live()?.admin;
+        let request = FormCouncilRequest {
+            reason: REASON.to_owned(),
+        };
+        let attempt = async || admin_call!(admin, Safe, form_council, request.clone()).await;
+        council = installation
+            .retry("the council to form", attempt)
+            .await?
+            .council
+            .unwrap_or_default();
+        report.done(
+            Step::Council,
+            &format!("formed the council of {}", member_names(&council)),
+        )?;
+    }
+    for region in regions.iter() {
+        let name = &region.name;
+        if is_member(&council, region) {
+            continue;
+        }
+        if region.record.joined_council {
+            report.warn(format!(
+                "{name} was dismissed from the council, so its keys cannot fail over. To undo that, run `kmsctl \
+                 council admit {name}` in a member region."
+            ));
+            continue;
+        }
+        wait_for_heartbeats(installation, regions).await?;
+        let member = regions.iter().find(|region| is_member(&council, region));
+        let admin = &member.ok_or(Failure::Incomplete("Members"))?.live()?.admin;
+        let request = AdmitToCouncilRequest {
+            region: name.clone(),
+            reason: REASON.to_owned(),
+        };
+        let attempt = async || admin_call!(admin, Safe, admit_to_council, request.clone()).await;
+        let admitted = installation
+            .retry(&format!("the council to admit {name}"), attempt)
+            .await?;
+        council = admitted.council.unwrap_or_default();
+        report.done(Step::Council, &format!("admitted {name} to the council"))?;
+    }
+    if council.resolution == initial_resolution {
+        report.skipped(
+            Step::Council,
+            &format!("the council already consists of {}", member_names(&council)),
+        )?;
+    }
+    for region in regions.iter_mut().filter(|region| is_member(&council, region)) {
+        let admin = &region.live()?.admin;
+        let attempt = async || {
+            let known = read_council(admin).await?.resolution;
+            ready_if(known >= council.resolution, || {
+                format!("its newest resolution is {known}")
+            })
+        };
+        let goal = format!("{} to receive resolution {}", region.name, council.resolution);
+        installation.retry(&goal, attempt).await?;
+        region.update_record(installation, |record| record.joined_council = true)?;
+    }
+    Ok(())
+}
+
+/// Waits until every region reaches each of its peers. A vote would otherwise fail without showing which
+/// link is blocked.
+async fn wait_for_heartbeats(installation: &Installation, regions: &[Region]) -> Result<(), Failure> {
+    for region in regions {
+        let admin = &region.live()?.admin;
+        let attempt = async || {
+            for pair in admin_call!(admin, Reads, list_region_pairs, ListRegionPairsRequest {})
+                .await?
+                .pairs
+            {
+                let heartbeat = pair.greeting.unwrap_or_default();
+                ready_if(
+                    heartbeat.last_heard_at.is_some() && heartbeat.problem.is_none(),
+                    || {
+                        format!(
+                            "{} at {}: {}",
+                            pair.identity.unwrap_or_default().name,
+                            pair.endpoints.join(", "),
+                            heartbeat.problem.as_deref().unwrap_or("no response yet")
+                        )
+                    },
+                )?;
+            }
+            Ok(())
+        };
+        let goal = format!(
+            "{} to reach its peers. Check the firewall, and that every node has the current tls/replication-ca.pem",
+            region.name
+        );
+        installation.retry(&goal, attempt).await?;
+    }
+    Ok(())
+}
+
+fn is_member(council: &Council, region: &Region) -> bool {
+    council.members.iter().any(|member| member.region == region.name)
+}
+
+fn member_names(council: &Council) -> String {
+    let names: Vec<&str> = council
+        .members
+        .iter()
+        .map(|member| member.region.as_str())
+        .collect();
+    names.join(", ")
+}

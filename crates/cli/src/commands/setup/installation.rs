@@ -1,0 +1,133 @@
+//! The inputs that all steps of `kmsctl setup apply` share: the topology, the output folder and the deadline.
+
+use std::fs::{File, TryLockError};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kms_setup::topology::{Listener, Node, Topology};
+use kms_setup::write::operator_folder;
+use tokio::time::{Instant, sleep};
+
+use crate::connection::{Connection, TlsFiles};
+use crate::exit_code::ExitCode;
+use crate::failure::Failure;
+
+/// The pause before a step is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Calls one method of the admin API: `admin_call!(connection, Reads, get_council, request).await`.
+macro_rules! admin_call {
+    ($connection:expr, $repeat:ident, $method:ident, $request:expr) => {
+        $connection.call(
+            $crate::connection::Repeat::$repeat,
+            $request,
+            async |channel, request| {
+                kms_proto::admin::v1::admin_client::AdminClient::new(channel)
+                    .$method(request)
+                    .await
+            },
+        )
+    };
+}
+pub(super) use admin_call;
+
+/// A topology and the files that were generated from it.
+pub(super) struct Installation {
+    pub(super) topology: Topology,
+    /// The absolute path of `--out`.
+    pub(super) out: PathBuf,
+    /// The folder of the operator who runs the command.
+    pub(super) operator: PathBuf,
+    /// The time limit of each step.
+    pub(super) wait: Duration,
+    /// Excludes a concurrent run, which could delete this run's access key.
+    _lock: File,
+}
+
+impl Installation {
+    /// Checks that `kmsctl setup` has generated the files, and locks their folder.
+    pub(super) fn open(
+        topology: Topology,
+        out: PathBuf,
+        operator: Option<&str>,
+        wait: Duration,
+    ) -> Result<Self, Failure> {
+        let first = topology.operators.first().map_or("", String::as_str);
+        let operator = operator_folder(&out, operator.unwrap_or(first));
+        let regions = topology.regions.keys().map(|region| out.join(region));
+        if let Some(missing) = regions.chain([operator.clone()]).find(|folder| !folder.is_dir()) {
+            return Err(Failure::Usage(format!(
+                "{} does not exist. Run `kmsctl setup PLAN --out FOLDER` first, and pass the same folder to --out",
+                missing.display()
+            )));
+        }
+        let cannot_lock = || Failure::local(format!("cannot lock {}", out.display()));
+        let path = out.join("apply.lock");
+        let lock = File::create(path).map_err(cannot_lock())?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::Error(error) => cannot_lock()(error),
+            TryLockError::WouldBlock => Failure::PartlyDone(format!(
+                "another `kmsctl setup apply` is using {}. Wait for it to finish",
+                out.display()
+            )),
+        })?;
+        Ok(Self {
+            topology,
+            out,
+            operator,
+            wait,
+            _lock: lock,
+        })
+    }
+
+    /// Prepares a connection to the admin listeners of `nodes`, with a time limit for each call.
+    pub(super) fn connect<'a>(
+        &self,
+        region: &str,
+        nodes: impl IntoIterator<Item = &'a Node>,
+        timeout: Duration,
+    ) -> Result<Connection, Failure> {
+        let urls: Vec<String> = nodes.into_iter().map(|node| node.url(Listener::Admin)).collect();
+        let files = TlsFiles {
+            server_ca: &self.operator.join("admin-ca.pem"),
+            certificate: &self.operator.join("operator.pem"),
+            key: &self.operator.join("operator-key.pem"),
+        };
+        Connection::new(region, &urls, &files, timeout, None)
+    }
+
+    /// Repeats an idempotent `attempt` while it fails as unavailable, for at most `--wait`.
+    pub(super) async fn retry<T>(
+        &self,
+        goal: &str,
+        attempt: impl AsyncFn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let deadline = Instant::now() + self.wait;
+        loop {
+            match attempt().await {
+                Err(failure) if failure.exit_code() == ExitCode::Unavailable => {
+                    if Instant::now() >= deadline {
+                        return Err(self.timed_out(goal, &failure.to_string()));
+                    }
+                    sleep(RETRY_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Builds the failure for a step that exceeded `--wait`.
+    pub(super) fn timed_out(&self, goal: &str, reasons: &str) -> Failure {
+        Failure::NotYet(format!(
+            "timed out after {:?} waiting for {goal}:\n  {}\nFix this and run the command again. It continues where \
+             it stopped.",
+            self.wait,
+            reasons.replace('\n', "\n  ")
+        ))
+    }
+}
+
+/// Makes [`Installation::retry`] try again unless `condition` holds.
+pub(super) fn ready_if(condition: bool, reason: impl FnOnce() -> String) -> Result<(), Failure> {
+    condition.then_some(()).ok_or_else(|| Failure::NotYet(reason()))
+}

@@ -1,0 +1,198 @@
+//! The steps that bootstrap the regions and pair them with each other.
+
+use std::collections::BTreeSet;
+
+use kms_proto::admin::v1::{BootstrapRequest, NodeAddress, PairRegionRequest};
+use kms_setup::record::RegionRecord;
+use kms_setup::topology::{Listener, Node};
+
+use super::installation::{Installation, admin_call, ready_if};
+use super::report::{Report, Step};
+use super::survey::{CALL_TIMEOUT, LiveRegion, Region, query_nodes};
+use crate::exit_code::ExitCode;
+use crate::failure::Failure;
+
+/// Bootstraps the region if it is new, waits until its members serve, and records its incarnation.
+pub(super) async fn bootstrap(
+    installation: &Installation,
+    region: &mut Region,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let name = region.name.clone();
+    let serving = if region.live.is_some() {
+        report.skipped(Step::Bootstrap, &format!("{name} is already bootstrapped"))?;
+        check_membership(region, report)
+    } else {
+        let stores = region.stores();
+        region.update_record(installation, |record| record.bootstrap_stores = stores)?;
+        let result = send_bootstrap(installation, region).await;
+        if result
+            .as_ref()
+            .is_err_and(|failure| matches!(failure.exit_code(), ExitCode::Refused | ExitCode::Conflict))
+        {
+            // The region was not created, so the operator may empty the disks while fixing the cause.
+            region.update_record(installation, |record| record.bootstrap_stores.clear())?;
+        }
+        result?;
+        report.done(Step::Bootstrap, &format!("bootstrapped {name}"))?;
+        region.nodes.iter().map(|(node, _)| node.clone()).collect()
+    };
+    let goal = format!("the nodes of {name} to serve");
+    let statuses = installation.retry(&goal, async || {
+        let statuses = query_nodes(installation, &serving).await?;
+        for (node, status) in &statuses {
+            let reason = status.not_serving_reason.as_deref();
+            ready_if(reason.is_none() && !status.incarnation.is_empty(), || {
+                format!(
+                    "{node}: {}",
+                    reason.unwrap_or("it has not received the region's log")
+                )
+            })?;
+        }
+        Ok(statuses)
+    });
+    region.nodes = statuses.await?;
+    if region.live.is_none() {
+        region.live = Some(LiveRegion::read(installation, region).await?);
+    }
+    let incarnation = Some(region.live()?.identity.incarnation.clone());
+    region.update_record(installation, |record| {
+        if record.incarnation != incarnation {
+            *record = RegionRecord {
+                incarnation,
+                ..RegionRecord::default()
+            };
+        }
+    })
+}
+
+async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<(), Failure> {
+    // Pinning the store ids restricts the bootstrap to the disks that the guards have checked.
+    let members = region.nodes.iter().map(|(node, status)| NodeAddress {
+        node_id: node.id,
+        raft_address: node.address(Listener::Raft),
+        store_id: Some(status.store_id.clone()),
+    });
+    let request = BootstrapRequest {
+        region: region.name.clone(),
+        members: members.collect(),
+    };
+    // An interrupted bootstrap must be resumed on a node that has already joined the Raft group.
+    let target = region
+        .nodes
+        .iter()
+        .min_by_key(|(_, status)| status.members.is_empty());
+    let target: Vec<Node> = target.map(|(node, _)| node.clone()).into_iter().collect();
+    let admin = installation.connect(&region.name, &target, CALL_TIMEOUT)?;
+    let goal = format!("the bootstrap of {}", region.name);
+    let attempt = async || {
+        let Err(failure) = admin_call!(admin, Unsafe, bootstrap, request.clone()).await else {
+            return Ok(());
+        };
+        // An earlier attempt may have succeeded without a response.
+        let statuses = query_nodes(installation, &target).await?;
+        match statuses.iter().any(|(_, status)| !status.incarnation.is_empty()) {
+            true => Ok(()),
+            false => Err(failure),
+        }
+    };
+    installation.retry(&goal, attempt).await
+}
+
+/// Returns the nodes that are Raft members, and warns where the membership differs from the topology.
+/// Membership is never changed here, because adding or removing a node changes the quorum.
+fn check_membership(region: &Region, report: &mut Report) -> Vec<Node> {
+    let name = &region.name;
+    let newest = region
+        .nodes
+        .iter()
+        .map(|(_, status)| status)
+        .max_by_key(|status| status.applied_index);
+    let members = newest.map_or(&[][..], |status| &status.members);
+    let mut serving = Vec::new();
+    for (node, status) in &region.nodes {
+        match members.iter().find(|member| member.node_id == node.id) {
+            Some(member) if member.store_id == status.store_id => serving.push(node.clone()),
+            Some(_) => report.warn(format!("{node} has lost its disk. Follow docs/runbooks/lost-node.md.")),
+            None => report.warn(format!(
+                "{node} is not a member of its region. If it is new, run: kmsctl --context {name} region add-node {}={}",
+                node.id,
+                node.address(Listener::Raft)
+            )),
+        }
+    }
+    for member in members {
+        if region.nodes.iter().all(|(node, _)| node.id != member.node_id) {
+            report.warn(format!(
+                "node {} is a member of {name}, but is not in the topology.",
+                member.node_id
+            ));
+        }
+    }
+    serving
+}
+
+/// Pins every region in every other region. Existing pins are left as they are.
+///
+/// No fingerprint prompt is needed: each identity is fetched over mutual TLS from the address in the
+/// topology, and the installation's own admin CA authenticates that node.
+pub(super) async fn pair(
+    installation: &Installation,
+    regions: &mut [Region],
+    report: &mut Report,
+) -> Result<(), Failure> {
+    for first in 0..regions.len() {
+        for second in first + 1..regions.len() {
+            let mut changed = false;
+            for (here, there) in [(first, second), (second, first)] {
+                let peer = regions[there].live()?;
+                changed |= pin(installation, regions[here].live()?, peer, report).await?;
+                let (name, incarnation) = (peer.identity.name.clone(), peer.identity.incarnation.clone());
+                regions[here].update_record(installation, |record| {
+                    drop(record.peers.insert(name, incarnation))
+                })?;
+            }
+            let names = format!("{} and {}", regions[first].name, regions[second].name);
+            match changed {
+                true => report.done(Step::Pair, &format!("paired {names}"))?,
+                false => report.skipped(Step::Pair, &format!("{names} are already paired"))?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Pins `peer` in `region` unless it is pinned already. Returns whether it added the pin.
+async fn pin(
+    installation: &Installation,
+    region: &LiveRegion,
+    peer: &LiveRegion,
+    report: &mut Report,
+) -> Result<bool, Failure> {
+    let (name, peer_name) = (&region.identity.name, &peer.identity.name);
+    if let Some((_, endpoints)) = region.pin_of(peer_name) {
+        if without_scheme(endpoints) != without_scheme(&peer.endpoints) {
+            report.warn(format!(
+                "{name} has pinned other endpoints than {peer_name} now advertises. To update them, run: kmsctl \
+                 --context {name} region pair --with {peer_name}"
+            ));
+        }
+        return Ok(false);
+    }
+    let request = PairRegionRequest {
+        identity: Some(peer.identity.clone()),
+        endpoints: peer.endpoints.clone(),
+    };
+    let attempt = async || admin_call!(region.admin, Safe, pair_region, request.clone()).await;
+    installation
+        .retry(&format!("{name} to pair with {peer_name}"), attempt)
+        .await?;
+    Ok(true)
+}
+
+fn without_scheme(endpoints: &[String]) -> BTreeSet<&str> {
+    endpoints
+        .iter()
+        .map(|endpoint| endpoint.trim_start_matches("https://"))
+        .collect()
+}

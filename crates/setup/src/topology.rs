@@ -1,0 +1,218 @@
+//! The topology file, which lists the regions, nodes and operators of an installation.
+
+mod validate;
+
+#[cfg(test)]
+mod tests;
+
+use crate::files::read_toml;
+use anyhow::Context;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The base port of a node whose address has no port.
+const PORT_BASE: u16 = 7_100;
+
+/// The highest base port that leaves a port for every listener.
+const PORT_BASE_MAX: u16 = u16::MAX - Listener::Http as u16;
+
+/// A valid topology that describes every field. The help prints it.
+pub const EXAMPLE: &str = r#"cluster = "prod"                # Name of the installation: 1 to 63 of a-z, 0-9 and hyphen
+account = "111122223333"        # Id of the first account: 12 digits
+operators = ["alice", "bob"]    # Each operator gets certificates and a kmsctl.toml
+home_region = "us-east-1"       # Optional: manages the first account [default: first region by name]
+mode = "production"             # Optional: "development" listens on loopback only [default: production]
+data_dir = "/var/lib/concord"   # Optional: each node's data folder [default: /var/lib/concord]
+valid_days = 365                # Optional: lifetime of certificates [default: 365]
+
+[backup]                        # Optional: without this section there are no scheduled backups
+folder = "/mnt/backups"         # The leader of each region writes here, so every node needs it
+every_h = 24                    # Optional: hours between backups [default: 24]
+keep = 7                        # Optional: backups kept per region [default: 7]
+create_folder = false           # Optional: false fails while the folder is missing [default: true]
+
+[regions.us-east-1]             # One section per region, with NODE_ID = "HOST" or "HOST:PORT"
+1 = "kms-1.example.com"         # HOST is a DNS name or an IPv4 address
+2 = "kms-2.example.com"         # PORT is a base: the node listens on PORT+1 to PORT+6 [default: 7100]
+3 = "kms-3.example.com:7100"
+"#;
+
+/// The contents of a topology file.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Topology {
+    /// The name of the installation: 1 to 63 characters of a-z, 0-9 and hyphen.
+    pub cluster: String,
+    /// The id of the first account, 12 digits. Each operator also gets a caller certificate for it.
+    pub account: String,
+    /// The names of the operators.
+    pub operators: Vec<String>,
+    /// See [`Topology::home_region`].
+    home_region: Option<String>,
+    /// The data folder of every node. A relative path starts at the node's `kmsd.toml`.
+    #[serde(default = "default_data_dir")]
+    pub data_dir: String,
+    /// `production` or `development`.
+    #[serde(default = "default_mode")]
+    pub mode: String,
+    /// The lifetime of node and operator certificates, in days.
+    #[serde(default = "default_valid_days")]
+    pub valid_days: u16,
+    /// Scheduled backups, if any.
+    pub backup: Option<Backup>,
+    /// Each node's `HOST` or `HOST:PORT`, by region and then by node id.
+    pub regions: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+/// The `[backup]` section, which is copied into every node's configuration. `kmsd` supplies the defaults.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Backup {
+    folder: String,
+    every_h: Option<u32>,
+    keep: Option<u32>,
+    create_folder: Option<bool>,
+}
+
+fn default_data_dir() -> String {
+    "/var/lib/concord".to_owned()
+}
+
+fn default_mode() -> String {
+    "production".to_owned()
+}
+
+const fn default_valid_days() -> u16 {
+    365
+}
+
+/// A node of the topology.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    /// The node's region.
+    pub region: String,
+    /// The node's id within its region.
+    pub id: u64,
+    /// The DNS name or IPv4 address at which clients and other nodes reach it.
+    pub host: String,
+    /// The base port. The listeners use the six ports above it.
+    pub port_base: u16,
+}
+
+/// A listener of a node. The discriminant is its offset from the base port.
+#[derive(Debug, Clone, Copy)]
+pub enum Listener {
+    /// The public gRPC API.
+    Client = 1,
+    /// The operators' gRPC API.
+    Admin = 2,
+    /// Nodes of the same region.
+    Raft = 3,
+    /// Nodes of other regions.
+    Replication = 4,
+    /// Prometheus metrics.
+    Metrics = 5,
+    /// AWS clients.
+    Http = 6,
+}
+
+impl Node {
+    fn parse(region: &str, id: &str, address: &str) -> anyhow::Result<Self> {
+        let number = id.parse().ok().filter(|id| *id > 0);
+        let id = number.with_context(|| format!("node id {id:?} in {region} must be a number from 1 up"))?;
+        let (host, port_base) = match address.rsplit_once(':') {
+            None => (address, Some(PORT_BASE)),
+            Some((host, port)) => (host, port.parse().ok().filter(|port| *port <= PORT_BASE_MAX)),
+        };
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
+        anyhow::ensure!(
+            !host.is_empty() && host.bytes().all(is_allowed),
+            "the address {address:?} of node {id} in {region} must be HOST or HOST:PORT, where HOST is a DNS \
+             name or an IPv4 address"
+        );
+        let port_base = port_base.with_context(|| {
+            format!(
+                "the port in {address:?} (node {id} in {region}) must be a number up to {PORT_BASE_MAX}, \
+                 because the node listens on the six ports above it"
+            )
+        })?;
+        Ok(Self {
+            region: region.to_owned(),
+            id,
+            host: host.to_owned(),
+            port_base,
+        })
+    }
+
+    /// Returns the `HOST:PORT` of a listener.
+    pub fn address(&self, listener: Listener) -> String {
+        format!("{}:{}", self.host, self.port(listener))
+    }
+
+    /// Returns the `https://HOST:PORT` of a listener.
+    pub fn url(&self, listener: Listener) -> String {
+        format!("https://{}", self.address(listener))
+    }
+
+    /// Returns the port of a listener.
+    pub const fn port(&self, listener: Listener) -> u16 {
+        self.port_base.saturating_add(listener as u16)
+    }
+}
+
+impl std::fmt::Display for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "node {} in {}", self.id, self.region)
+    }
+}
+
+impl Topology {
+    /// Reads and validates a topology file.
+    ///
+    /// # Errors
+    /// If the file is unreadable, is malformed, or describes nodes that cannot run.
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
+        anyhow::ensure!(
+            path.exists(),
+            "the topology file {} does not exist. Create it from this example:\n\n{EXAMPLE}",
+            path.display()
+        );
+        let topology: Self = read_toml(path)?;
+        let validated = topology.validate();
+        validated.with_context(|| format!("{} is invalid", path.display()))?;
+        Ok(topology)
+    }
+
+    /// Returns the region in which the first account is created. It is also the operators' default context.
+    pub fn home_region(&self) -> &str {
+        let first = self.regions.keys().next();
+        self.home_region.as_ref().or(first).map_or("", String::as_str)
+    }
+
+    /// Returns whether the nodes run in development mode.
+    pub fn is_development(&self) -> bool {
+        self.mode == "development"
+    }
+
+    /// Returns the nodes of a region, ordered by id.
+    ///
+    /// # Errors
+    /// If a node id or an address is malformed. [`Topology::read`] has ruled that out.
+    pub fn nodes_of(&self, region: &str) -> anyhow::Result<Vec<Node>> {
+        let entries = self.regions.get(region).into_iter().flatten();
+        let nodes = entries.map(|(id, address)| Node::parse(region, id, address));
+        let mut nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
+        nodes.sort_by_key(|node| node.id);
+        Ok(nodes)
+    }
+
+    /// Returns all nodes, ordered by region and id.
+    ///
+    /// # Errors
+    /// As [`Topology::nodes_of`].
+    pub fn nodes(&self) -> anyhow::Result<Vec<Node>> {
+        let regions = self.regions.keys().map(|region| self.nodes_of(region));
+        Ok(regions.collect::<anyhow::Result<Vec<_>>>()?.concat())
+    }
+}

@@ -1,0 +1,93 @@
+use super::{EXAMPLE, Listener, Topology};
+
+/// A topology with only the fields that the first release required.
+const MINIMAL: &str = "cluster = \"prod\"\naccount = \"111122223333\"\noperators = [\"alice\"]\n[regions.us-east-1]\n1 = \"a\"\n";
+
+fn read(text: &str) -> Result<Topology, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    Topology::read(file.path()).map_err(|error| format!("{error:#}"))
+}
+
+#[test]
+fn example_is_valid_with_bom_and_crlf() {
+    for text in [
+        EXAMPLE.to_owned(),
+        format!("\u{feff}{}", EXAMPLE.replace('\n', "\r\n")),
+    ] {
+        let topology = read(&text).unwrap();
+        let nodes = topology.nodes().unwrap();
+        assert_eq!(nodes[1].address(Listener::Raft), "kms-2.example.com:7103");
+        assert_eq!(topology.warnings(), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn invalid_fields_are_rejected_by_name() {
+    for (valid, invalid, message) in [
+        ("\"prod\"", "\"Prod\"", "cluster \"Prod\" must be"),
+        ("111122223333", "1", "12 digits"),
+        ("\"alice\"", "\"a/b\"", "operator \"a/b\""),
+        ("\"production\"", "\"test\"", "mode \"test\""),
+        ("\"us-east-1\"", "\"eu-west-1\"", "home_region \"eu-west-1\""),
+        (
+            "regions.us-east-1",
+            "regions.a-region-with-a-name-beyond-measure",
+            "1 to 32",
+        ),
+        ("keep = 7", "keep = 0", "backup.keep"),
+        ("keep = 7", "kept = 7", "unknown field `kept`"),
+        ("\n1 = ", "\none = ", "must be a number from 1 up"),
+        ("\n1 = ", "\n02 = ", "node 2 in us-east-1 is listed twice"),
+        ("kms-1.example.com", "kms-1:x", "must be a number up to 65529"),
+        ("kms-1.example.com", "kms-1:65530", "must be a number up to 65529"),
+        ("kms-1.example.com", "a b", "must be HOST or HOST:PORT"),
+        (
+            "kms-1.example.com",
+            "https://kms-1:7100",
+            "must be HOST or HOST:PORT",
+        ),
+    ] {
+        let error = read(&EXAMPLE.replacen(valid, invalid, 1)).unwrap_err();
+        assert!(error.contains(message), "{invalid}: {error}");
+    }
+}
+
+#[test]
+fn overlapping_ports_are_rejected_across_regions() {
+    let two = |first: &str, second: &str| {
+        read(&format!(
+            "{}[regions.eu-west-1]\n1 = \"{second}\"\n",
+            MINIMAL.replace("\"a\"", &format!("\"{first}\""))
+        ))
+    };
+    for (first, second) in [
+        ("a", "a"),
+        ("a", "A.:7100"),
+        ("a", "a:7105"),
+        ("localhost", "127.0.0.1"),
+    ] {
+        let error = two(first, second).unwrap_err();
+        assert!(error.contains("would both listen on"), "{second}: {error}");
+    }
+    let warnings = two("a", "a:7106").unwrap().warnings().join("\n");
+    for expected in [
+        "no backups",
+        "two regions",
+        "two operators",
+        "loses quorum",
+        "would both use",
+    ] {
+        assert!(warnings.contains(expected), "{warnings}");
+    }
+}
+
+#[test]
+fn minimal_topology_gets_the_documented_defaults() {
+    let (minimal, example) = (read(MINIMAL).unwrap(), read(EXAMPLE).unwrap());
+    assert_eq!(minimal.home_region(), "us-east-1");
+    assert_eq!(
+        (minimal.mode, minimal.data_dir, minimal.valid_days),
+        (example.mode, example.data_dir, example.valid_days)
+    );
+}

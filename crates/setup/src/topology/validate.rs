@@ -1,0 +1,145 @@
+//! Rejects topologies that cannot run, and warns about those that are risky.
+
+use super::{Listener, Node, Topology};
+use std::net::Ipv4Addr;
+
+/// `kmsd` advertises at most this many replication endpoints per region.
+const NODES_PER_REGION_MAX: usize = 16;
+
+impl Topology {
+    pub(super) fn validate(&self) -> anyhow::Result<()> {
+        check_name("cluster", &self.cluster, 63)?;
+        anyhow::ensure!(
+            self.account.len() == 12 && self.account.bytes().all(|byte| byte.is_ascii_digit()),
+            "account {:?} must be 12 digits",
+            self.account
+        );
+        anyhow::ensure!(
+            !self.operators.is_empty(),
+            "operators must list at least one name"
+        );
+        for operator in &self.operators {
+            check_name("operator", operator, 63)?;
+        }
+        anyhow::ensure!(
+            ["production", "development"].contains(&self.mode.as_str()),
+            "mode {:?} must be \"production\" or \"development\"",
+            self.mode
+        );
+        anyhow::ensure!(self.valid_days > 0, "valid_days must be at least 1");
+        if let Some(backup) = &self.backup {
+            anyhow::ensure!(!backup.folder.is_empty(), "backup.folder must not be empty");
+            anyhow::ensure!(backup.every_h != Some(0), "backup.every_h must be at least 1");
+            anyhow::ensure!(backup.keep != Some(0), "backup.keep must be at least 1");
+        }
+        anyhow::ensure!(
+            !self.regions.is_empty(),
+            "add at least one [regions.NAME] section"
+        );
+        for (region, nodes) in &self.regions {
+            check_name("region", region, 32)?;
+            anyhow::ensure!(
+                (1..=NODES_PER_REGION_MAX).contains(&nodes.len()),
+                "region {region} must have 1 to {NODES_PER_REGION_MAX} nodes, but has {}",
+                nodes.len()
+            );
+        }
+        anyhow::ensure!(
+            self.regions.contains_key(self.home_region()),
+            "home_region {:?} has no [regions.NAME] section",
+            self.home_region()
+        );
+        pairs(&self.nodes()?).try_for_each(|(first, second)| check_distinct(first, second))
+    }
+
+    /// Returns the risks of a valid topology, each with its remedy.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.backup.is_none() {
+            warnings.push(
+                "the topology schedules no backups, so a region that loses its disks loses every key that has \
+                 no replica. Add a [backup] section (docs/operations/backups.md)."
+                    .to_owned(),
+            );
+        }
+        if self.regions.len() == 2 {
+            warnings.push(
+                "two regions have no majority once one is lost, so failover needs --break-glass. Add a third \
+                 region; it need not hold keys."
+                    .to_owned(),
+            );
+        }
+        if self.regions.len() > 1 && self.operators.len() == 1 {
+            warnings
+                .push("break-glass recovery needs two operators. Add a second name to operators.".to_owned());
+        }
+        let nodes = self.nodes().unwrap_or_default();
+        if self.is_development() {
+            warnings.extend(nodes.iter().find(|node| !is_loopback(&node.host)).map(|node| {
+                format!(
+                    "development mode listens on loopback only, so {node} is unreachable unless {} resolves \
+                     to 127.0.0.1. Use mode = \"production\" for nodes on other machines.",
+                    node.host
+                )
+            }));
+        } else {
+            let small = self.regions.iter().filter(|(_, nodes)| nodes.len() < 3);
+            warnings.extend(small.map(|(region, _)| {
+                format!("{region} loses quorum when a single node fails. Give it three nodes.")
+            }));
+        }
+        // Only a warning: containers on one host have separate file systems.
+        if self.data_dir.starts_with('/') {
+            let shared = pairs(&nodes).find(|(first, second)| is_same_host(first, second));
+            warnings.extend(shared.map(|(first, second)| {
+                format!(
+                    "{first} and {second} are on one host and would both use {}. Set data_dir = \"data\" to \
+                     give each node a folder beside its kmsd.toml.",
+                    self.data_dir
+                )
+            }));
+        }
+        warnings
+    }
+}
+
+fn check_name(field: &str, name: &str, length_max: usize) -> anyhow::Result<()> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    anyhow::ensure!(
+        (1..=length_max).contains(&name.len()) && name.bytes().all(is_allowed),
+        "{field} {name:?} must be 1 to {length_max} characters of a-z, 0-9 and hyphen"
+    );
+    Ok(())
+}
+
+fn check_distinct(first: &Node, second: &Node) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        (&first.region, first.id) != (&second.region, second.id),
+        "{first} is listed twice"
+    );
+    let ports_overlap = first.port_base.abs_diff(second.port_base) < Listener::Http as u16;
+    anyhow::ensure!(
+        !(is_same_host(first, second) && ports_overlap),
+        "{first} and {second} would both listen on {}:{}. A node uses the six ports above its base port: give \
+         them different hosts, or base ports at least 6 apart, such as HOST:7100 and HOST:7110",
+        second.host,
+        first.port(Listener::Client).max(second.port(Listener::Client))
+    );
+    Ok(())
+}
+
+/// Iterates over every unordered pair of nodes.
+fn pairs(nodes: &[Node]) -> impl Iterator<Item = (&Node, &Node)> {
+    let indexed = nodes.iter().enumerate();
+    indexed.flat_map(move |(index, first)| nodes[index + 1..].iter().map(move |second| (first, second)))
+}
+
+/// Compares hosts without DNS, because the names need not resolve on the operator's machine.
+fn is_same_host(first: &Node, second: &Node) -> bool {
+    let [first, second] = [first, second].map(|node| node.host.trim_end_matches('.'));
+    first.eq_ignore_ascii_case(second) || (is_loopback(first) && is_loopback(second))
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: Ipv4Addr| ip.is_loopback())
+}
