@@ -93,7 +93,13 @@ impl Cluster {
     /// When the region refuses, or another does not learn of it in time.
     pub async fn make_administrator(&self, account: &str) -> anyhow::Result<AwsCredentials> {
         let credentials = self.make_administrator_at_home(account).await?;
-        let id = &credentials.access_key_id;
+        self.wait_for_access_key(account, &credentials.access_key_id)
+            .await?;
+        Ok(credentials)
+    }
+
+    /// Waits until every region knows an access key and its user.
+    pub(crate) async fn wait_for_access_key(&self, account: &str, id: &str) -> anyhow::Result<()> {
         for region in self.regions() {
             let node = self.nodes_of(region).into_iter().next();
             let node = node.context("a region has at least one node")?;
@@ -104,8 +110,7 @@ impl Cluster {
         until("all regions to know its user", KNOWN_WITHIN, || {
             self.has_told_everything()
         })
-        .await?;
-        Ok(credentials)
+        .await
     }
 
     /// As [`Cluster::make_administrator`], for a cluster whose other regions may be down.

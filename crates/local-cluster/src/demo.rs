@@ -1,68 +1,55 @@
-//! The main job, told as it happens: a key in three regions, encrypted here and decrypted there, rotated, with a
-//! leader killed on the way, and its primary moved.
+//! The demo of `scripts/local-cluster up`: replicate a key, kill its primary region, fail over and fail back.
+//!
+//! The key's primary starts in the second region. A failover also moves the lost region's accounts, and a
+//! failback does not return them, so killing the first region would change where users manage their account.
 
 use crate::cluster::Cluster;
 use crate::files::write_private;
-use crate::names::NodeName;
 use crate::wait::until;
 use anyhow::Context;
+use serde_json::Value;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-const SETTLED_WITHIN: Duration = Duration::from_secs(30);
+const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const MESSAGE: &str = "attack at dawn";
 
-/// Runs the demo on a cluster that is up. With one region, the steps between regions are left out.
+/// Runs the demo and leaves every node running. Failover needs three regions. With two, the demo shows an
+/// outage and a planned move of the primary. With one, it shows only the loss of a node.
 ///
 /// # Errors
-/// At the first step that does not do what it must.
+/// At the first step that fails.
 pub async fn run(cluster: &Cluster, out: &mut (impl Write + Send)) -> anyhow::Result<()> {
+    // An interrupted run may have left a region down.
+    cluster.bring_up().await?;
+    let started = Instant::now();
     let mut demo = Demo {
         cluster,
         out,
         step: 0,
+        key: String::new(),
     };
-    let began = Instant::now();
-    let here = cluster
-        .regions()
-        .first()
-        .context("a cluster has a region")?
-        .clone();
-    let others: Vec<String> = cluster.regions().iter().skip(1).cloned().collect();
-    let key = demo.create_key(&here)?;
-    for other in &others {
-        demo.replicate(&here, other, &key).await?;
-    }
-    let first = demo.encrypt_here_decrypt_there(&here, others.first().unwrap_or(&here), &key)?;
-    demo.rotate(&here, &key).await?;
-    demo.old_ciphertext_still_opens(others.last().unwrap_or(&here), &first)?;
-    if cluster.nodes_of(&here).len() >= 3 {
-        demo.kill_a_leader(&here, &key, &first).await?;
-    }
-    if let Some(target) = others.first() {
-        demo.move_primary(&here, target, &key).await?;
-        demo.encrypt_here_decrypt_there(target, &here, &key)?;
-    }
-    demo.show_status(&here, &key)?;
+    let result = Box::pin(demo.run()).await;
+    result.and(cluster.start_all())?;
     writeln!(
-        demo.out,
-        "\nthe demo succeeded in {:.1} s",
-        began.elapsed().as_secs_f64()
+        out,
+        "\nThe demo succeeded in {:.1} s.\n",
+        started.elapsed().as_secs_f64()
     )?;
     Ok(())
 }
 
-/// What to try next, with this cluster's own paths.
-pub fn how_to_go_on(cluster: &Cluster) -> String {
+/// Returns commands to try next, with this cluster's paths.
+pub fn next_steps(cluster: &Cluster) -> String {
     let config = cluster.kmsctl_config();
     let (kmsctl, config) = (cluster.binaries().kmsctl.display(), config.display());
     let region = cluster.regions().first().map_or("", String::as_str);
     format!(
-        "how to go on\n  export KMSCTL_CONFIG={config}\n  {kmsctl} keys list\n  {kmsctl} --context {region} region status\n  \
-         {kmsctl} --help\n  export AWS_CONFIG_FILE={state}/aws-config AWS_SHARED_CREDENTIALS_FILE={state}/aws-credentials\n  \
-         AWS_PROFILE=concord-{region} aws kms list-keys\n  scripts/local-cluster --state {state} status\n  \
+        "Next steps:\n  export KMSCTL_CONFIG={config}\n  {kmsctl} status\n  {kmsctl} keys list\n  \
+         export AWS_CONFIG_FILE={state}/aws-config AWS_SHARED_CREDENTIALS_FILE={state}/aws-credentials\n  \
+         AWS_PROFILE=concord-{region} aws kms list-keys\n  \
          scripts/local-cluster --state {state} kill {region}/1\n  scripts/local-cluster --state {state} down\n\
-         endpoints of every node: {state}/endpoints.json",
+         The endpoints of all nodes are in {state}/endpoints.json",
         state = cluster.folder().display(),
     )
 }
@@ -71,218 +58,258 @@ struct Demo<'a, W: Write> {
     cluster: &'a Cluster,
     out: &'a mut W,
     step: u32,
+    /// The id of the demo's key.
+    key: String,
 }
 
 impl<W: Write> Demo<'_, W> {
-    fn say(&mut self, text: &str) -> anyhow::Result<()> {
+    async fn run(&mut self) -> anyhow::Result<()> {
+        let regions = self.cluster.regions();
+        let survivor = regions.first().context("the cluster has no region")?;
+        let primary = regions.get(1).unwrap_or(survivor);
+        if regions.len() >= 3 {
+            self.heading("Form the council, whose majority decides a failover")?;
+            self.kmsctl(survivor, &["council", "form"])?;
+        }
+        self.create_key(primary).await?;
+        self.heading(&format!("Encrypt in {primary} and decrypt in {survivor}"))?;
+        self.encrypt(primary)?;
+        self.decrypt(survivor)?;
+        self.heading("Rotate the key. Older ciphertexts still decrypt")?;
+        self.rotate(primary, regions).await?;
+        self.decrypt(survivor)?;
+        match regions.len() {
+            1 => self.lose_node(primary).await?,
+            2 => self.outage(primary, survivor).await?,
+            _ => self.failover(primary, survivor).await?,
+        }
+        self.status().await
+    }
+
+    async fn create_key(&mut self, primary: &str) -> anyhow::Result<()> {
+        self.heading(&format!("Create a multi-Region key in {primary}"))?;
+        let created = self.kmsctl(
+            primary,
+            &["keys", "create", "--multi-region", "--description", "demo"],
+        )?;
+        let key = created["KeyMetadata"]["KeyId"]
+            .as_str()
+            .context("`keys create` returned no KeyId")?;
+        self.key = key.to_owned();
+        self.detail(key)?;
+        for region in self.cluster.regions().iter().filter(|region| *region != primary) {
+            self.kmsctl(primary, &["replicate", key, region])?;
+        }
+        self.wait_for_primary(primary, self.cluster.regions()).await
+    }
+
+    async fn failover(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
+        let cluster = self.cluster;
+        self.kill_region(lost, survivor)?;
+        self.heading(&format!(
+            "Fail over: promote the replica in {survivor} to primary"
+        ))?;
+        let promote = ["disaster", "promote", "--lost", lost, "--to", survivor];
+        // The council refuses to declare a region lost until its heartbeats have timed out.
+        let dry_run = [&["--context", survivor], &promote[..], &["--dry-run"]].concat();
+        until("the outage to be detected", SETTLED_WITHIN, || async {
+            cluster.kmsctl(&dry_run)
+        })
+        .await?;
+        let promote = [&promote[..], &["--reason", "demo", "--yes"]].concat();
+        self.show_command(survivor, &promote)?;
+        let promote = [&["--context", survivor], &promote[..]].concat();
+        until("the failover", SETTLED_WITHIN, || async {
+            cluster.kmsctl(&promote)
+        })
+        .await?;
+        let remaining: Vec<String> = cluster
+            .regions()
+            .iter()
+            .filter(|region| *region != lost)
+            .cloned()
+            .collect();
+        self.wait_for_primary(survivor, &remaining).await?;
+
+        self.heading("Decrypt the old message, then rotate and encrypt with the new primary")?;
+        self.decrypt(survivor)?;
+        self.rotate(survivor, &remaining).await?;
+        self.encrypt(survivor)?;
+
+        self.heading(&format!("Restart {lost}. It catches up and rejoins as a replica"))?;
+        cluster.bring_up_region(lost).await?;
+        self.wait_for_primary(survivor, cluster.regions()).await?;
+
+        self.heading(&format!(
+            "Fail back, and decrypt in {lost} what was encrypted while it was down"
+        ))?;
+        self.show_command(survivor, &["disaster", "give-back", lost, "--yes"])?;
+        until("the failback", SETTLED_WITHIN, || async {
+            // The command also fails if one of the user's keys cannot move, so only the demo's key counts.
+            let result = cluster.kmsctl(&["--context", survivor, "disaster", "give-back", lost, "--yes"]);
+            check_primary(cluster, lost, &self.key, lost).or_else(|error| result.and(Err(error)))
+        })
+        .await?;
+        self.wait_for_primary(lost, cluster.regions()).await?;
+        self.decrypt(lost)
+    }
+
+    async fn outage(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
+        self.kill_region(lost, survivor)?;
+        self.detail("Skipping failover: one of two regions is no majority. Use three --regions to see it.")?;
+        self.heading(&format!(
+            "Restart {lost}, and move the primary to {survivor} while both are up"
+        ))?;
+        self.cluster.bring_up_region(lost).await?;
+        let key = self.key.clone();
+        self.kmsctl(lost, &["promote", &key, survivor])?;
+        self.wait_for_primary(survivor, self.cluster.regions()).await?;
+        self.decrypt(lost)
+    }
+
+    async fn lose_node(&mut self, region: &str) -> anyhow::Result<()> {
+        let cluster = self.cluster;
+        let leader = cluster.leader(region).await?;
+        self.heading(&format!("Kill the Raft leader, {leader}, with kill -9"))?;
+        cluster.kill(&leader)?;
+        if cluster.nodes_of(region).len() >= 3 {
+            cluster.region_ready(region).await?;
+            self.detail("The other nodes have elected a new leader.")?;
+            self.decrypt(region)?;
+        }
+        self.detail("Skipping failover: there is no other region. Use three --regions to see it.")?;
+        self.heading(&format!("Restart {leader}"))?;
+        cluster.start(&leader)?;
+        cluster.region_ready(region).await?;
+        self.decrypt(region)
+    }
+
+    fn kill_region(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
+        self.heading(&format!(
+            "Kill every node of {lost} with kill -9. {survivor} still decrypts"
+        ))?;
+        self.cluster.kill_all(&self.cluster.nodes_of(lost))?;
+        self.decrypt(survivor)
+    }
+
+    /// Rotates the key and waits until all of `regions` encrypt with the new material.
+    async fn rotate(&mut self, primary: &str, regions: &[String]) -> anyhow::Result<()> {
+        let (cluster, key) = (self.cluster, self.key.clone());
+        let before = describe(cluster, primary, &key)?["CurrentKeyMaterialId"].take();
+        self.kmsctl(primary, &["rotation", "rotate-now", &key])?;
+        for region in regions {
+            until(
+                &format!("the rotation to reach {region}"),
+                SETTLED_WITHIN,
+                || async {
+                    let current = describe(cluster, region, &key)?["CurrentKeyMaterialId"].take();
+                    anyhow::ensure!(current != before, "it still uses the old key material");
+                    Ok(())
+                },
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_primary(&mut self, primary: &str, regions: &[String]) -> anyhow::Result<()> {
+        let (cluster, key) = (self.cluster, &self.key);
+        for region in regions {
+            let goal = format!("{region} to report {primary} as the primary");
+            until(&goal, SETTLED_WITHIN, || async {
+                check_primary(cluster, region, key, primary)
+            })
+            .await?;
+        }
+        self.detail(&format!(
+            "The key is enabled in {}. Its primary is in {primary}.",
+            regions.join(", ")
+        ))
+    }
+
+    fn encrypt(&mut self, region: &str) -> anyhow::Result<()> {
+        let (plaintext, ciphertext) = (self.path("demo-message.txt"), self.path("demo-message.kms"));
+        write_private(plaintext.as_ref(), MESSAGE.as_bytes())?;
+        let key = self.key.clone();
+        self.kmsctl(
+            region,
+            &["encrypt", &key, "--in", &plaintext, "--out", &ciphertext],
+        )
+        .map(drop)
+    }
+
+    /// Decrypts the newest ciphertext and checks the result.
+    fn decrypt(&mut self, region: &str) -> anyhow::Result<()> {
+        let arguments = ["decrypt", "--in", &self.path("demo-message.kms")];
+        self.show_command(region, &arguments)?;
+        let plaintext = self
+            .cluster
+            .kmsctl(&[&["--context", region], &arguments[..]].concat())?;
+        anyhow::ensure!(
+            plaintext == MESSAGE,
+            "{region} decrypted {plaintext:?} instead of {MESSAGE:?}"
+        );
+        self.detail(&plaintext)
+    }
+
+    async fn status(&mut self) -> anyhow::Result<()> {
+        let cluster = self.cluster;
+        self.heading("Check all regions")?;
+        self.detail("$ kmsctl status")?;
+        let status = until("a healthy status", SETTLED_WITHIN, || async {
+            cluster.kmsctl(&["status"])
+        })
+        .await?;
+        status.lines().try_for_each(|line| self.detail(line))
+    }
+
+    /// Prints and runs a `kmsctl` command, and returns its JSON output.
+    fn kmsctl(&mut self, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+        self.show_command(region, arguments)?;
+        kmsctl_json(self.cluster, region, arguments)
+    }
+
+    fn show_command(&mut self, region: &str, arguments: &[&str]) -> anyhow::Result<()> {
+        // The files are in the cluster's folder, whose long path would hide the command.
+        let command = arguments.join(" ").replace(&self.path(""), "");
+        self.detail(&format!("$ kmsctl -c {region} {command}"))
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.cluster.folder().join(name).display().to_string()
+    }
+
+    fn heading(&mut self, text: &str) -> anyhow::Result<()> {
         self.step += 1;
         writeln!(self.out, "{:>2}. {text}", self.step)?;
         Ok(self.out.flush()?)
     }
 
-    /// Runs `kmsctl` in a region, shows its command line, and reads its JSON.
-    fn kmsctl(&mut self, region: &str, arguments: &[&str]) -> anyhow::Result<serde_json::Value> {
-        writeln!(
-            self.out,
-            "    $ kmsctl --context {region} {}",
-            arguments.join(" ")
-        )?;
-        let mut all = vec!["--context", region, "--output", "json"];
-        all.extend(arguments);
-        let text = self.cluster.kmsctl(&all)?;
-        if text.trim().is_empty() {
-            return Ok(serde_json::Value::Null);
-        }
-        serde_json::from_str(&text)
-            .with_context(|| format!("kmsctl wrote something that is not JSON: {text}"))
-    }
-
-    fn create_key(&mut self, here: &str) -> anyhow::Result<String> {
-        self.say(&format!("make a multi-Region key in {here}"))?;
-        let answer = self.kmsctl(
-            here,
-            &["keys", "create", "--multi-region", "--description", "demo"],
-        )?;
-        let key = answer["KeyMetadata"]["KeyId"]
-            .as_str()
-            .context("keys create answered no KeyId")?
-            .to_owned();
-        writeln!(self.out, "    {key}")?;
-        Ok(key)
-    }
-
-    async fn replicate(&mut self, here: &str, there: &str, key: &str) -> anyhow::Result<()> {
-        self.say(&format!(
-            "replicate it to {there}: the material travels sealed to that region alone"
-        ))?;
-        let began = Instant::now();
-        self.kmsctl(here, &["replicate", key, there])?;
-        let cluster = self.cluster;
-        until("the replica to be Enabled", SETTLED_WITHIN, || async {
-            let state = describe(cluster, there, key)?["KeyState"].clone();
-            anyhow::ensure!(state == "Enabled", "it is {state}");
-            Ok(())
-        })
-        .await?;
-        writeln!(
-            self.out,
-            "    Enabled in {there} after {} ms",
-            began.elapsed().as_millis()
-        )?;
-        Ok(())
-    }
-
-    fn encrypt_here_decrypt_there(&mut self, here: &str, there: &str, key: &str) -> anyhow::Result<Vec<u8>> {
-        self.say(&format!(
-            "encrypt in {here}, decrypt in {there}, with no call between the regions"
-        ))?;
-        let folder = self.cluster.folder();
-        let (plain, sealed) = (folder.join("demo-message.txt"), folder.join("demo-message.kms"));
-        write_private(&plain, MESSAGE.as_bytes())?;
-        let (plain, sealed) = (plain.display().to_string(), sealed.display().to_string());
-        self.kmsctl(
-            here,
-            &[
-                "encrypt",
-                key,
-                "--in",
-                &plain,
-                "--out",
-                &sealed,
-                "--encryption-context",
-                "purpose=demo",
-            ],
-        )?;
-        let ciphertext = std::fs::read(&sealed)?;
-        self.decrypt(there, &ciphertext)?;
-        Ok(ciphertext)
-    }
-
-    fn decrypt(&mut self, region: &str, ciphertext: &[u8]) -> anyhow::Result<()> {
-        let folder = self.cluster.folder();
-        let (sealed, opened) = (folder.join("demo-message.kms"), folder.join("demo-opened.txt"));
-        write_private(&sealed, ciphertext)?;
-        let (sealed, opened) = (sealed.display().to_string(), opened.display().to_string());
-        self.kmsctl(
-            region,
-            &[
-                "decrypt",
-                "--in",
-                &sealed,
-                "--out",
-                &opened,
-                "--encryption-context",
-                "purpose=demo",
-            ],
-        )?;
-        let plaintext = std::fs::read_to_string(&opened)?;
-        anyhow::ensure!(plaintext == MESSAGE, "{region} decrypted to something else");
-        writeln!(self.out, "    {region} says: {plaintext}")?;
-        Ok(())
-    }
-
-    async fn rotate(&mut self, here: &str, key: &str) -> anyhow::Result<()> {
-        self.say("rotate: the new material encrypts only when every replica holds it")?;
-        let before = describe(self.cluster, here, key)?["CurrentKeyMaterialId"].clone();
-        self.kmsctl(here, &["rotation", "rotate-now", key])?;
-        let cluster = self.cluster;
-        let regions = cluster.regions().to_vec();
-        until(
-            "every region to encrypt under the new material",
-            SETTLED_WITHIN,
-            || async {
-                for region in &regions {
-                    let now = describe(cluster, region, key)?["CurrentKeyMaterialId"].clone();
-                    anyhow::ensure!(now != before, "{region} still has the old one");
-                }
-                Ok(())
-            },
-        )
-        .await
-    }
-
-    fn old_ciphertext_still_opens(&mut self, region: &str, ciphertext: &[u8]) -> anyhow::Result<()> {
-        self.say(&format!(
-            "decrypt the message from before the rotation, in {region}"
-        ))?;
-        self.decrypt(region, ciphertext)
-    }
-
-    async fn kill_a_leader(&mut self, here: &str, key: &str, ciphertext: &[u8]) -> anyhow::Result<()> {
-        let cluster = self.cluster;
-        let leader = cluster.leader(here).await?;
-        self.say(&format!(
-            "kill -9 the leader of {here}, {leader}, and go on working"
-        ))?;
-        cluster.kill(&leader)?;
-        let began = Instant::now();
-        let survivor: NodeName = cluster
-            .nodes_of(here)
-            .into_iter()
-            .find(|n| *n != leader)
-            .context("a region of three has survivors")?;
-        until("a survivor to answer", SETTLED_WITHIN, || {
-            cluster.answers(&survivor)
-        })
-        .await?;
-        writeln!(
-            self.out,
-            "    {survivor} answers again after {} ms",
-            began.elapsed().as_millis()
-        )?;
-        self.kmsctl(
-            here,
-            &["keys", "update-description", key, "changed while a node was dead"],
-        )?;
-        self.decrypt(here, ciphertext)?;
-        self.say(&format!("start {leader} again"))?;
-        cluster.start(&leader)?;
-        cluster.region_ready(here).await
-    }
-
-    async fn move_primary(&mut self, here: &str, target: &str, key: &str) -> anyhow::Result<()> {
-        self.say(&format!("move the primary from {here} to {target}"))?;
-        let began = Instant::now();
-        self.kmsctl(here, &["promote", key, target])?;
-        let cluster = self.cluster;
-        let regions = cluster.regions().to_vec();
-        until("every region to know the new primary", SETTLED_WITHIN, || async {
-            for region in &regions {
-                let key = describe(cluster, region, key)?;
-                let primary = &key["MultiRegionConfiguration"]["PrimaryKey"]["Region"];
-                anyhow::ensure!(
-                    *primary == target && key["KeyState"] == "Enabled",
-                    "{region} does not yet"
-                );
-            }
-            Ok(())
-        })
-        .await?;
-        writeln!(
-            self.out,
-            "    settled everywhere after {} ms",
-            began.elapsed().as_millis()
-        )?;
-        Ok(())
-    }
-
-    fn show_status(&mut self, here: &str, key: &str) -> anyhow::Result<()> {
-        self.say("the key's replication, and the region, as operators see them")?;
-        for arguments in [&["replication", "status", key][..], &["region", "status"]] {
-            writeln!(self.out, "    $ kmsctl --context {here} {}", arguments.join(" "))?;
-            let mut all = vec!["--context", here];
-            all.extend(arguments);
-            for line in self.cluster.kmsctl(&all)?.lines() {
-                writeln!(self.out, "    {line}")?;
-            }
-        }
-        Ok(())
+    fn detail(&mut self, text: &str) -> anyhow::Result<()> {
+        writeln!(self.out, "    {text}")?;
+        Ok(self.out.flush()?)
     }
 }
 
-/// A key's metadata in a region.
-fn describe(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<serde_json::Value> {
-    let text = cluster.kmsctl(&["--context", region, "--output", "json", "keys", "describe", key])?;
-    let mut answer: serde_json::Value = serde_json::from_str(&text)?;
-    Ok(answer["KeyMetadata"].take())
+/// Checks that the key is enabled in `region`, and that this region considers `primary` its primary.
+fn check_primary(cluster: &Cluster, region: &str, key: &str, primary: &str) -> anyhow::Result<()> {
+    let key = describe(cluster, region, key)?;
+    let (state, actual) = (
+        &key["KeyState"],
+        &key["MultiRegionConfiguration"]["PrimaryKey"]["Region"],
+    );
+    anyhow::ensure!(
+        *state == "Enabled" && *actual == primary,
+        "the key is {state}, with primary {actual}"
+    );
+    Ok(())
+}
+
+fn describe(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<Value> {
+    Ok(kmsctl_json(cluster, region, &["keys", "describe", key])?["KeyMetadata"].take())
+}
+
+fn kmsctl_json(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+    let text = cluster.kmsctl(&[&["--context", region, "--output", "json"], arguments].concat())?;
+    serde_json::from_str(&text).with_context(|| format!("kmsctl printed invalid JSON: {text}"))
 }

@@ -1,145 +1,196 @@
-//! `kmsd dev`: for development and tests of one's own, regions that are there at once and leave nothing behind.
+//! `kmsd dev`: short-lived single-node regions for developing and testing applications.
 
-use crate::cluster::{ACCOUNT, Binaries, Cluster, Plan};
+mod banner;
+mod fixed_key;
+mod forwarder;
+mod seed;
+
+pub use fixed_key::{EXAMPLE_ACCESS_KEY_ID, EXAMPLE_SECRET_ACCESS_KEY, FixedAccessKey};
+pub use seed::SEED_EXAMPLE;
+
+use crate::cluster::{Binaries, Cluster, Plan};
 use crate::forming::READY_WITHIN;
-use crate::process::EndSignals;
+use crate::names::NodeName;
+use crate::process::StopSignals;
 use crate::temporary::TemporaryFolder;
 use anyhow::Context;
-use std::io::Write;
+use forwarder::Forwarder;
+use seed::Seed;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ChildStdin;
 use std::time::Duration;
 
-/// How often the nodes are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// How often the node processes are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What is wanted.
-#[derive(Debug)]
-pub struct Wanted {
-    /// The server's program.
+/// The settings of `kmsd dev`.
+pub struct Options {
+    /// The `kmsd` binary that runs the nodes.
     pub kmsd: PathBuf,
-    /// Regions of one node each.
+    /// The regions. Each has one node, and the first is the account's home region.
     pub regions: Vec<String>,
-    /// First port.
+    /// The first of the nodes' loopback ports.
     pub port_base: u16,
-    /// Where keys stay; otherwise all is gone at the end.
+    /// The folder that keeps the data. Without it, the data is deleted on exit.
     pub folder: Option<PathBuf>,
+    /// The address for AWS clients of the first region. Further regions use the following ports.
+    pub listen: Option<SocketAddr>,
+    /// An access key to install and print instead of the random one.
+    pub access_key: Option<FixedAccessKey>,
+    /// A file of keys and aliases to create.
+    pub seed: Option<PathBuf>,
 }
 
-/// Runs them until Ctrl-C or SIGTERM, and says how they are reached.
+/// Starts the regions, prints how to reach them, and serves until Ctrl-C or SIGTERM.
 ///
 /// # Errors
-/// When something cannot be made or started, or a node has ended by itself.
-pub async fn run(wanted: Wanted) -> anyhow::Result<()> {
-    // Before there is anything to leave behind.
-    let mut end = EndSignals::listen()?;
-    let Some(folder) = &wanted.folder else {
-        let folder = TemporaryFolder::make(wanted.regions.len())?;
-        let served = serve(&wanted, &folder.path, false, &mut end).await;
-        return served.and(folder.remove());
+/// If an option is invalid, startup fails, or a node exits.
+pub async fn run(options: Options) -> anyhow::Result<()> {
+    // Install the handlers before there is anything to clean up.
+    let mut signals = StopSignals::listen()?;
+    check_regions(&options)?;
+    let seed = options
+        .seed
+        .as_ref()
+        .map(|path| Seed::read(path, &options.regions));
+    let server = DevServer {
+        seed: seed.transpose()?.unwrap_or_default(),
+        forwarder: Forwarder::bind(&options).await?,
+        options,
     };
-    serve(&wanted, folder, true, &mut end).await
+    let Some(folder) = &server.options.folder else {
+        let folder = TemporaryFolder::create(server.options.regions.len())?;
+        let result = server.run_in(&folder.path, &mut signals).await;
+        return result.and(folder.remove());
+    };
+    server.run_in(folder, &mut signals).await
 }
 
-async fn serve(wanted: &Wanted, folder: &Path, keeps: bool, end: &mut EndSignals) -> anyhow::Result<()> {
-    let names: Vec<&str> = wanted.regions.iter().map(String::as_str).collect();
-    let binaries = Binaries {
-        kmsd: wanted.kmsd.clone(),
-        kmsctl: PathBuf::from("kmsctl"),
-    };
-    let cluster = Cluster::open_or_make(folder, binaries, Plan::new("dev", &names, 1, wanted.port_base))?;
-    let lives = start(&cluster);
-    let served = match &lives {
-        Err(_) => Ok(()),
-        Ok(_) => tokio::select! {
-            () = end.received() => Ok(()),
-            ended = a_node_ends(&cluster) => ended,
-            failed = form_and_serve(&cluster, keeps) => failed,
-        },
-    };
-    let served = served.map_err(|error| error.context(last_words(&cluster)));
-    // Their lines are cut: all end, whatever went before.
-    let started = lives.map(drop);
-    let stopped = cluster.stop_all();
-    started.and(served).and(stopped)
+fn check_regions(options: &Options) -> anyhow::Result<()> {
+    let regions = &options.regions;
+    for (index, region) in regions.iter().enumerate() {
+        anyhow::ensure!(
+            !regions[..index].contains(region),
+            "--regions lists {region} twice"
+        );
+    }
+    anyhow::ensure!(
+        usize::from(options.port_base) + 100 * regions.len().saturating_sub(1) + 15 <= usize::from(u16::MAX),
+        "--port-base {} is too high: each region takes 100 ports",
+        options.port_base
+    );
+    Ok(())
 }
 
-/// Serves until it is dropped.
-async fn form_and_serve(cluster: &Cluster, keeps: bool) -> anyhow::Result<()> {
-    cluster.form_and_pair().await?;
-    cluster.make_aws_profiles().await?;
-    tell(cluster, keeps)?;
-    std::future::pending().await
+struct DevServer {
+    options: Options,
+    seed: Seed,
+    forwarder: Forwarder,
 }
 
-async fn a_node_ends(cluster: &Cluster) -> anyhow::Result<()> {
-    loop {
-        for node in cluster.nodes() {
-            let runs = cluster.node(&node).running().is_some();
-            anyhow::ensure!(runs, "the node of {} has ended", node.region);
+impl DevServer {
+    async fn run_in(&self, folder: &Path, signals: &mut StopSignals) -> anyhow::Result<()> {
+        let options = &self.options;
+        let names: Vec<&str> = options.regions.iter().map(String::as_str).collect();
+        let binaries = Binaries {
+            kmsd: options.kmsd.clone(),
+            kmsctl: PathBuf::from("kmsctl"),
+        };
+        let cluster =
+            Cluster::open_or_make(folder, binaries, Plan::new("dev", &names, 1, options.port_base))?;
+        // Each node exits when its pipe closes, even if this process is killed.
+        let pipes: anyhow::Result<Vec<ChildStdin>> =
+            cluster.nodes().iter().map(|node| start(&cluster, node)).collect();
+        // On failure the folder may belong to another running `kmsd dev`, whose nodes must not be stopped.
+        let mut pipes = pipes?;
+        let result = tokio::select! {
+            () = signals.received() => Ok(()),
+            result = Box::pin(self.serve(&cluster, &mut pipes)) => result,
+        };
+        let result = result.map_err(|error| with_node_errors(error, &cluster));
+        drop(pipes);
+        result.and(cluster.stop_all())
+    }
+
+    /// Prepares the started nodes and serves. Returns only on failure.
+    async fn serve(&self, cluster: &Cluster, pipes: &mut Vec<ChildStdin>) -> anyhow::Result<()> {
+        while_nodes_run(cluster, async {
+            cluster.form_and_pair().await?;
+            cluster.make_aws_profiles().await
+        })
+        .await?;
+        if let Some(key) = &self.options.access_key {
+            let home = cluster
+                .nodes()
+                .into_iter()
+                .next()
+                .context("the cluster has no node")?;
+            cluster.stop(&home)?;
+            key.install(cluster, &home).await?;
+            pipes.push(start(cluster, &home)?);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        while_nodes_run(cluster, async {
+            if let Some(key) = &self.options.access_key {
+                key.wait_until_replicated(cluster).await?;
+            }
+            self.seed.apply(cluster).await?;
+            banner::print(cluster, &self.options, &self.forwarder)?;
+            self.forwarder.serve(cluster).await
+        })
+        .await
     }
 }
 
-/// Each node ends when its line to this process does, however this one ends.
-fn start(cluster: &Cluster) -> anyhow::Result<Vec<ChildStdin>> {
-    let start = |node| cluster.node(&node).start_tied(&cluster.binaries().kmsd);
-    cluster.nodes().into_iter().map(start).collect()
+fn start(cluster: &Cluster, node: &NodeName) -> anyhow::Result<ChildStdin> {
+    cluster.node(node).start_tied(&cluster.binaries().kmsd)
 }
 
-/// What the nodes have logged last: their files may be gone in a moment.
-fn last_words(cluster: &Cluster) -> String {
-    let logs = cluster.nodes().into_iter().filter_map(|node| {
+/// Runs `work`, but fails as soon as a node exits.
+async fn while_nodes_run(
+    cluster: &Cluster,
+    work: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let watch = async {
+        loop {
+            for node in cluster.nodes() {
+                anyhow::ensure!(
+                    cluster.node(&node).running().is_some(),
+                    "the node of {} exited",
+                    node.region
+                );
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        result = work => result,
+        result = watch => result,
+    }
+}
+
+/// Adds the last logged error of each node that has exited, because the logs may be deleted next.
+fn with_node_errors(error: anyhow::Error, cluster: &Cluster) -> anyhow::Error {
+    let exited = cluster
+        .nodes()
+        .into_iter()
+        .filter(|node| cluster.node(node).running().is_none());
+    let lines = exited.filter_map(|node| {
         let log = std::fs::read_to_string(cluster.node(&node).log()).ok()?;
         let last = log
             .lines()
-            .rev()
-            .find(|line| line.contains("ERROR") || line.starts_with("error:"))?;
+            .rfind(|line| line.contains("ERROR") || line.starts_with("error:"))?;
         Some(format!("{node}: {last}"))
     });
-    let logs: Vec<String> = logs.collect();
-    match logs.is_empty() {
-        true => "the regions do not serve".to_owned(),
-        false => format!("the regions do not serve ({})", logs.join("; ")),
+    let lines: Vec<String> = lines.collect();
+    match lines.is_empty() {
+        true => error,
+        false => anyhow::anyhow!("{error:#} ({})", lines.join("; ")),
     }
-}
-
-fn tell(cluster: &Cluster, keeps: bool) -> anyhow::Result<()> {
-    let credentials = std::fs::read_to_string(cluster.aws_credentials())?;
-    let value = |name: &str| {
-        let mut lines = credentials.lines().filter_map(|line| line.split_once(" = "));
-        let found = lines.find(|(member, _)| *member == name).map(|(_, value)| value);
-        found.with_context(|| format!("there is no {name}"))
-    };
-    let first = cluster.regions().first().context("there is a region")?;
-    let endpoint = |region: &str| cluster.http_endpoint(region).unwrap_or_default();
-    let mut text = format!("Concord KMS, for development only. Account {ACCOUNT}.\n\n");
-    for region in cluster.regions() {
-        text += &format!("  {region:<16} {}\n", endpoint(region));
-    }
-    text += &format!(
-        "\nexport AWS_ENDPOINT_URL_KMS={} AWS_REGION={first} AWS_DEFAULT_REGION={first}\nexport AWS_ACCESS_KEY_ID={}\nexport \
-         AWS_SECRET_ACCESS_KEY={}\n\nAll regions as profiles: AWS_CONFIG_FILE={} AWS_SHARED_CREDENTIALS_FILE={}\n\
-         gRPC and operators: kmsctl --config {}\n\n",
-        endpoint(first),
-        value("aws_access_key_id")?,
-        value("aws_secret_access_key")?,
-        cluster.aws_config().display(),
-        cluster.aws_credentials().display(),
-        cluster.kmsctl_config().display(),
-    );
-    text += &match keeps {
-        true => format!("Keys stay in {}. Ctrl-C ends it.\n", cluster.folder().display()),
-        false => "All keys are gone when this ends (Ctrl-C); --folder keeps them.\n".to_owned(),
-    };
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    Ok(out.flush()?)
 }
 
 impl Cluster {
-    /// Forms and pairs the regions of started nodes, and waits until they answer.
+    /// Bootstraps and pairs the regions of started nodes, and waits until they serve.
     async fn form_and_pair(&self) -> anyhow::Result<()> {
         for region in self.regions() {
             self.form_region(region).await?;

@@ -181,7 +181,7 @@ async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> an
     if with_demo {
         demo::run(&cluster, &mut std::io::stdout()).await?;
     }
-    say(&demo::how_to_go_on(&cluster))
+    say(&demo::next_steps(&cluster))
 }
 
 async fn status(cluster: &Cluster) -> anyhow::Result<()> {

@@ -202,9 +202,9 @@ fn is_ending(pid: i32) -> bool {
 
 /// What ends this process, so that it can end what it started before: Ctrl-C and SIGTERM.
 #[derive(Debug)]
-pub struct EndSignals([Signals; 2]);
+pub struct StopSignals([Signals; 2]);
 
-impl EndSignals {
+impl StopSignals {
     /// Listens from now on: neither ends the process any more by itself.
     ///
     /// # Errors
@@ -231,6 +231,6 @@ impl EndSignals {
 /// # Errors
 /// When signals cannot be listened for.
 pub async fn told_to_end() -> anyhow::Result<()> {
-    EndSignals::listen()?.received().await;
+    StopSignals::listen()?.received().await;
     Ok(())
 }

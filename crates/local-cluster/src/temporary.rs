@@ -22,7 +22,7 @@ pub(crate) struct TemporaryFolder {
 
 impl TemporaryFolder {
     /// Makes it, and removes those of processes that were killed.
-    pub(crate) fn make(regions: usize) -> anyhow::Result<Self> {
+    pub(crate) fn create(regions: usize) -> anyhow::Result<Self> {
         let memory = Path::new(MEMORY);
         remove_left(memory);
         remove_left(&std::env::temp_dir());

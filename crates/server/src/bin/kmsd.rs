@@ -1,5 +1,10 @@
 //! `kmsd`: one node of Concord KMS.
 
+#[path = "kmsd/dev.rs"]
+mod dev;
+#[path = "kmsd/install_dev_key.rs"]
+mod install_dev_key;
+
 use anyhow::Context;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use kms_server::backup::{self, Restored, Source};
@@ -38,7 +43,10 @@ enum Command {
         while_stdin: bool,
     },
     /// For development: regions of one node each, with an access key for AWS clients, until Ctrl-C
-    Dev(Dev),
+    Dev(dev::Dev),
+    /// Install the fixed access key of `kmsd dev` in a stopped node
+    #[command(hide = true)]
+    InstallDevKey(install_dev_key::InstallDevKey),
     /// Reads and checks a configuration file.
     CheckConfig {
         /// The configuration file.
@@ -69,19 +77,6 @@ enum Command {
         #[command(subcommand)]
         command: SealCommand,
     },
-}
-
-#[derive(Args)]
-struct Dev {
-    /// Regions, comma-separated; keys can be replicated between them
-    #[arg(long, value_delimiter = ',', default_value = "us-east-1")]
-    regions: Vec<String>,
-    /// First of the ports on loopback; each region takes 100
-    #[arg(long, default_value_t = 7_500)]
-    port_base: u16,
-    /// Where keys stay [default: they are in memory, and gone at the end]
-    #[arg(long)]
-    folder: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -165,7 +160,8 @@ fn run_command() -> anyhow::Result<()> {
             }
             run(load(&config)?)
         }
-        Command::Dev(dev) => run_dev(dev),
+        Command::Dev(dev) => dev.run(),
+        Command::InstallDevKey(install) => install.run(),
         Command::Restore(restore) => run_restore(&restore),
         Command::VerifyBackup { config, file } => verify_backup(&load(&config)?, &file),
         Command::ManPages { folder } => {
@@ -189,18 +185,6 @@ fn end_with_stdin() {
             std::process::exit(1);
         }
     });
-}
-
-fn run_dev(dev: Dev) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(kms_local_cluster::dev::run(kms_local_cluster::dev::Wanted {
-        kmsd: std::env::current_exe()?,
-        regions: dev.regions,
-        port_base: dev.port_base,
-        folder: dev.folder,
-    }))
 }
 
 fn load(path: &std::path::Path) -> anyhow::Result<Config> {

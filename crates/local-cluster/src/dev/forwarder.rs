@@ -1,0 +1,89 @@
+//! `kmsd dev --listen`: forwards TCP connections to the nodes' HTTP listeners.
+//!
+//! Nodes in development mode listen on loopback only, and that rule stays intact: only the listener for AWS
+//! clients is exposed. The ports are bound first and served last, so a client that connects during startup
+//! waits until the access key and the seeded keys exist.
+
+use super::Options;
+use crate::cluster::{Cluster, Endpoint};
+use anyhow::Context;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+/// The pause after a failed `accept`, such as when the process is out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// One listener for each region, in the regions' order. Empty without `--listen`.
+pub(super) struct Forwarder(Vec<Arc<TcpListener>>);
+
+impl Forwarder {
+    pub(super) async fn bind(options: &Options) -> anyhow::Result<Self> {
+        let mut listeners = Vec::new();
+        let Some(first) = options.listen else {
+            return Ok(Self(listeners));
+        };
+        for index in 0..u16::try_from(options.regions.len())? {
+            // Port 0 lets the system choose a port for every region.
+            let port = first
+                .port()
+                .checked_add(if first.port() == 0 { 0 } else { index });
+            let port = port.context("the port of --listen is too high: each region takes one port")?;
+            let is_node_port = port.checked_sub(options.port_base).is_some_and(|offset| {
+                usize::from(offset / 100) < options.regions.len() && (10..=15).contains(&(offset % 100))
+            });
+            anyhow::ensure!(
+                !is_node_port,
+                "--listen needs port {port}, which a node uses: choose another port, or another --port-base"
+            );
+            let address = SocketAddr::new(first.ip(), port);
+            let listener = TcpListener::bind(address).await;
+            listeners.push(Arc::new(
+                listener.with_context(|| format!("cannot listen on {address}"))?,
+            ));
+        }
+        Ok(Self(listeners))
+    }
+
+    /// Returns the URL at which a client on this machine reaches the region with this index.
+    pub(super) fn url(&self, index: usize) -> Option<String> {
+        let mut address = self.0.get(index)?.local_addr().ok()?;
+        if address.ip().is_unspecified() {
+            address.set_ip(match address {
+                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+            });
+        }
+        Some(format!("http://{address}"))
+    }
+
+    /// Forwards connections until the future is dropped.
+    pub(super) async fn serve(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        let mut tasks = JoinSet::new();
+        for (listener, node) in self.0.iter().zip(cluster.nodes()) {
+            tasks.spawn(accept(Arc::clone(listener), cluster.port(&node, Endpoint::Http)));
+        }
+        std::future::pending().await
+    }
+}
+
+async fn accept(listener: Arc<TcpListener>, node_port: u16) {
+    loop {
+        match listener.accept().await {
+            // A failed connection concerns only its client, which sees it close.
+            Ok((client, _)) => drop(tokio::spawn(forward(client, node_port))),
+            Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
+        }
+    }
+}
+
+async fn forward(mut client: TcpStream, node_port: u16) -> std::io::Result<()> {
+    let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, node_port)).await?;
+    client.set_nodelay(true)?;
+    node.set_nodelay(true)?;
+    tokio::io::copy_bidirectional(&mut client, &mut node)
+        .await
+        .map(drop)
+}
