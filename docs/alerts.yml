@@ -1,4 +1,4 @@
-# Alerts of Concord KMS for Prometheus. Load the file with `rule_files`, and give each target the label `region`:
+# Prometheus alert rules for Concord KMS. Load this file with `rule_files`, and give each target a `region` label:
 #
 #   scrape_configs:
 #     - job_name: concord-kms
@@ -6,7 +6,8 @@
 #         - targets: ["127.0.0.1:7105"]
 #           labels: { region: us-east-1 }
 #
-# `runbook` says what to do first; what the metrics mean is in OPERATIONS.md.
+# When an alert fires, run `kmsctl status`: it shows the effect on callers and the next command. The `runbook`
+# annotation gives the first step and the page of the manual. See docs/operations/monitoring.md.
 groups:
   - name: concord-kms
     rules:
@@ -15,155 +16,195 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Node {{ $labels.instance }} of {{ $labels.region }} does not answer."
-          runbook: "Read the last lines of its log and start it. If its disk is gone, replace the node: OPERATIONS.md, Replacing a node."
+          summary: "Node {{ $labels.instance }} of {{ $labels.region }} is down."
+          runbook: "Read the end of its log, and start it. If its disk is gone, replace the node: docs/runbooks/lost-node.md."
       - alert: KmsNodeNotServing
         expr: kms_serving == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Node {{ $labels.instance }} of {{ $labels.region }} refuses calls."
-          runbook: "`kmsctl region status` shows the reason in the column NOTE."
+          summary: "Node {{ $labels.instance }} of {{ $labels.region }} is rejecting requests."
+          runbook: "`kmsctl status` shows the reason."
       - alert: KmsRegionDown
         expr: sum by (region) (kms_serving) == 0 or count by (region) (up{job="concord-kms"} == 0) == count by (region) (up{job="concord-kms"})
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "No node of {{ $labels.region }} serves."
-          runbook: "Start the nodes that are down: a majority brings the region back. Remove no member while it is down. If the disks of a majority are gone: BACKUP.md."
+          summary: "No node of {{ $labels.region }} is serving requests."
+          runbook: "Start the nodes that are down: a majority restores service. Do not remove any node. If most disks are gone: docs/runbooks/lost-disks.md."
       - alert: KmsRegionLeaderless
         expr: sum by (region) (kms_raft_leads) != 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.region }} has no leader, or more than one that is scraped."
-          runbook: "`kmsctl region status`: a majority of the members must reach each other's raft addresses."
+          summary: "{{ $labels.region }} has no leader, or more than one node claims to be the leader."
+          runbook: "Check that a majority of the nodes is up and can reach each other's raft addresses: docs/runbooks/lost-quorum.md."
       - alert: KmsNodeBehind
         expr: max by (region) (kms_raft_applied_index) - on (region) group_right () kms_raft_applied_index > 1000
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.instance }} is {{ $value }} log entries behind its region."
-          runbook: "Look at the node's disk and processor. Stop and remove no other node until it has caught up."
+          runbook: "Check the node's disk and CPU. Do not stop or remove another node until it has caught up."
+      - alert: KmsVersionsDiffer
+        expr: >-
+          count by (region) (count by (region, version) (kms_build_info)) > 1
+          or max by (region) (kms_newest_feature_level) != min by (region) (kms_newest_feature_level)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes of {{ $labels.region }} run different versions."
+          runbook: "Finish the rolling upgrade: docs/operations/upgrades.md."
       - alert: KmsCallsFail
         expr: sum by (region, instance) (increase(kms_operations_total{outcome=~"timeout|unavailable|unknown|internal"}[5m])) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "Calls to {{ $labels.instance }} of {{ $labels.region }} fail for reasons that are not the caller's."
-          runbook: "The node's log names the calls. `unknown` and `timeout`: a change may have happened; repeat it with its request id."
+          summary: "Requests to {{ $labels.instance }} of {{ $labels.region }} are failing with server errors."
+          runbook: "The node's log lists the requests. After `unknown` or `timeout`, a change may have been applied: retry it with the same request id."
       - alert: KmsCallsThrottled
         expr: sum by (region, instance) (increase(kms_operations_total{outcome="throttled"}[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.region }} refuses calls because it has too many at a time."
-          runbook: "Find the caller that grew, or give the nodes more processors. RSA keys that are made in bulk are the usual cause."
+          summary: "{{ $labels.instance }} of {{ $labels.region }} is throttling requests."
+          runbook: "Find the caller whose load has grown, or give the nodes more CPUs. The usual cause is generating RSA keys in bulk."
       - alert: KmsPeerRegionBehind
         expr: kms_replication_outbox_rows > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.peer }} does not take what {{ $labels.region }} sends it."
-          runbook: "`kmsctl replication status` in {{ $labels.region }} says why. Until it is mended, rotations of keys with a replica there wait."
+          summary: "{{ $labels.peer }} is not acknowledging changes from {{ $labels.region }}."
+          runbook: "`kmsctl -c {{ $labels.region }} replication status` shows the reason. Until it is fixed, keys with a replica there cannot rotate."
       - alert: KmsPeerRegionSilent
         expr: min by (region, peer) (kms_peer_region_silent_seconds) > 60
         for: 0s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.peer }} has not answered {{ $labels.region }} for {{ $value | humanizeDuration }}."
-          runbook: "`kmsctl region peers` in {{ $labels.region }} says why. Encrypt and Decrypt go on here; keys whose primary is in {{ $labels.peer }} cannot be changed. If it will not be back soon: REGION-LOST.md."
+          summary: "{{ $labels.region }} has not reached {{ $labels.peer }} for {{ $value | humanizeDuration }}."
+          runbook: "Encrypt and Decrypt still work in {{ $labels.region }}, but keys whose primary is in {{ $labels.peer }} cannot be changed. `kmsctl status` shows whether and how to fail over: docs/runbooks/lost-region.md."
+      - alert: KmsCouncilMissing
+        expr: max by (region) (kms_council_resolution) == 0 and max by (region) (kms_peer_regions) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.region }} is paired with other regions, but is in no council, so it cannot fail over."
+          runbook: "Run `kmsctl council form`, or `kmsctl council admit {{ $labels.region }}` if a council exists: docs/concepts/failover.md."
+      - alert: KmsRegionFailedOver
+        expr: max by (region) (kms_lost_regions) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A peer of {{ $labels.region }} was failed over and has not returned."
+          runbook: "Start the lost region, restore it, or dismiss it from the council: docs/runbooks/lost-region.md."
+      - alert: KmsSplitBrain
+        expr: max by (region) (kms_split_brain_peers) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "Split brain: {{ $labels.region }} and another region can both act as primary for the same keys."
+          runbook: "`kmsctl status` prints the `disaster settle` command that resolves it: docs/runbooks/lost-region.md."
       - alert: KmsKeysWithoutPrimary
         expr: max by (region) (kms_keys_without_primary) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} keys in {{ $labels.region }} have no primary after the loss of a region."
-          runbook: "`kmsctl disaster promote --lost REGION --dry-run --keys` names them. Cancel the deletion of a copy, or import its material: REGION-LOST.md."
+          summary: "Keys in {{ $labels.region }} have no primary after a failover (count: {{ $value }})."
+          runbook: "`kmsctl disaster promote --lost REGION --dry-run --keys` lists them. Cancel the deletion of a copy, or import its key material: docs/runbooks/lost-region.md."
       - alert: KmsChangesUndone
         expr: max by (region) (kms_undone_changes) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.region }} was lost, and has returned; changes of {{ $value }} keys are undone."
-          runbook: "`kmsctl --context {{ $labels.region }} disaster review` lists them; `disaster adopt` or `discard` ends this: REGION-LOST.md."
+          summary: "A failover rolled back changes that {{ $labels.region }} had made to keys (count: {{ $value }})."
+          runbook: "`kmsctl -c {{ $labels.region }} disaster review` lists them. Resolve them with `disaster adopt` or `disaster discard`: docs/runbooks/lost-region.md."
       - alert: KmsRegionFenced
         expr: max by (region) (kms_region_fenced) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.region }} goes on from an older state than it has had, and uses no key."
-          runbook: "`kmsctl --context {{ $labels.region }} region unfence --dry-run` says what it waits for: BACKUP.md."
+          summary: "{{ $labels.region }} is fenced after a restore or rollback, and rejects all cryptographic requests."
+          runbook: "`kmsctl status` prints the remaining steps: docs/runbooks/lost-disks.md."
+      # Older releases do not export their backup interval. For them, the limit is two days.
       - alert: KmsBackupOld
-        expr: min by (region) (kms_backup_age_seconds) > 2 * 86400 < +Inf
+        expr: >-
+          (min by (region) (kms_backup_age_seconds) < +Inf)
+          > (2 * max by (region) (kms_backup_interval_seconds) or 2 * 86400 * group by (region) (kms_backup_age_seconds))
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "The newest backup of {{ $labels.region }} is {{ $value | humanizeDuration }} old."
-          runbook: "The log of the node that leads says why: a full disk, or a folder that is not there. BACKUP.md."
+          runbook: "The leader's log gives the reason, such as a full disk or a missing folder: docs/operations/backups.md."
       - alert: KmsBackupsNotConfigured
         expr: count by (region) (kms_region_fenced) unless count by (region) (kms_backup_age_seconds)
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "No node of {{ $labels.region }} is configured to write backups."
-          runbook: "Add a [backup] section to the configuration of every node: BACKUP.md. Silence this alert if you schedule `kmsctl backup create` yourself."
+          runbook: "Add a [backup] section to the configuration of every node: docs/operations/backups.md. Silence this alert if you schedule `kmsctl backup create` yourself."
       - alert: KmsBackupMissing
         expr: min by (region) (kms_backup_age_seconds) == +Inf
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "The backup folders of {{ $labels.region }} contain no backup."
-          runbook: "Check that the folder is mounted, and read the leader's log for the reason: BACKUP.md."
+          runbook: "Check that the folder is mounted, and read the leader's log for the reason: docs/operations/backups.md."
       - alert: KmsConnectionsRefused
         expr: sum by (region, instance, listener) (increase(kms_connections_refused_total{reason="identity"}[10m])) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Somebody connects to the {{ $labels.listener }} listener of {{ $labels.instance }} with a certificate that is not admitted."
-          runbook: "The node's log names the address and the reason: an expired certificate, another CA, another cluster or listener."
+          summary: "The {{ $labels.listener }} listener of {{ $labels.instance }} is rejecting client certificates."
+          runbook: "The node's log gives the client's address and the reason: the certificate has expired, or belongs to another CA, cluster or listener."
       - alert: KmsSignaturesRefused
         expr: sum by (region, instance) (increase(kms_http_refused_total{reason="signature"}[10m])) > 10
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "AWS clients sign wrongly at {{ $labels.instance }} of {{ $labels.region }}."
-          runbook: "A wrong or deleted access key, another region's endpoint, or a clock that is off by more than five minutes."
+          summary: "{{ $labels.instance }} of {{ $labels.region }} is rejecting the signatures of AWS clients."
+          runbook: "Look for a wrong or deleted access key, a client that signs for another region, or a clock that is more than five minutes off."
       - alert: KmsCertificateExpires
         expr: kms_certificate_expires_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} ends within two weeks."
-          runbook: "Replace its files; they are taken over without a restart. OPERATIONS.md, Certificates."
+          summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} expires within two weeks."
+          runbook: "Renew it and replace its files. The node reloads them without a restart: docs/operations/certificates.md."
       - alert: KmsClockOff
         expr: abs(kms_clock_offset_seconds) > 1
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value }} s off its region's."
-          runbook: "Set the machine's clock by NTP. The node dates by the region's time meanwhile; a majority of wrong clocks would not be noticed here."
+          summary: "The clock of {{ $labels.instance }} is {{ $value }} s off its region's time."
+          runbook: "Synchronize the machine's clock with NTP. Until then, the node uses the region's time."
+      - alert: KmsRegionClockOff
+        expr: min by (region, peer) (abs(kms_peer_region_clock_offset_seconds)) > 5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clocks of {{ $labels.region }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}."
+          runbook: "Most clocks in one of the two regions are wrong. Check NTP on their nodes."
       - alert: KmsDiskFills
         expr: kms_disk_free_bytes < 2e9
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left."
-          runbook: "Make room before changes are refused. OPERATIONS.md, Full disks."
+          summary: "The data disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B free."
+          runbook: "Free or add space before changes are rejected: docs/operations/monitoring.md."
       - alert: KmsDiskFull
         expr: kms_disk_changes_refused == 1
         for: 0s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.region }} refuses changes: only the room kept aside is left on its disk."
-          runbook: "Make room on the disk of the data folder. Decrypt and Encrypt go on; the rest does by itself once there is space."
+          summary: "The data disk of {{ $labels.instance }} of {{ $labels.region }} is full, so the node accepts no changes except revocations."
+          runbook: "Free or add space. Encrypt and Decrypt still work, and the node recovers automatically: docs/operations/monitoring.md."
       - alert: KmsLogLinesLost
         expr: increase(kms_log_lines_lost_total[10m]) > 0
         for: 0s
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.region }} has lost log lines: nobody reads its standard output fast enough."
-          runbook: "Look at what collects the logs. The service does not wait for it."
+          summary: "{{ $labels.instance }} of {{ $labels.region }} has dropped log lines, because its standard output is read too slowly."
+          runbook: "Check the log collector. Requests are not affected."
       - alert: KmsAuditDiskFills
         expr: >-
           kms_audit_free_bytes < 2e9
@@ -171,26 +212,26 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} has {{ $value | humanize1024 }}B left on its disk: less than two million calls take, or than six hours at this rate."
-          runbook: "Make room, or let it keep less: `[audit]` in the configuration, AUDIT.md. When the disk is full the node answers no calls."
+          summary: "The audit disk of {{ $labels.instance }} of {{ $labels.region }} has {{ $value | humanize1024 }}B free, which lasts for less than two million requests, or less than six hours at this rate."
+          runbook: "Add space, or lower the retention under `[audit]`. When the disk is full, the node rejects all requests: docs/operations/audit.md."
       - alert: KmsAuditRemovesEarly
         expr: increase(kms_audit_removed_early_total[1d]) > 0
         for: 0s
         labels: { severity: warning }
         annotations:
-          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} is at its size, and loses lines before `keep_days` are over."
-          runbook: "`kmsctl audit export` now, then raise `size_max_mib` or export more often: AUDIT.md."
+          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} has reached its size limit, and deletes records younger than `keep_days`."
+          runbook: "Run `kmsctl audit export` now. Then raise `size_max_mib`, or export more often: docs/operations/audit.md."
       - alert: KmsAuditFilesDamaged
         expr: increase(kms_audit_files_damaged_total[1d]) > 0
         for: 0s
         labels: { severity: critical }
         annotations:
-          summary: "Files of the audit trail of {{ $labels.instance }} of {{ $labels.region }} were deleted, replaced or truncated."
-          runbook: "`kmsctl audit verify` names the missing lines. Find out what changed the files, such as a log rotation job: AUDIT.md."
+          summary: "Audit files of {{ $labels.instance }} of {{ $labels.region }} were deleted, replaced or truncated."
+          runbook: "`kmsctl audit verify` lists the missing records. Find what changed the files, such as log rotation: docs/operations/audit.md."
       - alert: KmsAuditRefusesCalls
         expr: kms_audit_refuses_calls == 1
         for: 0s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.region }} answers no calls: its audit trail cannot be written."
-          runbook: "`kmsctl region status` says why. Make room on that disk, or replace it; the node goes on by itself."
+          summary: "{{ $labels.instance }} of {{ $labels.region }} is rejecting all requests, because it cannot write its audit trail."
+          runbook: "`kmsctl status` shows the reason. Free space on the audit disk, or replace it. The node recovers automatically."

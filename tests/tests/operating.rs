@@ -7,4 +7,5 @@ pub(crate) mod operator_files;
 pub(crate) mod operators;
 pub(crate) mod packages;
 pub(crate) mod setup;
+pub(crate) mod status;
 pub(crate) mod systemd;

@@ -37,6 +37,7 @@ pub(crate) mod rotation;
 pub(crate) mod setup;
 pub(crate) mod sign;
 mod simulate;
+pub(crate) mod status;
 pub(crate) mod tags;
 pub(crate) mod verify;
 mod wait;
@@ -47,7 +48,20 @@ use crate::session::Session;
 
 /// Runs any command. Completions, manual pages and setup need no configuration, and are run without a session.
 pub(crate) async fn run(session: &Session, command: &Command) -> Result<(), Failure> {
+    let running = Box::pin(dispatch(session, command));
+    let name = match command {
+        Command::Region(region::RegionCommand::Status) => "region status",
+        Command::Replication(replication::ReplicationCommand::Status { .. }) => "replication status",
+        Command::Council(council::CouncilCommand::Status) => "council status",
+        Command::Disaster(recovery::failover::DisasterCommand::Status) => "disaster status",
+        _ => return running.await,
+    };
+    status::with_problems(session, name, running).await
+}
+
+async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
     match command {
+        Command::Status(command) => command.run(session).await,
         Command::Keys(command) => command.run(session).await,
         Command::Aliases(command) => command.run(session).await,
         Command::Tags(command) => command.run(session).await,

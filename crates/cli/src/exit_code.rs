@@ -27,6 +27,8 @@ pub(crate) enum ExitCode {
     BadCiphertext = 8,
     /// A limit or quota is reached.
     Limit = 9,
+    /// `kmsctl status` found a problem that is more than a warning.
+    Unhealthy = 10,
 }
 
 /// The table shown at the end of `kmsctl --help`.
@@ -42,7 +44,8 @@ Exit codes:
   7  refused: malformed or not supported
   8  the ciphertext, signature, MAC, import token, imported material or backup is not right, or not of this
      key, algorithm and encryption context
-  9  a limit is reached";
+  9  a limit is reached
+  10 `kmsctl status` found something failing";
 
 impl ExitCode {
     /// The code for an AWS exception name; `None` for one that this version does not know.
@@ -107,9 +110,9 @@ mod tests {
 
     #[test]
     fn every_exit_code_is_in_the_help() {
-        for code in 0..=9 {
+        for code in 0..=10 {
             assert!(
-                HELP.lines().any(|line| line.starts_with(&format!("  {code}  "))),
+                HELP.lines().any(|line| line.starts_with(&format!("  {code} "))),
                 "{code}"
             );
         }

@@ -85,6 +85,9 @@ pub(crate) enum Failure {
     /// The service's answer lacks something that it must have.
     #[error("the answer has no {0}")]
     Incomplete(&'static str),
+    /// `kmsctl status` found something failing, and has printed it.
+    #[error("something is failing")]
+    Unhealthy,
 }
 
 impl Failure {
@@ -130,6 +133,7 @@ impl Failure {
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
             Self::TrailLost(_) => ExitCode::NotFound,
+            Self::Unhealthy => ExitCode::Unhealthy,
             Self::Local { .. } | Self::Incomplete(_) => ExitCode::Unexpected,
         }
     }
@@ -168,7 +172,7 @@ impl Failure {
             Self::TrailLost(_) => Some("`kmsctl audit acknowledge-loss NODE --reason TEXT` records that the loss is known".to_owned()),
             Self::Usage(_) => Some("`kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
             Self::PolicyProblems(_) => Some("docs/reference/policies.md explains each kind of problem".to_owned()),
-            Self::NotConfirmed | Self::PartlyDone(_) | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) => None,
+            Self::NotConfirmed | Self::PartlyDone(_) | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) | Self::Unhealthy => None,
         }
     }
 

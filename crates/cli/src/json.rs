@@ -188,6 +188,7 @@ mod tests {
     /// What commands add to answers, or make of them, before they show them.
     const OWN_MEMBERS: &[&str] = &[
         "AdminEndpoints",
+        "Behind",
         "Bytes",
         "ChangesLost",
         "DecidedBy",

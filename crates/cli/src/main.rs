@@ -83,6 +83,8 @@ fn run(session: &Session, command: &Command) -> Result<(), Failure> {
 fn report(format: Format, result: Result<(), Failure>) -> ExitCode {
     let failure = match result {
         Ok(()) => return ExitCode::Ok,
+        // The report that was printed is the whole output.
+        Err(Failure::Unhealthy) => return ExitCode::Unhealthy,
         Err(failure) if failure.is_dry_run_success() => {
             return match output::done(format, "dry run: the call would succeed") {
                 Ok(()) => ExitCode::Ok,

@@ -1,6 +1,6 @@
 //! One run of kmsctl: its options, its configuration, and connections to regions made from both.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::config::{self, Config, Context};
@@ -47,6 +47,24 @@ impl Session {
     /// The file that the configuration came from.
     pub(crate) fn config_path(&self) -> &PathBuf {
         &self.config_path
+    }
+
+    /// The path that another invocation must pass as `--config` to use the same file. `None` if it would find
+    /// the file through `KMSCTL_CONFIG` or in the default location.
+    pub(crate) fn config_argument(&self) -> Option<&Path> {
+        let implicit = std::env::var_os("KMSCTL_CONFIG").map(PathBuf::from);
+        let implicit = implicit.or_else(|| config::default_path().ok());
+        Some(self.config_path.as_path()).filter(|path| implicit.as_deref() != Some(path))
+    }
+
+    /// Whether `--endpoint` restricts the command to one node.
+    pub(crate) fn has_endpoint(&self) -> bool {
+        self.options.endpoint.is_some()
+    }
+
+    /// Whether the options name a context or a node.
+    pub(crate) fn selects_context_or_node(&self) -> bool {
+        self.options.context.is_some() || self.has_endpoint()
     }
 
     /// The name of the context in use.

@@ -5,7 +5,7 @@ mod health;
 mod key_usages;
 mod last_uses;
 mod listeners;
-mod measures;
+pub(crate) mod measures;
 mod open_files;
 mod readiness;
 mod region_time;

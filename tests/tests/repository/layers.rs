@@ -12,6 +12,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-proto", &[]),
     ("kms-memory", &[]),
     ("kms-text", &[]),
+    ("kms-diagnosis", &["kms-proto", "kms-text"]),
     ("kms-encoding", &["kms-domain", "kms-proto"]),
     ("kms-storage", &[]),
     ("kms-backup", &["kms-crypto"]),
@@ -45,7 +46,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-setup", &["kms-text"]),
     (
         "kms-cli",
-        &["kms-backup", "kms-proto", "kms-setup", "kms-text", "kms-trail"],
+        &[
+            "kms-backup",
+            "kms-diagnosis",
+            "kms-proto",
+            "kms-setup",
+            "kms-text",
+            "kms-trail",
+        ],
     ),
     ("kms-local-cluster", &["kms-proto", "kms-setup"]),
 ];
@@ -134,7 +142,13 @@ fn engines_are_named_by_one_crate_each() {
 #[test]
 fn pure_crates_have_no_io_among_their_dependencies() {
     let dependencies = dependencies(&metadata());
-    for name in ["kms-domain", "kms-policy", "kms-authz", "kms-crypto"] {
+    for name in [
+        "kms-domain",
+        "kms-policy",
+        "kms-authz",
+        "kms-crypto",
+        "kms-diagnosis",
+    ] {
         for io in ["tokio", "tonic", "nix", "hyper-util", "tempfile"] {
             assert!(
                 !dependencies[name].contains(io),

@@ -25,6 +25,9 @@ pub(crate) enum ReplicationCommand {
         key: Option<String>,
         #[command(flatten)]
         page: Page,
+        /// Also show internal counters: epochs, revisions and the newest resolution
+        #[arg(long, short)]
+        verbose: bool,
     },
     /// Have the replicas of a key follow its primary in aliases, policy, tags and enabled state. Ask the primary's region; each replica's
     /// needs a context of its name. Repeat it when the key has got another replica
@@ -85,19 +88,23 @@ const KEYS: &[Column] = &[
     ("KEY", "/Key/KeyId"),
     ("ROLE", "/Key/Role"),
     ("STATE", "/Key/KeyState"),
-    ("EPOCH", "/Epoch"),
-    ("REV", "/Key/SharedRevision"),
     ("PROTECTED", "/Key/Protected"),
     ("ROTATION", "/Rotation"),
     ("PEER", "/Peer/Region"),
     ("PEER ROLE", "/Peer/Role"),
     ("PHASE", "/Phase"),
-    ("ACK EPOCH", "/AcknowledgedEpoch"),
-    ("ACK REV", "/Peer/AcknowledgedSharedRevision"),
     ("LAG (ms)", "/Peer/LagMs"),
-    ("DIRTY SINCE", "/Peer/DirtySince"),
     ("LAST FAILURE", "/Peer/LastFailure"),
     ("LINK", "/Key/Link"),
+];
+
+/// The columns that `--verbose` adds to [`KEYS`].
+const KEY_COUNTERS: &[Column] = &[
+    ("EPOCH", "/Epoch"),
+    ("REV", "/Key/SharedRevision"),
+    ("ACK EPOCH", "/AcknowledgedEpoch"),
+    ("ACK REV", "/Peer/AcknowledgedSharedRevision"),
+    ("DIRTY SINCE", "/Peer/DirtySince"),
 ];
 
 /// Above an answer that cannot tell everything.
@@ -108,7 +115,7 @@ impl ReplicationCommand {
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::Status { key, page } => Self::status(session, key.as_ref(), page).await,
+            Self::Status { key, page, verbose } => Self::status(session, key.as_ref(), page, *verbose).await,
             Self::Link { key, yes } => super::link::link(session, key, *yes).await,
             Self::Unlink { key } => super::link::unlink(session, key).await,
             Self::Exclude { region, key } => Self::exclude(session, region, key.as_ref()).await,
@@ -187,7 +194,12 @@ impl ReplicationCommand {
         })
     }
 
-    async fn status(session: &Session, key: Option<&String>, page: &Page) -> Result<(), Failure> {
+    async fn status(
+        session: &Session,
+        key: Option<&String>,
+        page: &Page,
+        verbose: bool,
+    ) -> Result<(), Failure> {
         let connection = leader_first(session).await?;
         let answer = page
             .fetch("Keys", async |limit, marker| {
@@ -203,12 +215,16 @@ impl ReplicationCommand {
             .await?;
         output::print(session.format(), &answer, || {
             let peers = output::list(pages::rows(&answer, "Peers"), PEERS);
-            let keys = output::list(&key_rows(&answer), KEYS);
+            let keys = key_table(&answer, verbose);
             let note = match answer["FromLeader"] == true {
                 true => "",
                 false => NOT_THE_LEADER,
             };
-            format!("{note}{peers}\n\n{keys}{}", after_losses(&answer))
+            let resolution = match answer["NewestResolution"].as_u64() {
+                Some(newest @ 1..) if verbose => format!("\n\nnewest resolution: {newest}"),
+                _ => String::new(),
+            };
+            format!("{note}{peers}\n\n{keys}{resolution}")
         })
     }
 }
@@ -219,6 +235,11 @@ pub(super) fn with_refusals(done: String, answer: &Value) -> String {
         [] => done,
         refused => format!("{done}; not for these:\n\n{}", output::list(refused, REFUSED)),
     }
+}
+
+fn key_table(response: &Value, verbose: bool) -> String {
+    let columns = [KEYS, if verbose { KEY_COUNTERS } else { &[] }].concat();
+    output::list(&key_rows(response), &columns)
 }
 
 /// A row for each key and peer; one for a key that has no peer.
@@ -259,21 +280,6 @@ fn phase(peer: &Value) -> Option<String> {
     })
 }
 
-/// What regions have decided, and what this one has to show for it.
-fn after_losses(answer: &Value) -> String {
-    let number = |name: &str| answer[name].as_u64().unwrap_or(0);
-    let resolution = match number("NewestResolution") {
-        0 => String::new(),
-        newest => format!("\n\nnewest resolution: {newest} (kmsctl council status)"),
-    };
-    match number("KeysWithUndoneChanges") {
-        0 => resolution,
-        keys => {
-            format!("{resolution}\nkeys with changes that are kept aside: {keys} (kmsctl disaster review)")
-        }
-    }
-}
-
 /// Whether a rotation waits, and for whom.
 fn rotation(key: &Value) -> Option<String> {
     if key["RotationPending"] != true {
@@ -290,8 +296,7 @@ fn rotation(key: &Value) -> Option<String> {
 mod tests {
     use serde_json::json;
 
-    use super::{KEYS, key_rows};
-    use crate::output;
+    use super::key_table;
 
     #[test]
     fn a_key_has_a_row_for_each_peer_and_one_if_it_has_none() {
@@ -301,7 +306,8 @@ mod tests {
              "Peers": [{"Region": "ap-southeast-1", "Phase": "Updating", "Excluded": true}, {"Region": "eu-west-1", "LagMs": 1500}]},
             {"KeyId": "mrk-2", "Role": "REPLICA", "Peers": []},
         ]});
-        let table = output::list(&key_rows(&answer), KEYS);
+        assert!(!key_table(&answer, false).contains("EPOCH"));
+        let table = key_table(&answer, true);
         let lines: Vec<&str> = table.lines().collect();
         assert_eq!(lines.len(), 4, "{table}");
         assert!(

@@ -1,12 +1,14 @@
 //! RegionStatus: what the node knows, without asking anybody.
 
+mod health;
+
 use super::fold::{members, time};
 use super::operating::Operating;
 use crate::errors::OperationError;
-use crate::node::{ReadinessStatus, Running};
+use crate::node::ReadinessStatus;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1;
-use kms_storage::DATA_FORMAT_VERSION;
+use kms_storage::{DATA_FORMAT_VERSION, DataFolder};
 use std::path::{Path, PathBuf};
 
 impl Operating {
@@ -35,7 +37,7 @@ impl Operating {
             state_hash: view.hash.to_string(),
             state_hash_index: view.applied_index().unwrap_or(0),
             members: members(&status),
-            storage: Some(sizes(self, status.snapshot_bytes).await),
+            storage: Some(sizes(&self.disk, status.snapshot_bytes).await),
             boot_count: status.boot_count,
             feature_level: region.map_or(0, |r| r.feature_level),
             data_format_version: DATA_FORMAT_VERSION,
@@ -53,6 +55,7 @@ impl Operating {
                 let waits_for = self.waits_for(&view.state);
                 waits_for.unwrap_or_else(|| "it is about to serve again".to_owned())
             }),
+            health: Some(self.health(&view).await),
             audit_trail: {
                 let trail = self.audit.standing();
                 Some(v1::AuditTrailStatus {
@@ -65,9 +68,9 @@ impl Operating {
     }
 }
 
-async fn sizes(running: &Running, snapshot_bytes: u64) -> v1::StorageSizes {
-    let log = running.disk.path().join("log.redb");
-    let image = running.disk.image_folder();
+async fn sizes(disk: &DataFolder, snapshot_bytes: u64) -> v1::StorageSizes {
+    let log = disk.path().join("log.redb");
+    let image = disk.image_folder();
     let measured = tokio::task::spawn_blocking(move || (file_bytes(&log), folder_bytes(image))).await;
     let (log_bytes, image_bytes) = measured.unwrap_or_default();
     v1::StorageSizes {

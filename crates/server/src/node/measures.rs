@@ -1,7 +1,9 @@
 //! Prometheus: `/metrics` in plain HTTP on loopback. Values that the node knows anyway are read when asked for.
 
 use super::listeners::bind;
-use super::{NodeError, ReadinessStatus, Running};
+use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, Running};
+use crate::audit::Audit;
+use crate::clock::Clock;
 use crate::logging;
 use axum::Router;
 use axum::extract::State;
@@ -9,14 +11,17 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use kms_domain::multi_region::{RecordId, describe};
-use kms_domain::vocabulary::Timestamp;
+use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_raft::Role;
+use kms_replication::Greeting;
+use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
 /// Bounds of latency histograms, in seconds: from a cached read to the longest call.
@@ -29,70 +34,107 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What `/metrics` says of each metric: its name, then a sentence.
 const HELP: &str = "\
-kms_audit_bytes What the node's audit trail takes on the disk.
-kms_audit_files_damaged_total Files of the audit trail that were found deleted, replaced or truncated.
-kms_audit_free_bytes What is free on the disk of the node's audit trail.
-kms_audit_kept_aside_bytes What is kept aside for the audit trail on its disk.
-kms_audit_oldest_timestamp_seconds When the oldest line of the node's audit trail was written, since the Unix epoch.
-kms_audit_refuses_calls 1 if the node answers no call because its audit trail cannot be written, else 0.
-kms_audit_removed_early_total Lines of the audit trail that were removed before their time, because of its size.
-kms_backup_age_seconds Age of the newest backup in the folder of the node's configuration; infinite if there is none.
-kms_build_info 1, with the version of the software.
-kms_certificate_expires_timestamp_seconds When the certificate of a listener expires, since the Unix epoch.
-kms_clock_offset_seconds By how much the node's clock is ahead of its region's.
-kms_connections_refused_total Connections refused, by listener and reason.
-kms_council_resolution The number of the newest resolution of the council that the region holds, 0 if none.
-kms_disk_changes_refused 1 if the node takes no changes because its disk is full, else 0.
-kms_disk_free_bytes What is free on the disk of the data folder.
-kms_disk_kept_aside_bytes What is kept aside for the log on that disk, and counts as used there.
-kms_http_refused_total Requests of AWS clients refused before an operation, by reason.
-kms_image_rebuilds_total Starts at which the image of the state was made anew.
-kms_key_usages_dropped_total Uses of keys that GetKeyLastUsage will not know of.
-kms_keys Keys in the region, in every state.
-kms_keys_without_primary Keys whose primary was lost and that no copy has taken yet.
-kms_log_lines_lost_total Lines of the log that nobody took in time, or that could not be written.
-kms_material_cache_hits_total Uses of key material that was unwrapped already.
+kms_audit_bytes Disk space that the node's audit trail uses.
+kms_audit_files_damaged_total Audit files that were found deleted, replaced or truncated.
+kms_audit_free_bytes Free space on the disk of the node's audit trail.
+kms_audit_kept_aside_bytes Space that is reserved for the audit trail on its disk.
+kms_audit_oldest_timestamp_seconds Unix time of the oldest record in the node's audit trail.
+kms_audit_refuses_calls 1 if the node rejects all requests because it cannot write its audit trail, else 0.
+kms_audit_removed_early_total Audit records deleted before their retention ended, because of the size limit.
+kms_backup_age_seconds Age of the newest backup in the node's backup folder; infinite if there is none.
+kms_backup_interval_seconds Configured time between backups; absent if backups are not configured.
+kms_build_info Always 1. The label gives the version of kmsd.
+kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.
+kms_clock_offset_seconds How far the node's clock is ahead of its region's time.
+kms_connections_refused_total Rejected connections, by listener and reason.
+kms_council_resolution Number of the newest council resolution in this region; 0 if there is no council.
+kms_disk_changes_refused 1 if the data disk is full and the node accepts only revocations, else 0.
+kms_disk_free_bytes Free space on the disk of the data folder.
+kms_disk_kept_aside_bytes Space that is reserved for the Raft log on the data disk. It counts as used.
+kms_http_refused_total Requests of AWS clients that were rejected before reaching an operation, by reason.
+kms_image_rebuilds_total Starts at which the state image was rebuilt from the snapshot and the log.
+kms_key_usages_dropped_total Key uses that were dropped, and that GetKeyLastUsage will not report.
+kms_keys Keys in the region, in any state.
+kms_keys_without_primary Keys whose primary was lost and that have no new primary yet.
+kms_log_lines_lost_total Log lines that were dropped because standard output was blocked or failed.
+kms_lost_regions Council members that were declared lost and have not returned.
+kms_material_cache_hits_total Uses of key material that was already unwrapped.
 kms_material_cache_misses_total Uses of key material that had to be unwrapped.
-kms_operation_seconds How long calls took, by operation.
-kms_operations_total Calls, by operation and outcome.
-kms_outbox_rows Records that wait to reach other regions.
-kms_peer_region_clock_offset_seconds By how much the time of a peer region is ahead of this region's.
-kms_peer_region_silent_seconds Time since a peer region last answered the node's greetings.
-kms_raft_applied_index The last log entry that the node's state holds.
-kms_raft_committed_index The last log entry that the node knows to be committed.
-kms_raft_last_log_index The last entry in the node's log.
-kms_raft_leader_id The id of the region's leader, 0 if the node knows none.
-kms_raft_leads 1 if the node leads its region, else 0.
-kms_raft_members Members of the region, learners included.
-kms_raft_purged_index The last entry that was removed from the node's log.
-kms_raft_snapshot_index The last log entry that the node's newest snapshot holds.
-kms_raft_term The newest term that the node knows.
-kms_region_fenced 1 if the region was restored and uses no key yet, else 0.
-kms_replicas_excluded Replicas that are behind, and for which no rotation waits.
+kms_newest_feature_level Newest feature level that the node's version supports.
+kms_operation_seconds Request duration, by operation.
+kms_operations_total Requests, by operation and outcome.
+kms_outbox_rows Records that other regions have not acknowledged.
+kms_peer_region_clock_offset_seconds How far a peer region's time is ahead of this region's.
+kms_peer_region_silent_seconds Time since a peer region last responded to the node's heartbeats.
+kms_peer_regions Regions that this region is paired with.
+kms_raft_applied_index Index of the last log entry that the node has applied.
+kms_raft_committed_index Index of the last log entry that the node knows to be committed.
+kms_raft_last_log_index Index of the last entry in the node's log.
+kms_raft_leader_id Node id of the region's leader; 0 if the node knows of none.
+kms_raft_leads 1 if the node is its region's leader, else 0.
+kms_raft_members Members of the region, including learners.
+kms_raft_purged_index Index of the last entry that was purged from the node's log.
+kms_raft_snapshot_index Index of the last log entry in the node's newest snapshot.
+kms_raft_term The node's current Raft term.
+kms_region_fenced 1 if the region was restored or rolled back and may not use its keys yet, else 0.
+kms_replicas_excluded Lagging replicas that an operator has excluded, so that rotations do not wait for them.
 kms_replication_bytes_total Bytes sent to a peer region.
-kms_replication_failures_total Calls to a peer region that failed.
-kms_replication_lag_seconds For how long the oldest record has waited to reach another region.
-kms_replication_outbox_rows Records that wait to reach this peer region.
-kms_replication_received_total Shipments received from a peer region, by outcome.
-kms_replication_shipments_total Shipments that a peer region has answered, by outcome.
-kms_rotations_blocked Keys whose rotation waits for a replica that is behind.
+kms_replication_failures_total Failed calls to a peer region.
+kms_replication_lag_seconds Age of the oldest record that another region has not acknowledged.
+kms_replication_outbox_rows Records that this peer region has not acknowledged.
+kms_replication_received_total Replication messages received from a peer region, by outcome.
+kms_replication_shipments_total Replication messages that a peer region has responded to, by outcome.
+kms_rotations_blocked Keys whose rotation is waiting for a lagging replica.
 kms_serving 1 if the node serves callers, else 0.
 kms_snapshot_bytes Size of the node's newest snapshot.
-kms_undone_changes Keys with changes that the loss of the region has undone, and that nobody has settled.
-kms_uptime_seconds Time since the node was started.
-process_cpu_seconds_total Processor time that the process has used.
-process_max_fds Files and connections that may be open.
-process_open_fds Files and connections that are open.
-process_resident_memory_bytes Memory that the process takes.
-process_start_time_seconds When the process was started, since the Unix epoch.
+kms_split_brain_peers Reachable peer regions whose failover decisions conflict with this region's.
+kms_undone_changes Keys with changes that a failover rolled back, and that were not adopted or discarded yet.
+kms_uptime_seconds Time since the node started.
+process_cpu_seconds_total CPU time that the process has used.
+process_max_fds Limit on open file descriptors.
+process_open_fds Open file descriptors.
+process_resident_memory_bytes Resident memory of the process.
+process_start_time_seconds Unix time at which the process started.
 process_threads Threads of the process.
-process_virtual_memory_bytes Address space of the process; what counts against RLIMIT_MEMLOCK.
+process_virtual_memory_bytes Address space of the process, which counts against RLIMIT_MEMLOCK.
 ";
+
+/// A handle to the process's global recorder, for [`backup_age_s`].
+static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
+
+/// The parts of the node whose state is read at each scrape.
+pub(super) struct MetricSources {
+    raft: kms_raft::Node,
+    replication: kms_replication::Handle,
+    disk: Arc<DataFolder>,
+    clock: Clock,
+    audit: Arc<Audit>,
+    readiness: Readiness,
+    tls: ListenerTls,
+    started_at: Instant,
+    backup_every_h: Option<u32>,
+}
+
+impl From<&Running> for MetricSources {
+    fn from(running: &Running) -> Self {
+        Self {
+            raft: running.raft.clone(),
+            replication: running.replication.clone(),
+            disk: Arc::clone(&running.disk),
+            clock: running.clock.clone(),
+            audit: Arc::clone(&running.audit),
+            readiness: running.readiness.clone(),
+            tls: running.tls.clone(),
+            started_at: running.started_at,
+            backup_every_h: running.config.backup.as_ref().map(|backup| backup.every_h),
+        }
+    }
+}
 
 #[derive(Clone)]
 struct Scrape {
     recorder: PrometheusHandle,
-    running: Arc<Running>,
+    node: Arc<MetricSources>,
 }
 
 /// Starts to collect. Must come before anything counts.
@@ -110,12 +152,42 @@ pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
     gauge!("kms_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     gauge!("process_start_time_seconds").set(now.as_secs_f64());
-    Ok(recorder)
+    Ok(RECORDER.get_or_init(|| recorder).clone())
+}
+
+/// Returns the value of `kms_backup_age_seconds`: infinite if there is no backup, `None` before it is first set.
+///
+/// Reading the gauge keeps `kmsctl status` in agreement with the alerts, and avoids a second access to a backup
+/// folder whose mount may hang.
+pub(crate) fn backup_age_s() -> Option<f64> {
+    let text = RECORDER.get()?.render();
+    let value = text
+        .lines()
+        .find_map(|line| line.strip_prefix("kms_backup_age_seconds "))?;
+    value.parse().ok()
+}
+
+/// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is
+/// running and has not adopted the break-glass resolution that declared it lost.
+pub(crate) fn is_split_brain(state: &kms_domain::State, peer: &RegionName, heartbeat: &Greeting) -> bool {
+    let Some(response) = heartbeat
+        .answer
+        .filter(|_| state.is_member(peer) && heartbeat.problem.is_none())
+    else {
+        return false;
+    };
+    let is_break_glass = state.newest_loss().is_some_and(|loss| loss.motion.is_unfenced());
+    let ignores_loss = state.is_away(peer) && response.newest_resolution < state.generation();
+    response.disagrees(state) || (is_break_glass && ignores_loss)
 }
 
 /// Serves `/metrics` until the process ends.
-pub(super) async fn serve(recorder: PrometheusHandle, running: Arc<Running>) -> Result<(), NodeError> {
-    let listener = bind("metrics", running.config.metrics.listen).await?;
+pub(super) async fn serve(
+    recorder: PrometheusHandle,
+    address: SocketAddr,
+    node: MetricSources,
+) -> Result<(), NodeError> {
+    let listener = bind("metrics", address).await?;
     let upkeep = recorder.clone();
     tokio::spawn(async move {
         loop {
@@ -123,9 +195,10 @@ pub(super) async fn serve(recorder: PrometheusHandle, running: Arc<Running>) -> 
             upkeep.run_upkeep();
         }
     });
-    let app = Router::new()
-        .route("/metrics", get(scrape))
-        .with_state(Scrape { recorder, running });
+    let app = Router::new().route("/metrics", get(scrape)).with_state(Scrape {
+        recorder,
+        node: Arc::new(node),
+    });
     tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, app).await {
             tracing::error!(%error, "the metrics listener has failed");
@@ -135,8 +208,8 @@ pub(super) async fn serve(recorder: PrometheusHandle, running: Arc<Running>) -> 
 }
 
 async fn scrape(State(scrape): State<Scrape>) -> impl IntoResponse {
-    read_gauges(&scrape.running);
-    let (view, now) = (scrape.running.raft.view(), scrape.running.clock.now());
+    read_gauges(&scrape.node);
+    let (view, now) = (scrape.node.raft.view(), scrape.node.clock.now());
     if let Err(error) = tokio::task::spawn_blocking(move || read_outbox(&view.state, now)).await {
         tracing::warn!(%error, "figures of replication cannot be read");
     }
@@ -148,10 +221,10 @@ async fn scrape(State(scrape): State<Scrape>) -> impl IntoResponse {
     (headers, scrape.recorder.render())
 }
 
-fn read_gauges(running: &Running) {
-    let status = running.raft.status();
-    let view = running.raft.view();
-    let serving = running.readiness.status() == ReadinessStatus::Serving;
+fn read_gauges(node: &MetricSources) {
+    let status = node.raft.status();
+    let view = node.raft.view();
+    let serving = node.readiness.status() == ReadinessStatus::Serving;
     gauge!("kms_serving").set(flag(serving));
     gauge!("kms_raft_term").set(number(status.term));
     gauge!("kms_raft_leads").set(flag(status.role == Role::Leader));
@@ -169,29 +242,42 @@ fn read_gauges(running: &Running) {
     gauge!("kms_outbox_rows").set(number(view.state.outbox_len() as u64));
     let resolution = view.state.newest_resolution();
     gauge!("kms_council_resolution").set(number(resolution.map_or(0, |newest| newest.number)));
-    gauge!("kms_uptime_seconds").set(running.started_at.elapsed().as_secs_f64());
-    if let Some(offset_ms) = running.clock.offset_ms() {
+    gauge!("kms_newest_feature_level").set(node.raft.feature_level());
+    if let Some(every_h) = node.backup_every_h {
+        gauge!("kms_backup_interval_seconds").set(f64::from(every_h) * 3_600.0);
+    }
+    let peers = || view.state.peers().map(|peer| &peer.name);
+    let lost = peers().filter(|peer| view.state.is_member(peer) && view.state.is_away(peer));
+    let split = peers().filter(|peer| {
+        let heartbeat = node.replication.greeting(peer);
+        heartbeat.is_some_and(|heartbeat| is_split_brain(&view.state, peer, &heartbeat))
+    });
+    gauge!("kms_peer_regions").set(number(peers().count() as u64));
+    gauge!("kms_lost_regions").set(number(lost.count() as u64));
+    gauge!("kms_split_brain_peers").set(number(split.count() as u64));
+    gauge!("kms_uptime_seconds").set(node.started_at.elapsed().as_secs_f64());
+    if let Some(offset_ms) = node.clock.offset_ms() {
         let size = number(offset_ms.unsigned_abs()) / 1_000.0;
         gauge!("kms_clock_offset_seconds").set(if offset_ms < 0 { -size } else { size });
     }
-    for tls in running.tls.all() {
+    for tls in node.tls.all() {
         let expires_at = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
         gauge!("kms_certificate_expires_timestamp_seconds", "listener" => tls.name())
             .set(expires_at.as_secs_f64());
     }
     gauge!("kms_region_fenced").set(flag(view.state.region().is_some_and(|region| region.fenced)));
-    let trail = running.audit.standing();
+    let trail = node.audit.standing();
     gauge!("kms_audit_refuses_calls").set(flag(trail.problem.is_some()));
     counter!("kms_audit_removed_early_total").absolute(trail.removed_early);
     counter!("kms_audit_files_damaged_total").absolute(trail.files_damaged);
     gauge!("kms_audit_bytes").set(number(trail.bytes));
-    let disk = running.audit.space();
+    let disk = node.audit.space();
     gauge!("kms_audit_kept_aside_bytes").set(number(disk.kept_aside_bytes));
     if let Some(free_bytes) = disk.free_bytes {
         gauge!("kms_audit_free_bytes").set(number(free_bytes));
     }
     gauge!("kms_audit_oldest_timestamp_seconds").set(number(trail.oldest_ms.unwrap_or(0)) / 1_000.0);
-    let disk = running.disk.space();
+    let disk = node.disk.space();
     gauge!("kms_disk_changes_refused").set(flag(disk.refuses_changes));
     gauge!("kms_disk_kept_aside_bytes").set(number(disk.kept_aside_bytes));
     if let Some(free_bytes) = disk.free_bytes {
@@ -287,5 +373,16 @@ mod tests {
             .filter_map(|line| Some(line.split_once(' ')?.0))
             .collect();
         assert_eq!(found, told);
+    }
+
+    #[test]
+    fn every_status_problem_has_a_metric() {
+        for kind in kms_diagnosis::ProblemKind::ALL {
+            let is_exported = HELP
+                .lines()
+                .any(|line| line.split(' ').next() == Some(kind.metric()));
+            // Prometheus generates `up` for each target.
+            assert!(is_exported || kind.metric() == "up", "{}", kind.code());
+        }
     }
 }

@@ -65,7 +65,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     };
     let duties = leader.start();
     let listeners = listeners::listen(&running).await?;
-    measures::serve(recorder, Arc::clone(&running)).await?;
+    measures::serve(recorder, running.config.metrics.listen, running.as_ref().into()).await?;
     tracing::info!(
         cluster = %running.config.cluster,
         region = %running.config.region,

@@ -36,6 +36,20 @@ const MADE_UP: &[(&str, &str)] = &[
         "KmsPeerRegionSilent",
         "kms_peer_region_silent_seconds{peer=\"eu-west-1\"} 61\n",
     ),
+    ("KmsSplitBrain", "kms_split_brain_peers 1\n"),
+    ("KmsRegionFailedOver", "kms_lost_regions 1\n"),
+    (
+        "KmsCouncilMissing",
+        "kms_council_resolution 0\nkms_peer_regions 2\n",
+    ),
+    (
+        "KmsRegionClockOff",
+        "kms_peer_region_clock_offset_seconds{peer=\"eu-west-1\"} -6\n",
+    ),
+    (
+        "KmsVersionsDiffer",
+        "kms_newest_feature_level{node=\"a\"} 11\nkms_newest_feature_level{node=\"b\"} 12\n",
+    ),
     ("KmsKeysWithoutPrimary", "kms_keys_without_primary 2\n"),
     ("KmsChangesUndone", "kms_undone_changes 2\n"),
     ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
@@ -60,6 +74,7 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
         keep_backups(&cluster, &node, "")?;
         cluster.region_ready(&node.region).await?;
     }
+    cluster.kmsctl(&["--context", HERE, "council", "form"])?;
     let prometheus = Prometheus::start(&programs, &cluster).await?;
     until("regions that are well to raise no alert", SETTLED, || async {
         let firing = prometheus.firing().await?;
@@ -89,7 +104,10 @@ fn a_disk_that_fills_quickly_is_warned_of_hours_before() -> anyhow::Result<()> {
         .args([
             "test",
             "rules",
-            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operating/monitoring/hours.yml"),
+            concat!(
+                env!("CARGO_MANIFEST_DIR"),
+                "/tests/operating/monitoring/hours.yml"
+            ),
         ])
         .output()?;
     assert!(tried.status.success(), "{tried:?}");

@@ -1,11 +1,12 @@
 //! `kmsctl region status`: every node of the region is asked, and none speaks for another.
 
-use kms_proto::admin::v1::RegionStatusRequest;
 use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
 use serde_json::{Value, json};
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::LocalSet;
 
 use super::narrow;
+use crate::commands::status::in_parallel;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::Column;
@@ -18,22 +19,26 @@ const HASH_DIGITS: usize = 12;
 const REGION: &[Column] = &[
     ("cluster", "/Cluster"),
     ("region", "/Region"),
-    ("incarnation", "/Incarnation"),
     ("leader", "/LeaderId"),
-    ("term", "/Term"),
     ("keys", "/KeyCount"),
     ("feature level", "/FeatureLevel"),
     ("newest level", "/NewestFeatureLevel"),
-    ("log time", "/LogTime"),
     ("FENCED", "/FencedReason"),
+];
+
+/// The region's internal identifiers and counters, for `--verbose`.
+const REGION_DETAILS: &[Column] = &[
+    ("incarnation", "/Incarnation"),
+    ("term", "/Term"),
+    ("log time", "/LogTime"),
 ];
 
 /// Which node is what, and where it answers.
 const NODES: &[Column] = &[
     ("NODE", "/NodeId"),
     ("ROLE", "/Role"),
-    ("TERM", "/Term"),
-    ("BOOTS", "/BootCount"),
+    ("VERSION", "/SoftwareVersion"),
+    ("BEHIND", "/Behind"),
     ("UP (s)", "/UptimeS"),
     ("CLOCK (ms)", "/ClockOffsetMs"),
     ("ENDPOINT", "/Endpoint"),
@@ -45,6 +50,7 @@ const NOTES: &[Column] = &[("NODE", "/NodeId"), ("NOTE", "/Note")];
 /// How far each node's log goes.
 const LOGS: &[Column] = &[
     ("NODE", "/NodeId"),
+    ("TERM", "/Term"),
     ("LAST LOG", "/LastLogIndex"),
     ("COMMITTED", "/CommittedIndex"),
     ("APPLIED", "/AppliedIndex"),
@@ -55,6 +61,7 @@ const LOGS: &[Column] = &[
 /// What each node has made of it, and the room that it takes.
 const STATES: &[Column] = &[
     ("NODE", "/NodeId"),
+    ("BOOTS", "/BootCount"),
     ("LOG (B)", "/Storage/LogBytes"),
     ("IMAGE (B)", "/Storage/ImageBytes"),
     ("SNAPSHOTS (B)", "/Storage/SnapshotBytes"),
@@ -86,9 +93,10 @@ pub(super) fn members(value: &Value) -> String {
 
 /// Fails, with the first node's failure, only if no node answers.
 pub(super) async fn run(session: &Session) -> Result<(), Failure> {
+    let verbose = false;
     let mut nodes = Vec::new();
     let mut first_failure = None;
-    for (url, answer) in ask_all(session.admin(TIMEOUT)?).await? {
+    for (url, answer) in ask_all(session.admin(TIMEOUT)?).await {
         match answer {
             Ok(mut status) => {
                 status["Endpoint"] = json!(url);
@@ -104,32 +112,37 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
         return Err(first_failure.unwrap_or_else(|| Failure::Usage("there is no admin endpoint".to_owned())));
     };
     output::print(session.format(), &json!({ "Nodes": nodes }), || {
-        tables(best, &nodes)
+        tables(best, &nodes, verbose)
     })
 }
 
 /// All that people are shown: `best` speaks for the region, and each node for itself.
-fn tables(best: &Value, nodes: &[Value]) -> String {
+fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
     let rows: Vec<Value> = nodes.iter().map(|node| with_summary(node, best)).collect();
     let pick = |keep: fn(&Value) -> bool| rows.iter().filter(|row| keep(row)).cloned().collect::<Vec<_>>();
     let (answering, noted) = (
         pick(|row| row.get("Error").is_none()),
         pick(|row| row["Note"].is_string()),
     );
-    let mut tables = vec![narrow::record(best, REGION), narrow::list(&rows, NODES)];
+    let region = [REGION, if verbose { REGION_DETAILS } else { &[] }].concat();
+    let mut tables = vec![narrow::record(best, &region), narrow::list(&rows, NODES)];
     if !noted.is_empty() {
         tables.push(narrow::list(&noted, NOTES));
     }
-    tables.push(narrow::list(&answering, LOGS));
-    tables.push(narrow::list(&answering, STATES));
-    tables.push(members(best));
+    if verbose {
+        tables.push(narrow::list(&answering, LOGS));
+        tables.push(narrow::list(&answering, STATES));
+        tables.push(members(best));
+    } else {
+        tables.push(narrow::list(pages::rows(best, "Members"), ADDRESSES));
+    }
     tables.join("\n\n")
 }
 
 /// Why no node of the region serves, one line a node: without a leader that a majority confirms nothing can be changed.
 /// `None` if one does, and if none answers, which a call finds out by itself.
 pub(super) async fn why_nobody_serves(session: &Session) -> Result<Option<Vec<String>>, Failure> {
-    let answers = ask_all(session.admin(TIMEOUT)?).await?;
+    let answers = ask_all(session.admin(TIMEOUT)?).await;
     let answered = answers.into_iter().filter_map(|(_, answer)| answer.ok());
     let mut reasons = Vec::new();
     for status in answered {
@@ -142,36 +155,29 @@ pub(super) async fn why_nobody_serves(session: &Session) -> Result<Option<Vec<St
 }
 
 /// Asks all nodes at once, so that one that hangs delays nobody; answers in the order of the configuration.
-async fn ask_all(connection: Connection) -> Result<Vec<(String, Result<Value, Failure>)>, Failure> {
-    let local = LocalSet::new();
-    let mut answers = local
-        .run_until(async {
-            let mut calls = JoinSet::new();
-            for (place, (url, connection)) in connection.split().into_iter().enumerate() {
-                calls.spawn_local(async move { (place, url, ask(&connection).await) });
-            }
-            calls.join_all().await
-        })
-        .await;
-    answers.sort_by_key(|(place, _, _)| *place);
-    Ok(answers
+async fn ask_all(connection: Connection) -> Vec<(String, Result<Value, Failure>)> {
+    let queries = connection
+        .split()
         .into_iter()
-        .map(|(_, url, answer)| (url, answer))
-        .collect())
+        .map(|(url, connection)| async move {
+            let response = query_node(&connection).await;
+            (url, response.map(|response| message::of(&response)))
+        });
+    LocalSet::new().run_until(in_parallel(queries)).await
 }
 
-async fn ask(connection: &Connection) -> Result<Value, Failure> {
+/// Calls RegionStatus.
+pub(in crate::commands) async fn query_node(
+    connection: &Connection,
+) -> Result<RegionStatusResponse, Failure> {
     let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
-    connection
-        .call(Repeat::Reads, RegionStatusRequest {}, send)
-        .await
-        .map(|answer| message::of(&answer))
+    connection.call(Repeat::Reads, RegionStatusRequest {}, send).await
 }
 
 /// The admin listener of the region's leader, so that what only the leader knows is asked of it. Without a leader that
 /// answers, or with an endpoint of the caller's own, all listeners that there are.
 pub(in crate::commands) async fn leader_first(session: &Session) -> Result<Connection, Failure> {
-    let answers = ask_all(session.admin(TIMEOUT)?).await?;
+    let answers = ask_all(session.admin(TIMEOUT)?).await;
     let found: Vec<Value> = (answers.into_iter())
         .filter_map(|(url, answer)| {
             let mut status = answer.ok()?;
@@ -211,6 +217,9 @@ fn is_leader(node: &Value) -> bool {
 fn with_summary(node: &Value, best: &Value) -> Value {
     let mut row = node.clone();
     row["Role"] = json!(role(node, best));
+    if let (Some(applied), Some(newest)) = (node["AppliedIndex"].as_u64(), best["AppliedIndex"].as_u64()) {
+        row["Behind"] = json!(newest.saturating_sub(applied));
+    }
     if let Some(hash) = node["StateHash"].as_str().filter(|hash| !hash.is_empty()) {
         let short: String = hash.chars().take(HASH_DIGITS).collect();
         row["ShortStateHash"] = json!(format!("{short}@{}", node["StateHashIndex"]));
@@ -312,7 +321,7 @@ mod tests {
                 "AppliedIndex": 9_999_999_999_u64, "SnapshotIndex": 9_999_999_999_u64,
                 "PurgedIndex": 9_999_999_999_u64, "StateHash": "ab".repeat(32), "StateHashIndex": 9_999_999_999_u64,
                 "Storage": {"LogBytes": 99_999_999_999_u64, "ImageBytes": 99_999_999_999_u64, "SnapshotBytes": 99_999_999_999_u64},
-                "ClockOffsetMs": -3_600_000,
+                "ClockOffsetMs": -3_600_000, "SoftwareVersion": "0.10.0",
                 "Endpoint": format!("https://kms-{id}.a-data-centre.example.com:7102"),
                 "NotServingReason": "nothing is heard of node 1, the leader, and this goes on in many more words than fit",
                 "Members": (1..=7).map(member).collect::<Vec<_>>(),
@@ -323,7 +332,12 @@ mod tests {
             "Endpoint": "https://gone.example.com:7102",
             "Error": format!("no node could be reached\n  https://gone.example.com:7102: {}", "because ".repeat(20)),
         }));
-        let shown = tables(&nodes[0], &nodes);
+        let brief = tables(&nodes[0], &nodes, false);
+        assert!(
+            brief.contains("many more") && !brief.contains("9999999999"),
+            "{brief}"
+        );
+        let shown = tables(&nodes[0], &nodes, true);
         for line in shown.lines() {
             assert!(
                 line.chars().count() <= 80,

@@ -1,0 +1,128 @@
+//! `kmsctl status`: queries every context, and prints the diagnosis of `kms-diagnosis`.
+
+mod collect;
+mod render;
+
+pub(super) use collect::in_parallel;
+
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+use clap::Args;
+use kms_diagnosis::{Report, Severity, diagnose};
+use kms_text::escape_for_terminal;
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::session::Session;
+use crate::{json as message, parse};
+
+/// Moves the cursor to the top left corner, and clears the screen.
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
+
+const AFTER_HELP: &str = "\
+All contexts are queried in parallel. --timeout (default: 2s) limits the wait for a node that hangs.
+--context selects only the region to suggest for a failover. With --endpoint, only that node is queried.
+
+Columns:
+  UP       nodes that responded / nodes that were queried
+  QUORUM   whether a majority of the nodes is in contact
+  DISK     the fullest data disk
+  AUDIT    whether the audit trail can be written
+  FENCED   whether the region was restored and may not use its keys yet
+  SPLIT    whether the region is part of a split brain
+  LAG      age of the oldest change that another region has not acknowledged
+  BACKUP   age of the newest backup
+  CERT     time until the first certificate expires
+  CLOCK    largest offset of a node's clock
+  VERSION  version of kmsd
+A ? means that the value is unknown. docs/operations/monitoring.md lists every problem.
+
+The exit status is 0 if there are at most warnings, and 10 if something is failing.";
+
+/// Arguments of `kmsctl status`.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Status {
+    /// Repeat until interrupted, with this pause [default: 2s]; JSON is then printed as one report per line
+    #[arg(long, short, value_name = "TIME", num_args = 0..=1, default_missing_value = "2s")]
+    #[arg(value_parser = parse::duration)]
+    watch: Option<Duration>,
+}
+
+impl Status {
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if let Some(pause) = self.watch {
+            return watch(session, pause).await;
+        }
+        let (time, report) = check(session).await?;
+        output::print(session.format(), &to_json(&time, &report), || {
+            render::report(&report)
+        })?;
+        match report.severity {
+            Severity::Failing => Err(Failure::Unhealthy),
+            Severity::Ok | Severity::Warning => Ok(()),
+        }
+    }
+}
+
+/// Returns the time of the check and its result.
+async fn check(session: &Session) -> Result<(String, Report), Failure> {
+    let observations = collect::observe(session).await?;
+    Ok((message::time(observations.now_s, 0), diagnose(&observations)))
+}
+
+fn to_json(time: &str, report: &Report) -> Value {
+    let mut value = json!(report);
+    value["Time"] = json!(time);
+    value
+}
+
+/// Prints reports until the process is interrupted or standard output is closed.
+async fn watch(session: &Session, pause: Duration) -> Result<(), Failure> {
+    loop {
+        let (time, report) = check(session).await?;
+        let (prefix, text) = match session.format() {
+            Format::Json => ("", to_json(&time, &report).to_string()),
+            Format::Table => (
+                if io::stdout().is_terminal() {
+                    CLEAR_SCREEN
+                } else {
+                    ""
+                },
+                format!("{time}\n{}\n", render::report(&report)),
+            ),
+        };
+        // The functions of `output` ignore a closed pipe, so `status --watch | head` would never end.
+        match writeln!(io::stdout(), "{prefix}{}", escape_for_terminal(&text)) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+            written => written.map_err(Failure::local("cannot write to standard output"))?,
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Runs `command`, the status command called `name`, and then prints the problems that affect its region.
+///
+/// The result of `command` is returned unchanged, and JSON output is left as it is, because scripts rely on both.
+pub(super) async fn with_problems(
+    session: &Session,
+    name: &str,
+    command: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let (Format::Table, Ok(context)) = (session.format(), session.context_name()) else {
+        return command.await;
+    };
+    let (result, checked) = tokio::join!(Box::pin(command), Box::pin(check(session)));
+    if let Ok((_, report)) = checked
+        && !matches!(result, Err(Failure::Usage(_)))
+    {
+        let problems = report.problems_of_context(context);
+        if !problems.is_empty() {
+            let running = format!("-c {context} {name}");
+            output::print_text(&format!("\n{}", render::problems(problems, Some(&running))))?;
+        }
+    }
+    result
+}

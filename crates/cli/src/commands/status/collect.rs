@@ -1,0 +1,141 @@
+//! Queries the nodes of all contexts concurrently.
+//!
+//! Current nodes need one call, RegionStatus. It is served from the node's memory and leaves no audit record,
+//! so it works without quorum and on a full disk.
+
+use std::time::Duration;
+
+use kms_diagnosis::{ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations};
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{
+    DescribeReplicationRequest, GetCouncilRequest, GetLossesRequest, ListRegionPairsRequest,
+};
+use tokio::task::{JoinSet, LocalSet};
+
+use crate::commands::region::status::query_node;
+use crate::config::Context;
+use crate::connection::{Connection, Repeat};
+use crate::exit_code::ExitCode;
+use crate::failure::Failure;
+use crate::session::Session;
+
+/// The default time limit of each call. It allows for a TLS handshake between continents.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Queries every context, or only the node of `--endpoint`. Fails only if the arguments select no context.
+pub(super) async fn observe(session: &Session) -> Result<Observations, Failure> {
+    let all = session.config().contexts.iter();
+    let mut contexts: Vec<(&str, &Context)> = all.map(|(name, context)| (name.as_str(), context)).collect();
+    let selected = match session.context() {
+        Ok(selected) => Some(selected),
+        Err(failure) if contexts.is_empty() || session.selects_context_or_node() => return Err(failure),
+        Err(_) => None,
+    };
+    if session.has_endpoint() {
+        contexts = selected.into_iter().collect();
+    }
+    let queries = contexts.into_iter().map(|(name, context)| {
+        let observation = ContextObservation {
+            name: name.to_owned(),
+            endpoints: [&context.endpoints[..], &context.admin_endpoints].concat(),
+            ..ContextObservation::default()
+        };
+        let connection = match session.has_endpoint() {
+            true => session.admin(TIMEOUT),
+            false if context.admin_endpoints.is_empty() => {
+                Err(Failure::Usage("it has no admin_endpoints".to_owned()))
+            }
+            false => session.admin_of(name, TIMEOUT),
+        };
+        observe_context(observation, connection)
+    });
+    Ok(Observations {
+        contexts: LocalSet::new().run_until(in_parallel(queries)).await,
+        now_s: jiff::Timestamp::now().as_second(),
+        config_path: session.config_argument().map(|path| path.display().to_string()),
+        preferred_context: selected.map(|(name, _)| name.to_owned()),
+    })
+}
+
+/// Runs the futures concurrently on the current `LocalSet`, and returns their results in the same order.
+pub(in crate::commands) async fn in_parallel<T: 'static>(
+    futures: impl IntoIterator<Item = impl Future<Output = T> + 'static>,
+) -> Vec<T> {
+    let mut tasks = JoinSet::new();
+    for (index, future) in futures.into_iter().enumerate() {
+        tasks.spawn_local(async move { (index, future.await) });
+    }
+    let mut results = tasks.join_all().await;
+    results.sort_by_key(|(index, _)| *index);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
+async fn observe_context(
+    mut observation: ContextObservation,
+    connection: Result<Connection, Failure>,
+) -> ContextObservation {
+    let nodes = match connection {
+        Ok(connection) => connection.split(),
+        Err(failure) => {
+            observation.credentials_error = Some(failure.to_string());
+            return observation;
+        }
+    };
+    let queries = nodes.into_iter().map(|(endpoint, connection)| async move {
+        let result = query_node(&connection)
+            .await
+            .map_err(|failure| node_error(&endpoint, &failure));
+        (NodeObservation { endpoint, result }, connection)
+    });
+    let (nodes, connections): (Vec<_>, Vec<_>) = in_parallel(queries).await.into_iter().unzip();
+    // Only the leader sends a heartbeat every second, so its view of the peers is the freshest.
+    let responding = nodes.iter().zip(&connections).filter_map(|(node, connection)| {
+        let status = node.result.as_ref().ok()?;
+        let is_leader = status.leader_id == Some(status.node_id);
+        Some(((status.not_serving_reason.is_none(), is_leader), connection))
+    });
+    let best = responding
+        .max_by_key(|(rank, _)| *rank)
+        .map(|(_, connection)| connection);
+    observation.nodes = nodes;
+    if let Some(connection) = best.filter(|_| observation.needs_legacy_responses()) {
+        observation.legacy = Box::pin(query_legacy(connection)).await;
+    }
+    observation
+}
+
+fn node_error(endpoint: &str, failure: &Failure) -> NodeError {
+    // The last line of a connection failure is "ENDPOINT: REASON".
+    let text = failure.to_string();
+    let line = text.lines().last().unwrap_or_default().trim();
+    let reason = line.trim_start_matches(endpoint).trim_start_matches(": ");
+    let reason = reason.trim_start_matches("transport error: ").to_owned();
+    match failure.exit_code() {
+        ExitCode::Denied => NodeError::Denied(reason),
+        _ => NodeError::Unreachable(reason),
+    }
+}
+
+/// Makes the calls from which the diagnosis derives the health of an older region.
+async fn query_legacy(connection: &Connection) -> Option<LegacyResponses> {
+    let pairs = async |channel, request| AdminClient::new(channel).list_region_pairs(request).await;
+    let council = async |channel, request| AdminClient::new(channel).get_council(request).await;
+    let losses = async |channel, request| AdminClient::new(channel).get_losses(request).await;
+    let replication = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
+    let first_page = DescribeReplicationRequest {
+        limit: Some(1),
+        ..DescribeReplicationRequest::default()
+    };
+    let (pairs, council, losses, replication) = tokio::join!(
+        connection.call(Repeat::Reads, ListRegionPairsRequest {}, pairs),
+        connection.call(Repeat::Reads, GetCouncilRequest {}, council),
+        connection.call(Repeat::Reads, GetLossesRequest {}, losses),
+        connection.call(Repeat::Reads, first_page, replication),
+    );
+    Some(LegacyResponses {
+        pairs: pairs.ok()?.pairs,
+        council: council.ok()?.council?,
+        losses: losses.ok(),
+        replication: replication.ok(),
+    })
+}

@@ -1,0 +1,254 @@
+//! Formats a report for a terminal of 80 columns. Commands are never wrapped, so that they can be pasted.
+
+use std::collections::BTreeSet;
+
+use kms_diagnosis::{
+    AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
+};
+use kms_text::{count, escape_for_terminal};
+
+const WIDTH: usize = 80;
+const INDENT: &str = "  ";
+const UNKNOWN: &str = "?";
+
+const HEADINGS: [&str; 12] = [
+    "REGION", "UP", "QUORUM", "DISK", "AUDIT", "FENCED", "SPLIT", "LAG", "BACKUP", "CERT", "CLOCK", "VERSION",
+];
+
+/// The table of regions, the problems, and a last line with the verdict.
+pub(super) fn report(report: &Report) -> String {
+    let table = table(&report.regions);
+    if report.problems.is_empty() {
+        return format!("{table}\n\nOK: no problems found.");
+    }
+    let all = report.problems.iter();
+    let failing = all
+        .filter(|problem| problem.severity == Severity::Failing)
+        .count();
+    let warnings = count(report.problems.len() - failing, "warning");
+    let verdict = match failing {
+        0 => format!("OK, with {warnings}."),
+        _ => format!("FAILING: {}, and {warnings}.", count(failing, "problem")),
+    };
+    format!("{table}\n\n{}\n\n{verdict}", problems(&report.problems, None))
+}
+
+fn table(regions: &[RegionSummary]) -> String {
+    let clusters: BTreeSet<_> = regions
+        .iter()
+        .filter_map(|region| region.cluster.as_ref())
+        .collect();
+    let mut rows = vec![HEADINGS.map(str::to_owned)];
+    rows.extend(regions.iter().map(|region| row(region, clusters.len() > 1)));
+    let width = |column: usize| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .max()
+            .unwrap_or(0)
+    };
+    let lines = rows.iter().map(|row| {
+        let cells = row.iter().enumerate();
+        let padded: Vec<String> = cells
+            .map(|(column, cell)| format!("{cell:0$}", width(column)))
+            .collect();
+        padded.join(" ").trim_end().to_owned()
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// The cells of one region. Values that need attention are in upper case.
+fn row(region: &RegionSummary, shows_cluster: bool) -> [String; 12] {
+    let name = match &region.cluster {
+        Some(cluster) if shows_cluster => format!("{cluster}/{}", region.region),
+        _ => region.region.clone(),
+    };
+    let up = match region.reachability {
+        Reachability::Reachable | Reachability::Unreachable => {
+            Some(format!("{}/{}", region.nodes_reachable, region.nodes_queried))
+        }
+        Reachability::Denied => Some("DENIED".to_owned()),
+        Reachability::NoCredentials | Reachability::NoContext => None,
+    };
+    let flag = |is_set| if is_set { "YES" } else { "no" };
+    let disk = |state| match state {
+        DiskState::Ok => "ok",
+        DiskState::Low => "LOW",
+        DiskState::Full => "FULL",
+    };
+    let audit = |state| match state {
+        AuditState::Ok => "ok",
+        AuditState::Low => "LOW",
+        AuditState::Damaged => "GAPS",
+        AuditState::Failing => "FAIL",
+    };
+    let backup = region.backup.and_then(|state| match state {
+        BackupState::Ok | BackupState::Old => region.backup_age_s.map(short_duration),
+        BackupState::Missing => Some("NONE".to_owned()),
+        BackupState::NotConfigured => Some("OFF".to_owned()),
+    });
+    let certificate =
+        |left_s: i64| u64::try_from(left_s).map_or_else(|_| "EXPIRED".to_owned(), short_duration);
+    let clock = |offset_ms: i64| match offset_ms.unsigned_abs() {
+        0..1_000 => "ok".to_owned(),
+        ms => format!(
+            "{}{}",
+            if offset_ms < 0 { '-' } else { '+' },
+            short_duration(ms / 1_000)
+        ),
+    };
+    let version = match region.versions.as_slice() {
+        [] => None,
+        [only] => only.split('/').next(),
+        _ => Some("MIXED"),
+    };
+    let cells = [
+        Some(name),
+        up,
+        region.quorum.map(|has| if has { "yes" } else { "NO" }.to_owned()),
+        region.disk.map(disk).map(str::to_owned),
+        region.audit.map(audit).map(str::to_owned),
+        region.fenced.map(flag).map(str::to_owned),
+        region.split_brain.map(flag).map(str::to_owned),
+        region.replication_lag_ms.map(|ms| short_duration(ms / 1_000)),
+        backup,
+        region.certificate_expires_in_s.map(certificate),
+        region.clock_offset_ms.map(clock),
+        version.map(str::to_owned),
+    ];
+    cells.map(|cell| one_line(cell.as_deref().unwrap_or(UNKNOWN)))
+}
+
+/// Formats a duration in one unit, rounded down: "59s", "4m", "47h", "89d".
+fn short_duration(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3_600 => format!("{}m", seconds / 60),
+        3_600..172_800 => format!("{}h", seconds / 3_600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}
+
+/// One paragraph for each problem. A suggestion that ends with `running`, the command whose output the operator
+/// is reading, is left out.
+pub(super) fn problems<'a>(problems: impl IntoIterator<Item = &'a Problem>, running: Option<&str>) -> String {
+    let paragraphs = problems.into_iter().map(|problem| {
+        let severity = match problem.severity {
+            Severity::Failing => "FAILING",
+            Severity::Ok | Severity::Warning => "WARNING",
+        };
+        let mut lines = vec![one_line(&format!(
+            "{severity} {}: {}",
+            problem.region,
+            problem.code.code()
+        ))];
+        for text in [&problem.summary, &problem.effect, &problem.advice] {
+            lines.extend(wrap(text));
+        }
+        let is_running = |command: &String| running.is_some_and(|running| command.ends_with(running));
+        if !problem.commands.iter().all(is_running) {
+            lines.extend(wrap(&problem.commands_intro));
+            let commands = problem.commands.iter();
+            lines.extend(commands.map(|command| format!("{INDENT}{INDENT}{}", one_line(command))));
+        }
+        lines.push(format!("{INDENT}See {}", problem.runbook));
+        lines.join("\n")
+    });
+    paragraphs.collect::<Vec<_>>().join("\n\n")
+}
+
+/// Escapes text from a server, so that it can neither control the terminal nor start a line of its own.
+fn one_line(text: &str) -> String {
+    escape_for_terminal(&text.replace(['\n', '\r', '\t'], " ")).into_owned()
+}
+
+/// Breaks `text` into indented lines between words. A word that is longer than a line is left whole.
+fn wrap(text: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in one_line(text).split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + 1 + word.chars().count() <= WIDTH => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(format!("{INDENT}{word}")),
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use kms_diagnosis::{ContextObservation, NodeObservation, Observations, diagnose};
+    use kms_proto::admin::v1::{AuditTrailStatus, NodeHealth, RegionStatusResponse};
+
+    use super::*;
+
+    fn diagnose_node(not_serving_reason: Option<&str>) -> Report {
+        let status = RegionStatusResponse {
+            region: "ap-southeast-1".to_owned(),
+            incarnation: "first".to_owned(),
+            node_id: 1,
+            leader_id: Some(1),
+            software_version: "0.1.0".to_owned(),
+            clock_offset_ms: Some(3),
+            not_serving_reason: not_serving_reason.map(str::to_owned),
+            audit_trail: Some(AuditTrailStatus::default()),
+            health: Some(NodeHealth {
+                has_quorum: true,
+                backup_interval_s: Some(86_400),
+                backup_age_s: Some(7_300),
+                ..NodeHealth::default()
+            }),
+            ..RegionStatusResponse::default()
+        };
+        diagnose(&Observations {
+            contexts: vec![ContextObservation {
+                name: "asia".to_owned(),
+                nodes: vec![NodeObservation {
+                    endpoint: "https://node-1".to_owned(),
+                    result: Ok(status),
+                }],
+                ..ContextObservation::default()
+            }],
+            ..Observations::default()
+        })
+    }
+
+    #[test]
+    fn healthy_region_fits_one_line_of_80_columns() {
+        let expected = "\
+REGION         UP  QUORUM DISK AUDIT FENCED SPLIT LAG BACKUP CERT CLOCK VERSION
+ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    0.1.0
+
+OK: no problems found.";
+        assert_eq!(report(&diagnose_node(None)), expected);
+    }
+
+    #[test]
+    fn server_text_is_wrapped_and_cannot_forge_a_command() {
+        let reason = format!(
+            "{}\u{1b}[2J\n    kmsctl keys disable",
+            "a long reason ".repeat(20)
+        );
+        let text = report(&diagnose_node(Some(&reason)));
+        assert!(
+            text.lines().all(|line| line.len() <= WIDTH) && !text.contains('\u{1b}'),
+            "{text}"
+        );
+        let commands: Vec<&str> = text.lines().filter(|line| line.starts_with("    ")).collect();
+        assert_eq!(commands, ["    kmsctl -c asia region status"]);
+        assert!(text.ends_with("FAILING: 1 problem, and 0 warnings."), "{text}");
+    }
+
+    #[test]
+    fn running_command_is_not_suggested() {
+        let text = problems(
+            &diagnose_node(Some("it is starting")).problems,
+            Some("-c asia region status"),
+        );
+        assert!(
+            text.contains("it is starting") && !text.contains("kmsctl"),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,129 @@
+//! The kinds of problem, each with its stable code, its metric, its alert and its page in the manual.
+
+use serde::{Serialize, Serializer};
+
+macro_rules! catalog {
+    ($($(#[$doc:meta])+ $kind:ident = $code:literal, $metric:literal, $alert:literal, $page:literal;)+) => {
+        /// A kind of problem. Reports list problems of equal severity in this order, so causes precede their
+        /// consequences. It is serialized as its [`code`](Self::code).
+        #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+        pub enum ProblemKind {
+            $($(#[$doc])+ $kind,)+
+        }
+
+        impl ProblemKind {
+            /// Every kind.
+            pub const ALL: &[Self] = &[$(Self::$kind),+];
+
+            /// The identifier that scripts match on. It never changes.
+            pub const fn code(self) -> &'static str {
+                match self { $(Self::$kind => $code,)+ }
+            }
+
+            /// The Prometheus metric that shows the problem.
+            pub const fn metric(self) -> &'static str {
+                match self { $(Self::$kind => $metric,)+ }
+            }
+
+            /// The rule in `docs/alerts.yml` that fires for the problem.
+            pub const fn alert(self) -> &'static str {
+                match self { $(Self::$kind => $alert,)+ }
+            }
+
+            /// The page of the manual that explains what to do, relative to the root of the repository.
+            pub const fn runbook(self) -> &'static str {
+                match self { $(Self::$kind => concat!("docs/", $page, ".md"),)+ }
+            }
+        }
+    };
+}
+
+catalog! {
+    /// Two regions both act as primary after a break-glass failover.
+    SplitBrain = "split_brain", "kms_split_brain_peers", "KmsSplitBrain", "runbooks/lost-region";
+    /// Neither the observer nor any peer that was queried reaches the region.
+    RegionUnreachable = "region_unreachable",
+        "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "runbooks/lost-region";
+    /// Some nodes respond, but none of them is in contact with a majority.
+    NoQuorum = "no_quorum", "kms_raft_leads", "KmsRegionLeaderless", "runbooks/lost-quorum";
+    /// The nodes that respond have empty data folders.
+    NotBootstrapped = "not_bootstrapped", "kms_serving", "KmsRegionDown", "operations/setup";
+    /// The region was restored or rolled back, and may not use its keys yet.
+    Fenced = "fenced", "kms_region_fenced", "KmsRegionFenced", "runbooks/lost-disks";
+    /// A context has no usable operator certificate, or a certificate was rejected.
+    AccessDenied = "access_denied",
+        "kms_connections_refused_total", "KmsConnectionsRefused", "operations/certificates";
+    /// The observer cannot reach the region, but a peer can.
+    UnreachableFromHere = "unreachable_from_here", "up", "KmsNodeDown", "operations/monitoring";
+    /// The region is up, but a peer cannot replicate to it.
+    PeerLinkDown = "peer_link_down",
+        "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "operations/monitoring";
+    /// The council has declared the region lost, and it has not returned.
+    FailedOver = "failed_over", "kms_lost_regions", "KmsRegionFailedOver", "runbooks/lost-region";
+    /// A node cannot write its audit trail.
+    AuditFailing = "audit_failing", "kms_audit_refuses_calls", "KmsAuditRefusesCalls", "operations/audit";
+    /// A node's data disk has only its reserved space left.
+    DiskFull = "disk_full", "kms_disk_changes_refused", "KmsDiskFull", "operations/monitoring";
+    /// A listener's certificate has expired or expires soon.
+    CertificateExpiry = "certificate_expiry",
+        "kms_certificate_expires_timestamp_seconds", "KmsCertificateExpires", "operations/certificates";
+    /// A node of a region that has quorum does not respond.
+    NodeDown = "node_down", "up", "KmsNodeDown", "runbooks/lost-node";
+    /// A node responds to operators, but rejects callers.
+    NodeNotServing = "node_not_serving", "kms_serving", "KmsNodeNotServing", "runbooks/lost-node";
+    /// After a failover, no copy of some keys could become primary.
+    KeysWithoutPrimary = "keys_without_primary",
+        "kms_keys_without_primary", "KmsKeysWithoutPrimary", "runbooks/lost-region";
+    /// A failover rolled back changes that no operator has reviewed yet.
+    RolledBackChanges = "rolled_back_changes",
+        "kms_undone_changes", "KmsChangesUndone", "runbooks/lost-region";
+    /// A peer that is up has not acknowledged changes.
+    ReplicationLag = "replication_lag",
+        "kms_replication_outbox_rows", "KmsPeerRegionBehind", "operations/monitoring";
+    /// Regions are paired, but have no council.
+    NoCouncil = "no_council", "kms_council_resolution", "KmsCouncilMissing", "concepts/failover";
+    /// A node's data disk is nearly full.
+    DiskLow = "disk_low", "kms_disk_free_bytes", "KmsDiskFills", "operations/monitoring";
+    /// The disk of a node's audit trail is nearly full.
+    AuditDiskLow = "audit_disk_low", "kms_audit_free_bytes", "KmsAuditDiskFills", "operations/audit";
+    /// Files of an audit trail were deleted, replaced or truncated.
+    AuditDamaged = "audit_damaged",
+        "kms_audit_files_damaged_total", "KmsAuditFilesDamaged", "operations/audit";
+    /// No node is configured to write backups.
+    BackupNotConfigured = "backup_not_configured",
+        "kms_backup_age_seconds", "KmsBackupsNotConfigured", "operations/backups";
+    /// The backup folders contain no backup.
+    BackupMissing = "backup_missing", "kms_backup_age_seconds", "KmsBackupMissing", "operations/backups";
+    /// The newest backup is older than two backup intervals.
+    BackupOld = "backup_old", "kms_backup_age_seconds", "KmsBackupOld", "operations/backups";
+    /// A node's clock differs from those of the other nodes in its region.
+    ClockSkew = "clock_skew", "kms_clock_offset_seconds", "KmsClockOff", "operations/monitoring";
+    /// The clocks of two regions differ.
+    RegionClockSkew = "region_clock_skew",
+        "kms_peer_region_clock_offset_seconds", "KmsRegionClockOff", "operations/monitoring";
+    /// The nodes of a region run different versions.
+    VersionSkew = "version_skew", "kms_newest_feature_level", "KmsVersionsDiffer", "operations/upgrades";
+}
+
+impl ProblemKind {
+    /// Whether the problem also disrupts the other regions of the cluster.
+    pub const fn affects_peers(self) -> bool {
+        matches!(
+            self,
+            Self::SplitBrain
+                | Self::RegionUnreachable
+                | Self::NoQuorum
+                | Self::NotBootstrapped
+                | Self::Fenced
+                | Self::PeerLinkDown
+                | Self::FailedOver
+                | Self::NoCouncil
+        )
+    }
+}
+
+impl Serialize for ProblemKind {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.code())
+    }
+}

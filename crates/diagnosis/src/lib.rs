@@ -1,0 +1,40 @@
+//! Turns the status responses of a cluster's nodes into one summary per region and a list of problems.
+//!
+//! The crate is pure: the caller queries the nodes, passes the [`Observations`] to [`diagnose`], and presents the
+//! [`Report`]. `kmsctl status` is such a caller. Strings in a report can contain text from servers, so the
+//! caller must escape them for its medium.
+//!
+//! To add a problem, list it in `catalog.rs`, detect it in `rules/`, and add its alert to `docs/alerts.yml`, its
+//! row to `docs/operations/monitoring.md` and a scenario to `tests/tests/operating/status/`. Tests check all three.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod catalog;
+mod observation;
+mod report;
+mod rules;
+mod summary;
+#[cfg(test)]
+mod tests;
+mod text;
+mod topology;
+
+pub use catalog::ProblemKind;
+pub use observation::{ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations};
+pub use report::{
+    AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
+};
+
+/// Summarizes each region and lists its problems, the most severe first.
+pub fn diagnose(observations: &Observations) -> Report {
+    let topology = topology::Topology::new(observations);
+    let mut problems = rules::find_problems(&topology);
+    problems.sort_by_key(|problem| (std::cmp::Reverse(problem.severity), problem.code));
+    let regions = topology.regions.iter();
+    Report {
+        severity: report::worst(&problems),
+        regions: regions
+            .map(|region| summary::summarize(&topology, region, &problems))
+            .collect(),
+        problems,
+    }
+}

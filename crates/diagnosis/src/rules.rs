@@ -1,0 +1,91 @@
+//! The rules that detect problems. Each rule reports a cause and stays silent about what follows from it: a
+//! region that is down has one problem, not one for each peer that cannot replicate to it.
+
+mod availability;
+mod nodes;
+mod recovery;
+mod replication;
+
+pub(crate) use nodes::{backup_state, first_certificate_expiry, versions, worst_clock_offset_ms};
+pub(crate) use recovery::is_in_split_brain;
+
+use crate::topology::{Region, Topology};
+use crate::{Problem, ProblemKind, Severity};
+
+pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for region in &topology.regions {
+        problems.extend(availability::check(topology, region));
+        problems.extend(nodes::check(topology, region));
+        problems.extend(recovery::check(topology, region));
+        problems.extend(replication::check(topology, region));
+    }
+    problems
+}
+
+/// The builder methods that the rules use.
+impl Problem {
+    fn warning(kind: ProblemKind, region: &Region<'_>, summary: String) -> Self {
+        Self {
+            code: kind,
+            severity: Severity::Warning,
+            cluster: region.cluster.clone(),
+            region: region.name.clone(),
+            summary,
+            effect: String::new(),
+            advice: String::new(),
+            commands_intro: String::new(),
+            commands: Vec::new(),
+            runbook: kind.runbook(),
+            metric: kind.metric(),
+            alert: kind.alert(),
+        }
+    }
+
+    fn failing(kind: ProblemKind, region: &Region<'_>, summary: String) -> Self {
+        Self::warning(kind, region, summary).failing_if(true)
+    }
+
+    fn failing_if(mut self, is_failing: bool) -> Self {
+        if is_failing {
+            self.severity = Severity::Failing;
+        }
+        self
+    }
+
+    fn effect(mut self, effect: impl Into<String>) -> Self {
+        self.effect = effect.into();
+        self
+    }
+
+    fn advice(mut self, advice: impl Into<String>) -> Self {
+        self.advice = advice.into();
+        self
+    }
+
+    fn runbook(mut self, page: &'static str) -> Self {
+        self.runbook = page;
+        self
+    }
+
+    /// Sets the commands that achieve `purpose`. If one of them has no context to run in, it sets none, because
+    /// the remaining ones would be an incomplete procedure.
+    fn run(mut self, purpose: &str, commands: impl IntoIterator<Item = Option<String>>) -> Self {
+        match commands.into_iter().collect::<Option<Vec<String>>>() {
+            Some(commands) => {
+                self.commands_intro = format!("To {purpose}, run:");
+                self.commands = commands;
+            }
+            None => {
+                let advice =
+                    format!("To {purpose}, you need an operator's context for each region involved.");
+                self.advice = format!("{} {advice}", self.advice).trim_start().to_owned();
+            }
+        }
+        self
+    }
+
+    fn show_nodes(self, topology: &Topology<'_>, region: &Region<'_>) -> Self {
+        self.run("see each node", [topology.command(region, &["region", "status"])])
+    }
+}

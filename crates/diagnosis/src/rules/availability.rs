@@ -1,0 +1,360 @@
+//! Whether a region is up, who can reach it, and whether to fail over.
+
+use kms_text::{count, plural};
+
+use super::recovery::is_in_split_brain;
+use crate::text::{duration, list};
+use crate::topology::{Link, LinkState, Region, Topology};
+use crate::{Problem, ProblemKind, Reachability};
+
+pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    let mut problems = access_denied(topology, region);
+    let links = topology.links_to(region);
+    let was_queried = matches!(
+        region.reachability(),
+        Reachability::Reachable | Reachability::Unreachable
+    );
+    if topology.is_failed_over(region) {
+        let is_explained = region.is_fenced() || is_in_split_brain(topology, region);
+        if !is_explained {
+            problems.push(failed_over(topology, region));
+        }
+    } else if topology.is_up(region) || region.reachability() == Reachability::Denied {
+        if was_queried && !region.has_quorum() {
+            problems.push(unreachable_from_here(topology, region, &links));
+        }
+        problems.extend(peer_link_down(topology, region, &links));
+    } else if region.best_node().is_some() {
+        problems.push(no_quorum(topology, region));
+    } else if !region.nodes.is_empty() {
+        problems.push(not_bootstrapped(topology, region, &links));
+    } else if was_queried || links.iter().any(|link| link.state != LinkState::Unknown) {
+        problems.push(region_unreachable(topology, region, &links));
+    }
+    problems
+}
+
+fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    let is_checked = !region.nodes.is_empty();
+    let nothing_is_checked = topology.regions.iter().all(|region| region.nodes.is_empty());
+    let mut problems = Vec::new();
+    for context in &region.contexts {
+        let name = &context.name;
+        let (summary, is_failing) = match (context.denial(), &context.credentials_error) {
+            (Some(reason), _) => (
+                format!("The nodes of context {name} are running, but a certificate was rejected: {reason}."),
+                !is_checked,
+            ),
+            // It is normal to have an application's context beside an operator's.
+            (None, Some(reason)) if region.operator_context().is_none() => (
+                format!("Context {name} was not checked: {reason}."),
+                nothing_is_checked,
+            ),
+            _ => continue,
+        };
+        let effect = match is_checked {
+            true => "Another context reaches the region, so only this context is affected.",
+            false => "The effect on callers is unknown. This does not mean that the region is down.",
+        };
+        let problem = Problem::warning(ProblemKind::AccessDenied, region, summary)
+            .failing_if(is_failing)
+            .effect(effect)
+            .advice(
+                "Check admin_endpoints, admin_server_ca, admin_certificate and admin_key of this context in \
+                 kmsctl.toml, and that neither your certificate nor those of the nodes have expired.",
+            );
+        problems.push(problem);
+    }
+    problems
+}
+
+fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
+    let name = &region.name;
+    let (state, advice) = match topology.is_up(region) {
+        true => (
+            "It is running again, but has not caught up with its peers yet.",
+            "It catches up automatically once it reaches them.",
+        ),
+        false => (
+            "It has not returned.",
+            "If its disks are intact, start its nodes: it rejoins automatically. Otherwise restore it from a \
+             backup, or dismiss it from the council.",
+        ),
+    };
+    let links = topology.links_to(region);
+    let witness = links.iter().find(|link| link.from.has_quorum() && link.peer.lost);
+    let command = witness.and_then(|link| topology.command(link.from, &["disaster", "status"]));
+    Problem::warning(
+        ProblemKind::FailedOver,
+        region,
+        format!("{name} was failed over. {state}"),
+    )
+    .effect("Its callers must use another region. Keys without a replica are unavailable there.")
+    .advice(format!(
+        "{advice} After its return you can fail back with `kmsctl disaster give-back`."
+    ))
+    .run("see the state of the failover", [command])
+}
+
+fn unreachable_from_here(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_, '_>]) -> Problem {
+    let witnesses: Vec<&Region<'_>> = senders(links, |state| state == LinkState::Up);
+    let summary = format!(
+        "This machine cannot reach a quorum of {}{}, but {} still {} it.",
+        region.name,
+        first_failure(region),
+        names(&witnesses),
+        plural(witnesses.len(), "reaches", "reach"),
+    );
+    let command = witnesses
+        .first()
+        .and_then(|from| topology.command(from, &["region", "peers"]));
+    Problem::warning(ProblemKind::UnreachableFromHere, region, summary)
+        .effect("The region is up, but was not checked. Callers on your network may be cut off from it too.")
+        .advice("Do not fail over. Check your network, and admin_endpoints in kmsctl.toml.")
+        .run("see the view of a peer", [command])
+}
+
+fn peer_link_down(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_, '_>]) -> Option<Problem> {
+    let is_down = |link: &&Link<'_, '_>| {
+        // Heartbeats to and from a restored region fail until it is paired again.
+        let is_restoring = region.is_fenced() || link.from.is_fenced();
+        let is_failing = matches!(link.state, LinkState::Faulty | LinkState::Silent);
+        is_failing && !is_restoring && link.from.has_quorum() && !topology.is_failed_over(link.from)
+    };
+    let down: Vec<&Link<'_, '_>> = links.iter().filter(is_down).collect();
+    let first = down.first()?;
+    let name = &region.name;
+    let summary = format!(
+        "{name} is running, but {} cannot replicate to it: {}.",
+        list(down.iter().map(|link| &link.from.name)),
+        first.peer.problem.as_deref().unwrap_or("its heartbeats time out"),
+    );
+    let is_isolated = links.iter().all(|link| link.state == LinkState::Silent);
+    let problem = Problem::warning(ProblemKind::PeerLinkDown, region, summary)
+        .failing_if(is_isolated)
+        .effect(format!(
+            "Encrypt and Decrypt still work. Changes to multi-Region keys can fail or wait, and changes to \
+             accounts and access keys, including revocations, do not reach {name}."
+        ))
+        .advice(
+            "Check the network between the regions and their replication certificates. If the addresses or \
+             the replication CA of the region have changed, pair the regions again.",
+        );
+    Some(problem.run(
+        "see the heartbeats",
+        [topology.command(first.from, &["region", "peers"])],
+    ))
+}
+
+fn no_quorum(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
+    let (name, voters, responding) = (&region.name, region.voter_count(), region.nodes.len());
+    let summary = format!(
+        "{name} has no quorum: it needs {} of its {}, and {} {}{}.",
+        voters / 2 + 1,
+        count(voters, "voter"),
+        count(responding, "node"),
+        plural(responding, "responds", "respond"),
+        first_failure(region),
+    );
+    Problem::failing(ProblemKind::NoQuorum, region, summary)
+        .effect(format!(
+            "Every request to {name} fails.{}",
+            still_working(topology, region)
+        ))
+        .advice(
+            "Start the nodes that are down, and check that the nodes reach each other's raft addresses. No \
+             data is lost while a majority of the disks exists. Do not remove any node.",
+        )
+        .show_nodes(topology, region)
+}
+
+fn not_bootstrapped(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_, '_>]) -> Problem {
+    let name = &region.name;
+    let summary = format!("The nodes of {name} that respond are not bootstrapped: they have no data.");
+    let problem = Problem::failing(ProblemKind::NotBootstrapped, region, summary).effect(format!(
+        "Every request to {name} fails.{}",
+        still_working(topology, region)
+    ));
+    match links.first() {
+        Some(link) => problem.runbook("docs/runbooks/lost-disks.md").advice(format!(
+            "Do not bootstrap it: {} is paired with it, so it had data. Check that its data folders are \
+             mounted. If the disks are gone, restore the region.",
+            link.from.name
+        )),
+        None => problem.advice(
+            "If the region is new, finish its setup. If it had data, do not bootstrap it: check that its data \
+             folders are mounted, or restore it from a backup.",
+        ),
+    }
+}
+
+fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_, '_>]) -> Problem {
+    let name = &region.name;
+    let silence_ms = links.iter().filter_map(|link| link.peer.last_heard_ms).min();
+    let summary = match silence_ms {
+        Some(ms) => format!(
+            "{name} has been unreachable for {}.{}",
+            duration(ms / 1_000),
+            dependents(links)
+        ),
+        None => format!(
+            "{name} is unreachable from this machine{}.",
+            first_failure(region)
+        ),
+    };
+    let problem = Problem::failing(ProblemKind::RegionUnreachable, region, summary);
+    if silence_ms.is_none() {
+        return problem
+            .effect(format!(
+                "If the region is down, every request to it fails.{}",
+                still_working(topology, region)
+            ))
+            .advice(
+                "No peer could confirm the outage. Check your network, admin_endpoints in kmsctl.toml, and \
+                 whether kmsd is running on the nodes.",
+            );
+    }
+    let problem = problem.effect(format!(
+        "Every request to {name} fails.{}",
+        still_working(topology, region)
+    ));
+    suggest_failover(topology, region, links, problem)
+}
+
+/// Adds the failover command to `problem`, or the reason why a failover would be premature or impossible.
+fn suggest_failover(
+    topology: &Topology<'_>,
+    region: &Region<'_>,
+    links: &[Link<'_, '_>],
+    problem: Problem,
+) -> Problem {
+    let candidates = links
+        .iter()
+        .filter(|link| link.from.is_serving() && !topology.is_failed_over(link.from));
+    // Among equals, `max_by_key` returns the last one.
+    let successor = candidates.rev().max_by_key(|link| {
+        let has_space = link.from.node_health().all(|(_, health)| !health.disk_full);
+        let is_preferred = topology.is_preferred(link.from);
+        (
+            link.peer.council_member,
+            has_space,
+            is_preferred,
+            link.peer.primary_keys,
+        )
+    });
+    let Some(Link {
+        from: successor,
+        peer,
+        ..
+    }) = successor
+    else {
+        return problem
+            .advice("No other region can take over now. Start the nodes, or repair another region first.");
+    };
+    let show_peers = [topology.command(successor, &["region", "peers"])];
+    if !peer.council_member {
+        let advice =
+            "It cannot fail over, because it is not a member of a council. Start its nodes, or restore it.";
+        return problem.advice(advice).run("see the heartbeats", show_peers);
+    }
+
+    // A failover must name every member that is down, and needs the votes of a majority.
+    let is_member = |other: &&Region<'_>| {
+        successor
+            .peer(&other.name)
+            .is_some_and(|peer| peer.council_member)
+    };
+    let members: Vec<&Region<'_>> = topology.others(successor).into_iter().filter(is_member).collect();
+    let active = members
+        .iter()
+        .copied()
+        .filter(|member| !topology.is_failed_over(member));
+    let (up, down): (Vec<_>, Vec<_>) = active.partition(|member| topology.is_up(member));
+    let is_uncertain = |member: &&Region<'_>| member.health.is_none() || !member.has_quorum();
+    let unchecked: Vec<&Region<'_>> = up.iter().copied().filter(is_uncertain).collect();
+    if !unchecked.is_empty() {
+        let advice = format!(
+            "{} could not be queried, and may still reach {}. Check that before you fail over.",
+            names(&unchecked),
+            region.name
+        );
+        return problem.advice(advice).run("see the heartbeats", show_peers);
+    }
+    let is_silent = |member: &&Region<'_>| {
+        let links = topology.links_to(member);
+        links.iter().all(|link| link.state == LinkState::Silent)
+    };
+    if !down.iter().all(is_silent) {
+        let advice =
+            "The peers have only just lost contact, so it may be restarting. Check again in a few seconds.";
+        return problem.advice(advice).run("see the heartbeats", show_peers);
+    }
+
+    let mut arguments = vec!["disaster", "promote"];
+    arguments.extend(down.iter().flat_map(|member| ["--lost", &member.name]));
+    let has_majority = (up.len() + 1) * 2 > members.len() + 1;
+    if has_majority {
+        arguments.extend(["--to", &successor.name]);
+        problem
+            .advice("If the region will be back soon, you can wait: a failover cannot be cancelled.")
+            .run("fail over", [topology.command(successor, &arguments)])
+    } else {
+        arguments.push("--break-glass");
+        let advice = format!(
+            "The remaining regions are not a majority, so a failover needs two operators (break-glass). It \
+             declares all regions except {} lost, and causes a split brain if any of them is still running.",
+            successor.name
+        );
+        problem.advice(advice).run(
+            "request the approval for the second operator",
+            [topology.command(successor, &arguments)],
+        )
+    }
+}
+
+/// The sentence that counts the keys and accounts whose primary is in an unreachable region. Each peer counts
+/// only the keys of which it has a replica, so the largest count is a lower bound.
+fn dependents(links: &[Link<'_, '_>]) -> String {
+    let key_counts = || links.iter().filter_map(|link| link.peer.primary_keys);
+    let accounts = links.iter().filter_map(|link| link.peer.home_accounts).max();
+    let (Some(keys), Some(accounts)) = (key_counts().max(), accounts) else {
+        return String::new();
+    };
+    let bound = if key_counts().any(|other| other != keys && other != 0) {
+        "At least "
+    } else {
+        ""
+    };
+    format!(
+        " {bound}{} and {} have no primary.",
+        count(keys, "key"),
+        count(accounts, "account")
+    )
+}
+
+/// The sentence that names the regions to which the callers of `region` can turn.
+fn still_working(topology: &Topology<'_>, region: &Region<'_>) -> String {
+    let mut serving = topology.others(region);
+    serving.retain(|other| other.is_serving());
+    match serving.is_empty() {
+        true => String::new(),
+        false => format!(" Encrypt and Decrypt still work in {}.", names(&serving)),
+    }
+}
+
+/// The first endpoint that failed and the reason, in parentheses.
+fn first_failure(region: &Region<'_>) -> String {
+    let first = region.failures.first();
+    first.map_or_else(String::new, |(endpoint, reason)| {
+        format!(" ({endpoint}: {reason})")
+    })
+}
+
+fn senders<'t, 'a>(links: &[Link<'t, 'a>], has_state: impl Fn(LinkState) -> bool) -> Vec<&'t Region<'a>> {
+    let matching = links.iter().filter(|link| has_state(link.state));
+    matching.map(|link| link.from).collect()
+}
+
+fn names(regions: &[&Region<'_>]) -> String {
+    list(regions.iter().map(|region| &region.name))
+}

@@ -1,0 +1,356 @@
+//! Problems within one region: its nodes, disks, audit trails, backups, certificates, clocks and versions.
+//!
+//! The thresholds are those of `docs/alerts.yml`.
+
+use std::collections::BTreeSet;
+
+use kms_proto::admin::v1::NodeHealth;
+use kms_text::{count, plural};
+
+use crate::text::{duration, list, nodes, offset};
+use crate::topology::{Region, Topology, audit_problem};
+use crate::{BackupState, Problem, ProblemKind};
+
+const LOW_DISK_BYTES: u64 = 2_000_000_000;
+const CERTIFICATE_WARNING_S: i64 = 14 * 86_400;
+const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
+
+/// A member that has not responded to its leader for this long is down.
+const MEMBER_SILENT_MS: u64 = 5_000;
+
+type Rule = fn(&Topology<'_>, &Region<'_>) -> Option<Problem>;
+
+const RULES: &[Rule] = &[
+    node_down,
+    node_not_serving,
+    disk_full,
+    disk_low,
+    audit_failing,
+    audit_disk_low,
+    audit_damaged,
+    backup,
+    certificate_expiry,
+    clock_skew,
+    version_skew,
+];
+
+pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    RULES.iter().filter_map(|rule| rule(topology, region)).collect()
+}
+
+/// The ids of the nodes whose health report satisfies `test`; `None` if there are none.
+fn nodes_where(region: &Region<'_>, test: impl Fn(&NodeHealth) -> bool) -> Option<Vec<u64>> {
+    let matching = region.node_health().filter(|(_, health)| test(health));
+    Some(matching.map(|(id, _)| id).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
+}
+
+/// The members that responded neither to the observer nor to the leader. This finds nodes that no context lists.
+fn silent_members(region: &Region<'_>) -> Vec<u64> {
+    let leader = region
+        .best_node()
+        .filter(|node| node.leader_id == Some(node.node_id));
+    let members = leader.into_iter().flat_map(|leader| &leader.members);
+    members
+        .filter(|member| member.last_heard_ms.is_none_or(|ms| ms >= MEMBER_SILENT_MS))
+        .map(|member| member.node_id)
+        .filter(|id| region.nodes.iter().all(|node| node.node_id != *id))
+        .collect()
+}
+
+fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let (name, silent) = (&region.name, silent_members(region));
+    if !region.has_quorum() || (silent.is_empty() && region.failures.is_empty()) {
+        return None;
+    }
+    let mut sentences = Vec::new();
+    if !silent.is_empty() {
+        sentences.push(format!("The leader of {name} cannot reach {}.", nodes(&silent)));
+    }
+    let failures = region.failures.iter();
+    sentences.extend(failures.map(|(endpoint, reason)| format!("No status from {endpoint}: {reason}.")));
+    let voters = region.voter_count();
+    let down = silent.len().max(region.failures.len());
+    let effect = match voters.saturating_sub(down + voters / 2 + 1) {
+        0 => format!("{name} still has quorum, but may lose it if one more node fails."),
+        spare => format!(
+            "{name} still has quorum, and tolerates the loss of {}.",
+            count(spare, "more node")
+        ),
+    };
+    let problem = Problem::warning(ProblemKind::NodeDown, region, sentences.join(" "))
+        .effect(effect)
+        .advice("Read the end of the node's log, and start it. If its disk is gone, replace the node.");
+    Some(problem.show_nodes(topology, region))
+}
+
+fn node_not_serving(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let audited = region.nodes.iter().filter(|node| audit_problem(node).is_none());
+    let sentences: Vec<String> = audited
+        .filter_map(|node| {
+            let reason = node.not_serving_reason.as_ref()?;
+            Some(format!(
+                "Node {} of {} is not serving: {reason}.",
+                node.node_id, region.name
+            ))
+        })
+        .collect();
+    if sentences.is_empty() || !region.has_quorum() {
+        return None;
+    }
+    let none_serves = region.nodes.iter().all(|node| node.not_serving_reason.is_some());
+    let problem = Problem::warning(ProblemKind::NodeNotServing, region, sentences.join(" "))
+        .failing_if(none_serves)
+        .effect(match none_serves {
+            true => "No node that responded serves requests.",
+            false => "Requests to such a node fail. The other nodes serve requests.",
+        })
+        .advice("This is normal for a few seconds after a start. If it lasts, read the node's log.");
+    Some(problem.show_nodes(topology, region))
+}
+
+fn disk_full(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let full = nodes_where(region, |health| health.disk_full)?;
+    let voters = region.voter_count();
+    let writable = voters.saturating_sub(full.len() + silent_members(region).len());
+    let rejects_changes = writable * 2 <= voters;
+    let summary = format!("The data disk is full on {} of {}.", nodes(&full), region.name);
+    let problem = Problem::warning(ProblemKind::DiskFull, region, summary)
+        .failing_if(rejects_changes)
+        .effect(match rejects_changes {
+            true => {
+                "All changes except revocations are rejected. Encrypt and Decrypt work until the space that is \
+                 reserved for the audit trail runs out."
+            }
+            false => "Requests still succeed, but changes are rejected once a majority of the disks is full.",
+        })
+        .advice(
+            "Free or add space on the disk, but delete nothing in the data folder. The node recovers \
+             automatically within 10 seconds.",
+        );
+    Some(problem)
+}
+
+fn is_low(free_bytes: Option<u64>) -> bool {
+    free_bytes.is_some_and(|bytes| bytes < LOW_DISK_BYTES)
+}
+
+fn disk_low(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let low = nodes_where(region, |health| {
+        is_low(health.disk_free_bytes) && !health.disk_full
+    })?;
+    let summary = format!(
+        "The data disk has less than 2 GB free on {} of {}.",
+        nodes(&low),
+        region.name
+    );
+    let problem = Problem::warning(ProblemKind::DiskLow, region, summary)
+        .effect("Callers are not affected yet. Changes are rejected once a majority of the disks is full.")
+        .advice("Free or add space on the disk, but delete nothing in the data folder.");
+    Some(problem)
+}
+
+fn audit_failing(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let nodes = region.nodes.iter();
+    let sentences: Vec<String> = nodes
+        .filter_map(|node| {
+            Some(format!(
+                "Node {} of {}: {}.",
+                node.node_id,
+                region.name,
+                audit_problem(node)?
+            ))
+        })
+        .collect();
+    let summary = (!sentences.is_empty()).then(|| sentences.join(" "))?;
+    let problem = Problem::failing(ProblemKind::AuditFailing, region, summary)
+        .effect("A node that cannot write its audit trail rejects every request, including Decrypt.")
+        .advice("Free space on the disk of the audit trail, or repair it. The node recovers automatically.");
+    Some(problem)
+}
+
+fn audit_disk_low(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    // By default the trail is on the data disk, which has its own problems.
+    let low = nodes_where(region, |health| {
+        is_low(health.audit_free_bytes) && !is_low(health.disk_free_bytes)
+    })?;
+    let summary = format!(
+        "The disk of the audit trail has less than 2 GB free on {} of {}.",
+        nodes(&low),
+        region.name
+    );
+    let problem = Problem::warning(ProblemKind::AuditDiskLow, region, summary)
+        .effect("When the disk is full, the node rejects every request.")
+        .advice("Add space, or lower keep_days or size_max_mib under [audit] in kmsd.toml.");
+    Some(problem)
+}
+
+fn audit_damaged(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let damaged = nodes_where(region, |health| health.audit_files_damaged > 0)?;
+    let summary = format!(
+        "Audit files were deleted, replaced or truncated on {} of {}.",
+        nodes(&damaged),
+        region.name
+    );
+    let problem = Problem::warning(ProblemKind::AuditDamaged, region, summary)
+        .effect("Callers are not affected, but audit records may be missing.")
+        .advice(
+            "Find what changed the files, such as log rotation. This warning lasts until the node restarts.",
+        )
+        .run(
+            "list the missing records",
+            [topology.command(region, &["audit", "verify"])],
+        );
+    Some(problem)
+}
+
+/// The state of the region's backups and the age of the newest one. Only the leader writes backups, and the
+/// nodes need not share a folder, so the newest backup that any node sees counts.
+pub(crate) fn backup_state(region: &Region<'_>) -> Option<(BackupState, Option<u64>)> {
+    let reports = || region.node_health().map(|(_, health)| health);
+    let interval_s = reports().filter_map(|health| health.backup_interval_s).max();
+    let age_s = reports().filter_map(|health| health.backup_age_s).min();
+    // An older node may hold backups that it does not report.
+    let all_report = region.best_node().is_some() && reports().count() == region.nodes.len();
+    let state = match (interval_s, age_s) {
+        (Some(interval_s), Some(age_s)) if age_s <= interval_s.saturating_mul(2) => BackupState::Ok,
+        _ if !all_report => return None,
+        (None, _) => BackupState::NotConfigured,
+        (Some(_), Some(_)) => BackupState::Old,
+        (Some(_), None) if reports().any(|health| health.backup_missing) => BackupState::Missing,
+        (Some(_), None) => return None,
+    };
+    Some((state, age_s))
+}
+
+fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    // Scheduled backups are paused in these states, which are reported separately.
+    if region.is_fenced() || !region.has_quorum() {
+        return None;
+    }
+    let name = &region.name;
+    let effect = "Callers are not affected. If the region loses its disks, keys that have no replica and are in \
+                  no backup are lost.";
+    let (kind, summary) = match backup_state(region)? {
+        (BackupState::Ok, _) => return None,
+        (BackupState::NotConfigured, _) => {
+            let summary = format!("No node of {name} is configured to write backups.");
+            let problem = Problem::warning(ProblemKind::BackupNotConfigured, region, summary)
+                .effect(effect)
+                .advice("Add a [backup] section to kmsd.toml on every node, and restart them one at a time.");
+            return Some(problem);
+        }
+        (BackupState::Missing, _) => (
+            ProblemKind::BackupMissing,
+            format!("The backup folders of {name} contain no backup."),
+        ),
+        (BackupState::Old, age_s) => (
+            ProblemKind::BackupOld,
+            format!("The newest backup of {name} is {} old.", duration(age_s?)),
+        ),
+    };
+    let file = format!("{name}-{}.backup", topology.observations.now_s);
+    let command = topology.command(region, &["backup", "create", "--out", &file]);
+    let problem = Problem::warning(kind, region, summary)
+        .effect(effect)
+        .advice("Check that the backup folder is mounted and has space. The leader's log gives the reason.")
+        .run("save a backup on this machine now", [command]);
+    Some(problem)
+}
+
+/// The seconds until expiry, the node and the listener of every certificate in the region.
+fn certificates<'a>(topology: &Topology<'_>, region: &Region<'a>) -> Vec<(i64, u64, &'a str)> {
+    let mut found = Vec::new();
+    for (id, health) in region.node_health() {
+        found.extend(health.certificates.iter().filter_map(|certificate| {
+            let left_s = certificate
+                .expires_at?
+                .seconds
+                .saturating_sub(topology.observations.now_s);
+            Some((left_s, id, certificate.listener.as_str()))
+        }));
+    }
+    found
+}
+
+/// The seconds until the region's first certificate expires.
+pub(crate) fn first_certificate_expiry(topology: &Topology<'_>, region: &Region<'_>) -> Option<i64> {
+    certificates(topology, region)
+        .into_iter()
+        .map(|(left_s, ..)| left_s)
+        .min()
+}
+
+fn certificate_expiry(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let mut expiring = certificates(topology, region);
+    expiring.retain(|(left_s, ..)| *left_s < CERTIFICATE_WARNING_S);
+    let (left_s, id, listener) = *expiring.iter().min()?;
+    let when = match duration(left_s.unsigned_abs()) {
+        time if left_s < 0 => format!("expired {time} ago"),
+        time => format!("expires in {time}"),
+    };
+    let others = match expiring.len() - 1 {
+        0 => String::new(),
+        more => format!(
+            " {} also {} renewal.",
+            count(more, "other certificate"),
+            plural(more, "needs", "need")
+        ),
+    };
+    let summary = format!(
+        "The {listener} certificate of node {id} of {} {when}.{others}",
+        region.name
+    );
+    let problem = Problem::warning(ProblemKind::CertificateExpiry, region, summary)
+        .failing_if(left_s < 0)
+        .effect("New connections to a listener fail once its certificate has expired.")
+        .advice("Renew the certificates and replace their files. The nodes reload them without a restart.");
+    Some(problem)
+}
+
+/// The clock offset with the largest magnitude among the region's nodes.
+pub(crate) fn worst_clock_offset_ms(region: &Region<'_>) -> Option<i64> {
+    let offsets = region.nodes.iter().filter_map(|node| node.clock_offset_ms);
+    offsets.max_by_key(|ms| ms.unsigned_abs())
+}
+
+fn clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let nodes = region.nodes.iter();
+    let sentences: Vec<String> = nodes
+        .filter_map(|node| {
+            let ms = node
+                .clock_offset_ms
+                .filter(|ms| ms.unsigned_abs() >= CLOCK_OFFSET_MAX_MS)?;
+            Some(format!(
+                "The clock of node {} is {} the time of {}.",
+                node.node_id,
+                offset(ms),
+                region.name
+            ))
+        })
+        .collect();
+    let summary = (!sentences.is_empty()).then(|| sentences.join(" "))?;
+    let problem = Problem::warning(ProblemKind::ClockSkew, region, summary)
+        .effect("Callers are not affected while most clocks are right: the node uses the region's time.")
+        .advice("Synchronize the machine's clock with NTP.");
+    Some(problem.show_nodes(topology, region))
+}
+
+/// The distinct versions of the region's nodes. Builds with one version number can differ in feature level.
+pub(crate) fn versions(region: &Region<'_>) -> Vec<String> {
+    let nodes = region.nodes.iter();
+    let versions = nodes.map(|node| format!("{}/{}", node.software_version, node.newest_feature_level));
+    versions.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn version_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let versions = Some(versions(region)).filter(|versions| versions.len() > 1)?;
+    let summary = format!(
+        "The nodes of {} run different versions: {} (version/feature level).",
+        region.name,
+        list(versions)
+    );
+    let problem = Problem::warning(ProblemKind::VersionSkew, region, summary)
+        .effect("Requests succeed, but new features stay unavailable until every node is upgraded.")
+        .advice("Finish the rolling upgrade, one node at a time.");
+    Some(problem.show_nodes(topology, region))
+}

@@ -1,0 +1,274 @@
+//! Problems that follow a failover or a restore: split brain, fences, orphaned keys and rolled-back changes.
+
+use kms_proto::admin::v1::NodeHealth;
+use kms_text::{count, plural};
+
+use crate::text::list;
+use crate::topology::{Region, Topology};
+use crate::{Problem, ProblemKind};
+
+pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    if region.is_fenced() {
+        // A restored region's keys have no primary until the fence is lifted.
+        return vec![fenced(topology, region)];
+    }
+    let problems = [
+        split_brain(topology, region),
+        keys_without_primary(topology, region),
+        rolled_back_changes(topology, region),
+    ];
+    problems.into_iter().flatten().collect()
+}
+
+/// The region in the cluster of `region` that made the newest break-glass failover. `disaster settle` can only
+/// keep the decisions of such a region.
+fn region_to_keep<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Option<&'t Region<'a>> {
+    let cluster = topology
+        .regions
+        .iter()
+        .filter(|other| other.cluster == region.cluster);
+    let candidates = cluster
+        .filter(|other| !other.is_fenced() && other.health.as_ref().is_some_and(|health| health.break_glass));
+    // Among equals, `max_by_key` returns the last one.
+    candidates
+        .rev()
+        .max_by_key(|other| (loss_resolution(other), topology.is_preferred(other)))
+}
+
+fn loss_resolution(region: &Region<'_>) -> u64 {
+    region.health.as_ref().map_or(0, |health| health.loss_resolution)
+}
+
+/// Whether `region` still acts on its own decisions although `kept` has declared it lost by break-glass.
+fn defies(region: &Region<'_>, kept: &Region<'_>) -> bool {
+    let Some(view_of_region) = kept.peer(&region.name).filter(|_| !region.is_fenced()) else {
+        return false;
+    };
+    match (&region.health, region.peer(&kept.name)) {
+        // Comparing both reports also finds a split brain while the two regions cannot reach each other, and
+        // ignores a flag that is outdated since `disaster settle`.
+        (Some(health), Some(view_of_kept)) if region.has_quorum() => {
+            let is_unaware = health.council_resolution < loss_resolution(kept);
+            let both_disagree = view_of_region.split_brain && view_of_kept.split_brain;
+            both_disagree || (view_of_region.lost && (is_unaware || view_of_kept.lost))
+        }
+        _ => view_of_region.split_brain,
+    }
+}
+
+/// Whether `region` is on either side of a split brain.
+pub(crate) fn is_in_split_brain(topology: &Topology<'_>, region: &Region<'_>) -> bool {
+    match region_to_keep(topology, region) {
+        Some(kept) if kept.name == region.name => {
+            topology.others(kept).iter().any(|other| defies(other, kept))
+        }
+        Some(kept) => defies(region, kept),
+        None => region.peers().any(|peer| peer.split_brain),
+    }
+}
+
+fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let name = &region.name;
+    let effect = "Both sides can act as primary for the same keys and accounts. New ciphertexts may not decrypt \
+                  on the other side, and revocations do not reach it.";
+    let Some(kept) = region_to_keep(topology, region) else {
+        let opponents: Vec<_> = region.peers().filter(|peer| peer.split_brain).collect();
+        let opponents = (!opponents.is_empty()).then(|| list(opponents.iter().map(|peer| &peer.region)))?;
+        let summary =
+            format!("Split brain: the council decisions of {name} conflict with those of {opponents}.");
+        let problem = Problem::failing(ProblemKind::SplitBrain, region, summary)
+            .effect(effect)
+            .advice("The region that used break-glass could not be queried. Choose which side to keep.")
+            .run(
+                "see the decisions",
+                [topology.command(region, &["disaster", "status"])],
+            );
+        return Some(problem);
+    };
+    if !defies(region, kept) {
+        return None;
+    }
+    let kept_name = &kept.name;
+    let summary = format!(
+        "Split brain: {kept_name} declared {name} lost with break-glass, but {name} is running and does not \
+         follow that decision."
+    );
+    let problem = Problem::failing(ProblemKind::SplitBrain, region, summary).effect(effect);
+    let settle = topology.command(region, &["disaster", "settle", "--keep", kept_name]);
+    let advice = format!(
+        "Settling rolls back the changes that only {name} has. The two regions must be able to reach each other."
+    );
+    let purpose = format!("keep the decisions of {kept_name}");
+    if loss_resolution(region) < loss_resolution(kept) {
+        return Some(problem.advice(advice).run(&purpose, [settle]));
+    }
+    // The failover that is kept must be newer than every failover of the other side.
+    let promote = [
+        "disaster",
+        "promote",
+        "--lost",
+        name,
+        "--although-it-answers",
+        "--break-glass",
+    ];
+    let advice = format!(
+        "Both sides have failed over, so you must choose one. {advice} A second operator must repeat the first \
+         command with the approval that it prints."
+    );
+    Some(
+        problem
+            .advice(advice)
+            .run(&purpose, [topology.command(kept, &promote), settle]),
+    )
+}
+
+fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
+    let name = &region.name;
+    let reason = region.best_node().and_then(|node| node.fenced_reason.as_deref());
+    let problem = |cause: &str| {
+        Problem::failing(ProblemKind::Fenced, region, format!("{name} is fenced: {cause}.")).effect(format!(
+            "Every cryptographic request to {name} fails with KeyUnavailableException. You can still disable keys \
+             and revoke access there."
+        ))
+    };
+    let cause = region
+        .health
+        .as_ref()
+        .and_then(|health| health.fence_cause.as_deref());
+    match cause {
+        Some("ROLLED_BACK") => problem("it is running on old copies of its disks")
+            .advice("Stop its nodes and put the newest disks back. If those are gone, restore the region."),
+        Some("NO_PEERS") => problem("it was restored, and has no peer from which to catch up")
+            .advice("Revocations since the backup are undone, so repeat them first.")
+            .run(
+                "lift the fence",
+                [topology.command(region, &["region", "unfence"])],
+            ),
+        Some("NOT_READMITTED") => suggest_readmission(
+            topology,
+            region,
+            problem("it was restored, and its peers have not readmitted it"),
+        ),
+        _ => problem(reason.unwrap_or_default())
+            .advice(
+                "Once it is readmitted and has caught up with every peer, the fence is lifted automatically.",
+            )
+            .run(
+                "see what it is waiting for",
+                [topology.command(region, &["region", "unfence", "--dry-run"])],
+            ),
+    }
+}
+
+/// Adds the commands that pair a restored region with its peers and readmit it to the council.
+fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Problem) -> Problem {
+    let incarnation = region.best_node().map(|node| &node.incarnation);
+    let mut links = topology.links_to(region);
+    links.retain(|link| link.from.has_quorum());
+    let mut commands: Vec<Option<String>> = links
+        .iter()
+        .filter(|link| Some(&link.peer.incarnation) != incarnation)
+        .map(|link| {
+            let with = region.operator_context()?;
+            topology.command(link.from, &["region", "pair", "--with", with, "--mutual"])
+        })
+        .collect();
+    let voters: Vec<_> = links
+        .iter()
+        .filter(|link| link.peer.council_member && !link.from.is_fenced())
+        .collect();
+    let Some(voter) = voters.iter().min_by_key(|link| !topology.is_preferred(link.from)) else {
+        if links.iter().any(|link| link.peer.council_member) {
+            commands.push(topology.command(region, &["council", "refound", "--dry-run"]));
+            return problem
+                .runbook("docs/runbooks/all-regions-lost.md")
+                .advice("The other regions are fenced too, so two operators must re-form the council.")
+                .run("pair the regions and preview the new council", commands);
+        }
+        return problem
+            .advice(
+                "No council member that could readmit it is reachable. Bring the other regions back first.",
+            )
+            .run(
+                "see what it is waiting for",
+                [topology.command(region, &["region", "unfence", "--dry-run"])],
+            );
+    };
+    let other_members = topology.others(region).into_iter().filter(|other| {
+        other.name == voter.from.name
+            || voter
+                .from
+                .peer(&other.name)
+                .is_some_and(|peer| peer.council_member)
+    });
+    let (up, down): (Vec<_>, Vec<_>) =
+        other_members.partition(|other| topology.is_up(other) && !other.is_fenced());
+    let mut arguments = vec!["disaster", "readmit", &region.name];
+    let mut advice =
+        "First repeat the revocations that were made since the backup: after these commands the \
+                      fence is lifted automatically."
+            .to_owned();
+    if up.len() * 2 <= up.len() + down.len() + 1 {
+        arguments.push("--break-glass");
+        advice += " The other regions are not a majority, so a second operator must repeat the last command with \
+                   the approval that it prints.";
+    }
+    commands.push(topology.command(voter.from, &arguments));
+    problem.advice(advice).run("readmit the region", commands)
+}
+
+fn positive_count(region: &Region<'_>, count: impl Fn(&NodeHealth) -> Option<u64>) -> Option<u64> {
+    let health = region.health.as_ref().filter(|_| region.has_quorum())?;
+    count(health).filter(|count| *count > 0)
+}
+
+fn keys_without_primary(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let keys = positive_count(region, |health| health.keys_without_primary)?;
+    let summary = format!(
+        "{} in {} {} no primary after a failover.",
+        count(keys, "key"),
+        region.name,
+        plural(keys, "has", "have")
+    );
+    let problem = Problem::warning(ProblemKind::KeysWithoutPrimary, region, summary)
+        .effect("Such a key cannot be rotated, replicated or moved. Its enabled replicas still work.")
+        .advice(
+            "This is normal while a failover runs. If it lasts, no copy can become primary: cancel the deletion \
+             of a copy, or import its key material.",
+        );
+    let lost = region.peers().find(|peer| peer.lost && peer.council_member);
+    Some(match lost {
+        Some(lost) => {
+            let arguments = [
+                "disaster",
+                "promote",
+                "--lost",
+                &lost.region,
+                "--dry-run",
+                "--keys",
+            ];
+            problem.run("list the keys", [topology.command(region, &arguments)])
+        }
+        None => problem.run(
+            "see the state of the failover",
+            [topology.command(region, &["disaster", "status"])],
+        ),
+    })
+}
+
+fn rolled_back_changes(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let keys = positive_count(region, |health| health.keys_with_rolled_back_changes)?;
+    let summary = format!(
+        "A failover rolled back changes that {} had made to {}.",
+        region.name,
+        count(keys, "key")
+    );
+    let problem = Problem::warning(ProblemKind::RolledBackChanges, region, summary)
+        .effect("Rotation settings, replicas or moves that the key owners requested are not in effect.")
+        .advice("Reapply them with `kmsctl disaster adopt`, or drop them with `kmsctl disaster discard`.")
+        .run(
+            "list the changes",
+            [topology.command(region, &["disaster", "review"])],
+        );
+    Some(problem)
+}

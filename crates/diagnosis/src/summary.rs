@@ -1,0 +1,60 @@
+//! Condenses the observations and problems of a region into one [`RegionSummary`].
+
+use crate::report::worst;
+use crate::topology::{Region, Topology};
+use crate::{AuditState, DiskState, Problem, ProblemKind, RegionSummary, rules};
+
+pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: &[Problem]) -> RegionSummary {
+    let is_own = |problem: &&Problem| problem.cluster == region.cluster && problem.region == region.name;
+    let problems: Vec<&Problem> = problems.iter().filter(is_own).collect();
+    let has = |kind| problems.iter().any(|problem| problem.code == kind);
+
+    let disk = if has(ProblemKind::DiskFull) {
+        Some(DiskState::Full)
+    } else if has(ProblemKind::DiskLow) {
+        Some(DiskState::Low)
+    } else {
+        region.node_health().next().map(|_| DiskState::Ok)
+    };
+    let audit = if has(ProblemKind::AuditFailing) {
+        Some(AuditState::Failing)
+    } else if has(ProblemKind::AuditDamaged) {
+        Some(AuditState::Damaged)
+    } else if has(ProblemKind::AuditDiskLow) {
+        Some(AuditState::Low)
+    } else {
+        let is_reported = region.nodes.iter().any(|node| node.audit_trail.is_some());
+        is_reported.then_some(AuditState::Ok)
+    };
+    let split_brain = rules::is_in_split_brain(topology, region);
+    let lags: Option<Vec<u64>> = region.peers().map(|peer| peer.lag_ms).collect();
+    let lags = lags.filter(|_| region.health.is_some());
+    let backup = rules::backup_state(region);
+    RegionSummary {
+        cluster: region.cluster.clone(),
+        region: region.name.clone(),
+        contexts: region
+            .contexts
+            .iter()
+            .map(|context| context.name.clone())
+            .collect(),
+        severity: worst(problems.iter().copied()),
+        reachability: region.reachability(),
+        nodes_reachable: region.nodes.len(),
+        nodes_queried: region.nodes.len() + region.failures.len(),
+        quorum: match topology.is_up(region) {
+            true => Some(true),
+            false => region.nodes.first().map(|_| false),
+        },
+        disk,
+        audit,
+        fenced: region.best_node().map(|_| region.is_fenced()),
+        split_brain: (split_brain || region.health.is_some()).then_some(split_brain),
+        replication_lag_ms: lags.map(|lags| lags.into_iter().max().unwrap_or(0)),
+        backup: backup.map(|(state, _)| state),
+        backup_age_s: backup.and_then(|(_, age_s)| age_s),
+        certificate_expires_in_s: rules::first_certificate_expiry(topology, region),
+        clock_offset_ms: rules::worst_clock_offset_ms(region),
+        versions: rules::versions(region),
+    }
+}

@@ -1,0 +1,49 @@
+//! Formatting for the sentences and commands of a problem.
+
+use std::fmt::Display;
+
+use kms_text::{count, plural};
+
+/// Formats a duration in one unit, rounded down: "90 seconds", "4 minutes", "3 days".
+pub(crate) fn duration(seconds: u64) -> String {
+    match seconds {
+        0..120 => count(seconds, "second"),
+        120..7_200 => count(seconds / 60, "minute"),
+        7_200..172_800 => count(seconds / 3_600, "hour"),
+        _ => count(seconds / 86_400, "day"),
+    }
+}
+
+/// Formats a clock offset: "3 seconds ahead of", "2 minutes behind".
+pub(crate) fn offset(offset_ms: i64) -> String {
+    let side = if offset_ms < 0 { "behind" } else { "ahead of" };
+    format!(
+        "{} {side}",
+        duration(offset_ms.unsigned_abs().saturating_add(500) / 1_000)
+    )
+}
+
+/// Joins items as in a sentence: "a", "a and b", "a, b and c".
+pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    match items.split_last() {
+        Some((last, rest)) if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
+        _ => items.concat(),
+    }
+}
+
+/// Names nodes by id: "node 1", "nodes 1 and 2".
+pub(crate) fn nodes(ids: &[u64]) -> String {
+    format!("{} {}", plural(ids.len(), "node", "nodes"), list(ids))
+}
+
+/// Quotes `word` for a POSIX shell where necessary. Region names come from servers, and must not be able to
+/// inject anything into a command that an operator pastes.
+pub(crate) fn shell_word(word: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+,".contains(letter);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace(char::is_control, " ").replace('\'', r"'\''"))
+    }
+}

@@ -1,0 +1,368 @@
+//! Groups the observations by region, and works out which regions reach each other.
+//!
+//! A configuration can have several contexts for one region, no context for a paired region, and contexts of
+//! several clusters that use the same region names.
+
+use kms_proto::admin::v1::{NodeHealth, PeerHealth, RegionStatusResponse};
+
+use crate::text::shell_word;
+use crate::{ContextObservation, NodeError, Observations, Reachability};
+
+/// A peer whose heartbeats have been failing for this long is silent. A shorter gap can be a leader election.
+const SILENT_AFTER_MS: u64 = 5_000;
+
+/// A successful heartbeat proves nothing after this long. Nodes apply the same limit before a failover.
+const HEARTBEAT_VALID_MS: u64 = 15_000;
+
+/// A leader sends a heartbeat every second, so a follower's is newer only if it leads by more than this.
+const HEARTBEAT_JITTER_MS: u64 = 2_000;
+
+/// All regions that a context or a peer names.
+pub(crate) struct Topology<'a> {
+    pub(crate) observations: &'a Observations,
+    pub(crate) regions: Vec<Region<'a>>,
+}
+
+/// Everything that was observed about one region.
+#[derive(Default)]
+pub(crate) struct Region<'a> {
+    /// `None` if the region is known only from a context in which no node responded.
+    pub(crate) cluster: Option<String>,
+    pub(crate) name: String,
+    pub(crate) contexts: Vec<&'a ContextObservation>,
+    /// The nodes that responded, each once, ordered by id.
+    pub(crate) nodes: Vec<&'a RegionStatusResponse>,
+    /// The endpoints that did not respond, each with the reason.
+    pub(crate) failures: Vec<(&'a str, String)>,
+    /// The report of the best-informed node, for the fields that describe the region as a whole.
+    pub(crate) health: Option<NodeHealth>,
+}
+
+/// The result of one region's heartbeats to another.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum LinkState {
+    /// The last heartbeat succeeded.
+    Up,
+    /// No heartbeat has completed since the node started.
+    Unknown,
+    /// The last heartbeat failed, but the peer responded recently. It has just stopped, or it responds with an
+    /// identity or a log position that the sender rejects.
+    Faulty,
+    /// The peer has stopped responding.
+    Silent,
+}
+
+/// One region's view of another.
+pub(crate) struct Link<'t, 'a> {
+    pub(crate) from: &'t Region<'a>,
+    pub(crate) peer: &'t PeerHealth,
+    pub(crate) state: LinkState,
+}
+
+impl<'a> Topology<'a> {
+    pub(crate) fn new(observations: &'a Observations) -> Self {
+        let mut topology = Self {
+            observations,
+            regions: Vec::new(),
+        };
+        let mut unidentified = Vec::new();
+        for context in &observations.contexts {
+            match context.responses().next() {
+                Some(node) => topology
+                    .entry(Some(&node.cluster), &node.region)
+                    .contexts
+                    .push(context),
+                None => unidentified.push(context),
+            }
+        }
+        topology
+            .regions
+            .iter_mut()
+            .for_each(|region| region.merge_contexts(observations.now_s));
+        for (cluster, name) in topology.peer_names() {
+            topology.entry(cluster.as_deref(), &name);
+        }
+        // A context that is named after its region identifies it for the contexts that share its endpoints.
+        unidentified.sort_by_key(|context| topology.find_by_name(context).is_none());
+        for context in unidentified {
+            let known = topology.find_by_endpoint(context);
+            let region = match known.or_else(|| topology.find_by_name(context)) {
+                Some(index) => &mut topology.regions[index],
+                None => topology.entry(None, &context.name),
+            };
+            region.contexts.push(context);
+            region.merge_contexts(observations.now_s);
+        }
+        // A region keeps its row in the report when it goes down.
+        topology.regions.sort_by_key(|region| {
+            let is_own = |context: &ContextObservation| region.has_context(&context.name);
+            observations
+                .contexts
+                .iter()
+                .position(is_own)
+                .unwrap_or(usize::MAX)
+        });
+        topology
+    }
+
+    fn entry(&mut self, cluster: Option<&str>, name: &str) -> &mut Region<'a> {
+        let is_wanted = |region: &Region<'_>| region.cluster.as_deref() == cluster && region.name == name;
+        let index = self.regions.iter().position(is_wanted).unwrap_or_else(|| {
+            self.regions.push(Region {
+                cluster: cluster.map(str::to_owned),
+                name: name.to_owned(),
+                ..Region::default()
+            });
+            self.regions.len() - 1
+        });
+        &mut self.regions[index]
+    }
+
+    fn peer_names(&self) -> Vec<(Option<String>, String)> {
+        let mut names = Vec::new();
+        for region in &self.regions {
+            names.extend(
+                region
+                    .peers()
+                    .map(|peer| (region.cluster.clone(), peer.region.clone())),
+            );
+        }
+        names
+    }
+
+    fn find_by_endpoint(&self, context: &ContextObservation) -> Option<usize> {
+        self.regions.iter().position(|region| {
+            let mut endpoints = region.contexts.iter().flat_map(|known| &known.endpoints);
+            endpoints.any(|endpoint| context.endpoints.contains(endpoint))
+        })
+    }
+
+    /// Finds the region that a context without responses is named after, such as `prod-us-east-1`.
+    ///
+    /// A context that was queried never matches a region that responded at other endpoints. It may belong to
+    /// another cluster, whose outage must not be hidden.
+    fn find_by_name(&self, context: &ContextObservation) -> Option<usize> {
+        let regions = self.regions.iter().enumerate();
+        let candidates = regions.filter(|(_, region)| {
+            let is_free = region.contexts.is_empty() || context.credentials_error.is_some();
+            is_free && region.cluster.is_some() && context.name.contains(&region.name)
+        });
+        let best = candidates.max_by_key(|(_, region)| {
+            let names_cluster = region
+                .cluster
+                .iter()
+                .any(|cluster| context.name.contains(cluster));
+            (region.name.len(), names_cluster)
+        });
+        best.map(|(index, _)| index)
+    }
+
+    /// The other regions in the cluster of `region`.
+    pub(crate) fn others(&self, region: &Region<'_>) -> Vec<&Region<'a>> {
+        let regions = self.regions.iter();
+        regions
+            .filter(|other| {
+                other.cluster.is_some() && other.cluster == region.cluster && other.name != region.name
+            })
+            .collect()
+    }
+
+    /// The views that other regions have of `region`.
+    pub(crate) fn links_to(&self, region: &Region<'_>) -> Vec<Link<'_, 'a>> {
+        let others = self.others(region).into_iter();
+        others.filter_map(|other| other.link_to(&region.name)).collect()
+    }
+
+    /// Whether `region` has quorum, as seen by the observer or by any peer.
+    pub(crate) fn is_up(&self, region: &Region<'_>) -> bool {
+        region.has_quorum()
+            || self
+                .links_to(region)
+                .iter()
+                .any(|link| link.state == LinkState::Up)
+    }
+
+    /// Whether a region with quorum has declared `region` lost and has not seen it return.
+    pub(crate) fn is_failed_over(&self, region: &Region<'_>) -> bool {
+        let links = self.links_to(region);
+        links.iter().any(|link| link.from.has_quorum() && link.peer.lost)
+    }
+
+    pub(crate) fn is_preferred(&self, region: &Region<'_>) -> bool {
+        let preferred = self.observations.preferred_context.as_deref();
+        preferred.is_some_and(|name| region.has_context(name))
+    }
+
+    /// Builds the `kmsctl` command line that runs `arguments` in `region`, if a context leads there.
+    pub(crate) fn command(&self, region: &Region<'_>, arguments: &[&str]) -> Option<String> {
+        let mut words = vec!["kmsctl"];
+        if let Some(path) = &self.observations.config_path {
+            words.extend(["--config", path]);
+        }
+        words.extend(["-c", region.operator_context()?]);
+        words.extend(arguments);
+        Some(words.into_iter().map(shell_word).collect::<Vec<_>>().join(" "))
+    }
+}
+
+impl<'a> Region<'a> {
+    /// Rebuilds `nodes`, `failures` and `health` from `contexts`.
+    fn merge_contexts(&mut self, now_s: i64) {
+        let (mut nodes, mut failures, mut responding) = (Vec::new(), Vec::new(), Vec::new());
+        let accepted = self.contexts.iter().filter(|context| context.denial().is_none());
+        for node in accepted.flat_map(|context| &context.nodes) {
+            let endpoint = node.endpoint.as_str();
+            match &node.result {
+                Ok(status) if status.region == self.name => {
+                    nodes.push(status);
+                    responding.push(endpoint);
+                }
+                Ok(status) => failures.push((endpoint, format!("this node belongs to {}", status.region))),
+                Err(NodeError::Unreachable(reason) | NodeError::Denied(reason)) => {
+                    failures.push((endpoint, reason.clone()));
+                }
+            }
+        }
+        nodes.sort_by_key(|node| (node.node_id, &node.store_id));
+        nodes.dedup_by(|a, b| a.node_id == b.node_id && a.store_id == b.store_id);
+        failures.retain(|(endpoint, _)| !responding.contains(endpoint));
+        failures.sort();
+        failures.dedup_by_key(|(endpoint, _)| *endpoint);
+
+        let reporting = nodes
+            .iter()
+            .filter(|node| node.health.is_some() && is_bootstrapped(node));
+        let reported = reporting
+            .max_by_key(|node| rank(node))
+            .and_then(|node| node.health.clone());
+        let legacy = self.contexts.iter().find_map(|context| context.legacy.as_ref());
+        self.health = reported.or_else(|| legacy.map(|legacy| legacy.to_health(now_s)));
+        (self.nodes, self.failures) = (nodes, failures);
+    }
+
+    fn has_context(&self, name: &str) -> bool {
+        self.contexts.iter().any(|context| context.name == name)
+    }
+
+    /// The context for commands in this region. It prefers one that worked, then one with the region's name.
+    pub(crate) fn operator_context(&self) -> Option<&'a str> {
+        let contexts = self.contexts.iter().copied();
+        let usable = contexts.filter(|context| context.credentials_error.is_none());
+        let best =
+            usable.min_by_key(|context| (context.responses().next().is_none(), context.name != self.name));
+        best.map(|context| context.name.as_str())
+    }
+
+    pub(crate) fn reachability(&self) -> Reachability {
+        if !self.nodes.is_empty() {
+            Reachability::Reachable
+        } else if self.contexts.iter().any(|context| context.denial().is_some()) {
+            Reachability::Denied
+        } else if !self.failures.is_empty() {
+            Reachability::Unreachable
+        } else if self.contexts.is_empty() {
+            Reachability::NoContext
+        } else {
+            Reachability::NoCredentials
+        }
+    }
+
+    /// The leader, or else the bootstrapped node with the newest state.
+    pub(crate) fn best_node(&self) -> Option<&'a RegionStatusResponse> {
+        let nodes = self.nodes.iter().copied();
+        nodes
+            .filter(|node| is_bootstrapped(node))
+            .max_by_key(|node| rank(node))
+    }
+
+    /// Whether a node that responded is in contact with a majority.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.best_node().is_some_and(has_quorum)
+    }
+
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.best_node().is_some_and(|node| node.fenced_reason.is_some())
+    }
+
+    /// Whether the region is known to perform cryptographic operations.
+    pub(crate) fn is_serving(&self) -> bool {
+        let serves = self.nodes.iter().any(|node| node.not_serving_reason.is_none());
+        serves && self.has_quorum() && !self.is_fenced()
+    }
+
+    pub(crate) fn voter_count(&self) -> usize {
+        let members = self.best_node().into_iter().flat_map(|node| &node.members);
+        members.filter(|member| member.voter).count()
+    }
+
+    /// The id and health report of each node that sent one.
+    pub(crate) fn node_health(&self) -> impl Iterator<Item = (u64, &'a NodeHealth)> {
+        let nodes = self.nodes.iter().copied();
+        nodes.filter_map(|node| Some((node.node_id, node.health.as_ref()?)))
+    }
+
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &PeerHealth> {
+        self.health.iter().flat_map(|health| &health.peers)
+    }
+
+    pub(crate) fn peer(&self, name: &str) -> Option<&PeerHealth> {
+        self.peers().find(|peer| peer.region == name)
+    }
+
+    /// This region's view of the region called `name`; `None` if they are not paired or the view is unknown.
+    pub(crate) fn link_to(&self, name: &str) -> Option<Link<'_, 'a>> {
+        let peer = self.peer(name)?;
+        let silent_ms = peer.last_heard_ms.unwrap_or(0);
+        // A follower that has reached the peer since the leader lost contact proves that the peer is up.
+        let mut views = self.node_health().flat_map(|(_, health)| &health.peers);
+        let reached_later = views.any(|view| {
+            let is_newer = |ms: u64| ms.saturating_add(HEARTBEAT_JITTER_MS) < silent_ms;
+            view.region == name
+                && link_state(view) == LinkState::Up
+                && view.last_heard_ms.is_some_and(is_newer)
+        });
+        Some(Link {
+            from: self,
+            peer,
+            state: if reached_later {
+                LinkState::Up
+            } else {
+                link_state(peer)
+            },
+        })
+    }
+}
+
+fn link_state(peer: &PeerHealth) -> LinkState {
+    match (peer.last_heard_ms, &peer.problem) {
+        (None, _) => LinkState::Unknown,
+        (Some(..HEARTBEAT_VALID_MS), None) => LinkState::Up,
+        (Some(..SILENT_AFTER_MS), Some(_)) => LinkState::Faulty,
+        (Some(_), _) => LinkState::Silent,
+    }
+}
+
+fn is_bootstrapped(node: &RegionStatusResponse) -> bool {
+    !node.incarnation.is_empty()
+}
+
+fn has_quorum(node: &RegionStatusResponse) -> bool {
+    match &node.health {
+        Some(health) => health.has_quorum && node.leader_id.is_some(),
+        // An older node reports one reason for not serving, and an audit failure takes precedence.
+        None => {
+            node.leader_id.is_some() && (node.not_serving_reason.is_none() || audit_problem(node).is_some())
+        }
+    }
+}
+
+/// Why the node cannot write its audit trail.
+pub(crate) fn audit_problem(node: &RegionStatusResponse) -> Option<&str> {
+    node.audit_trail.as_ref()?.problem.as_deref()
+}
+
+/// Orders nodes by how current their view of the region is.
+fn rank(node: &RegionStatusResponse) -> (bool, u64, bool, u64) {
+    let is_leader = node.leader_id == Some(node.node_id);
+    (has_quorum(node), node.term, is_leader, node.applied_index)
+}

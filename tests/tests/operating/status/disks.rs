@@ -1,0 +1,71 @@
+//! Disks that run low and fill up.
+
+use super::{AT_MOST_WARNINGS, EU, FAILING, US, expect_problem, expect_resolved};
+use crate::support::{CALL, SETTLED, any_kms, create_key};
+use kms_proto::kms::v1::UpdateKeyDescriptionRequest;
+use kms_tests::block_device::{BlockDevice, Filler, available};
+use kms_tests::cluster::Cluster;
+use kms_tests::ledger::within;
+use kms_tests::names::NodeName;
+use kms_tests::summary::skipped;
+use kms_tests::test_cluster::TestCluster;
+use std::fs;
+use std::time::Instant;
+
+/// In us-east-1 the data folder is on a small disk. In eu-west-1 only the audit trail is.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn low_disks_warn_and_a_full_disk_fails() -> anyhow::Result<()> {
+    if !available() {
+        skipped("full disks", "they need root and loop devices");
+        return Ok(());
+    }
+    let cluster = TestCluster::make("status-disks", &[US, EU], 1, |_| ()).await?;
+    let (us, eu) = (
+        cluster.node(&NodeName::new(US, 1)),
+        cluster.node(&NodeName::new(EU, 1)),
+    );
+    let trail = eu.folder.join("trail");
+    let devices = [
+        BlockDevice::make_of(224, us.folder.join("disk.ext4"), us.data())?,
+        BlockDevice::make_of(16, eu.folder.join("trail.ext4"), trail.clone())?,
+    ];
+    let config = fs::read_to_string(eu.config())?;
+    fs::write(
+        eu.config(),
+        format!("{config}\n[audit]\nfolder = {trail:?}\nsize_max_mib = 64\nreserve_mib = 1\n"),
+    )?;
+    let outcome = fill_and_free(&cluster).await;
+    // The nodes must stop before their disks can be unmounted.
+    cluster.kill_all(&cluster.nodes())?;
+    drop(devices);
+    outcome?;
+    cluster.passed();
+    Ok(())
+}
+
+async fn fill_and_free(cluster: &Cluster) -> anyhow::Result<()> {
+    cluster.bring_up().await?;
+    expect_problem(cluster, "disk_low", US, AT_MOST_WARNINGS).await?;
+    expect_problem(cluster, "audit_disk_low", EU, AT_MOST_WARNINGS).await?;
+
+    let mut kms = any_kms(cluster, US)?;
+    let large_change = UpdateKeyDescriptionRequest {
+        key_id: create_key(&mut kms, false).await?,
+        description: "\u{20000}".repeat(8_192),
+    };
+    let filler = Filler::start(&cluster.node(&NodeName::new(US, 1)).data())?;
+    let started = Instant::now();
+    // A node calls its disk full only when the log has used part of the reserved space.
+    loop {
+        let result = kms
+            .update_key_description(within(large_change.clone(), CALL))
+            .await;
+        if result.is_err_and(|status| status.message().starts_with("disk full: ")) {
+            break;
+        }
+        anyhow::ensure!(started.elapsed() < SETTLED * 2, "changes are never rejected");
+    }
+    expect_problem(cluster, "disk_full", US, FAILING).await?;
+    drop(filler);
+    expect_resolved(cluster, "disk_full", US).await
+}
