@@ -1,4 +1,4 @@
-//! Compiles every .proto file under proto/ with protox, so that nobody has to install protoc.
+//! Compiles every .proto file under proto/. It uses protox, so protoc does not have to be installed.
 
 #[path = "build/declared.rs"]
 mod declared;
@@ -31,14 +31,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("declared.rs"), declared::macros(&declared, &secret))?;
 
     let mut config = Config::new();
-    // Ordered maps everywhere: what is hashed or printed must not depend on a hasher's seed.
+    // Use ordered maps, because hashed or printed output must not depend on a hasher's seed.
     config.btree_map(["."]);
-    // Their derived Debug would print callers' secrets; src/redacted.rs has theirs.
+    // The derived Debug would print secrets. src/redacted.rs implements Debug for these messages.
     config.skip_debug(secret.iter().map(|message| format!(".{}", message.full_name())));
     declared::derive_audit_serialize(&mut config, &declared);
-    // kmsctl finds a message's descriptor by its name.
+    // kmsctl looks up a message's descriptor by type name.
     config.enable_type_names();
-    // Log entries and snapshot chunks pass through without a copy.
+    // Use `Bytes`, so that log entries and snapshot chunks are not copied.
     config.bytes([".concord.kms.internal.raft.v1"]);
     tonic_prost_build::configure()
         .emit_rerun_if_changed(false)
@@ -73,7 +73,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The .proto files directly in `folder`, in order of name; none if it does not exist.
+/// Lists the .proto files directly in `folder`, sorted by name. A missing folder has none.
 fn proto_files(folder: &Path) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     if !folder.exists() {
         return Ok(Vec::new());

@@ -1,5 +1,5 @@
-//! Writes the seeds of every target that its corpus lacks. Nothing is replaced or removed: what was a seed once stays
-//! one, as bytes of that version.
+//! Adds missing seeds to each target's corpus. Existing files are never replaced or removed, so the corpus
+//! keeps the encodings of older versions.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Requests of the public API, from the protobuf bytes to the parameters that are parsed further.
+//! Fuzzes the decoding of public API requests and the validation of encryption contexts.
 
 use crate::Seed;
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use prost_reflect::{
 };
 use std::collections::BTreeMap;
 
-/// Whether the bytes are a request of some operation.
+/// Returns whether the bytes decode as one operation's request.
 type Decode = fn(&[u8]) -> bool;
 
 macro_rules! kms_decoders {
@@ -29,8 +29,9 @@ macro_rules! admin_decoders {
 kms_proto::every_kms_operation!(kms_decoders);
 kms_proto::every_admin_operation!(admin_decoders);
 
-/// What follows the first byte, as a request of every operation: where it is one it is written as bytes that mean the same.
-/// The encryption context of an Encrypt is taken only within its bounds, and its canonical bytes say exactly what is in it.
+/// Decodes the input, without its first byte, as every request type, and checks that each result round-trips.
+/// Also checks that an accepted encryption context is within its limits and that its canonical bytes encode
+/// exactly its pairs.
 pub fn api_message(bytes: &[u8]) -> bool {
     let Some((_, bytes)) = bytes.split_first() else {
         return false;
@@ -73,7 +74,7 @@ fn encryption_context(pairs: BTreeMap<String, String>) {
     assert!(rest.is_empty());
 }
 
-/// A request of every operation, as `proto/` declares it, with all that it can have.
+/// One request per operation, with every field set.
 pub fn seeds() -> Vec<Seed> {
     let mut pool = DescriptorPool::new();
     for set in [kms::FILE_DESCRIPTOR_SET, admin::FILE_DESCRIPTOR_SET] {
@@ -91,7 +92,7 @@ pub fn seeds() -> Vec<Seed> {
         .collect()
 }
 
-/// A message with every field set; of a oneof, the last.
+/// Builds a message with every field set. In a oneof, the last field wins.
 fn populated(descriptor: &MessageDescriptor) -> DynamicMessage {
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in descriptor.fields() {

@@ -1,12 +1,12 @@
-//! What must hold when something that was decoded is applied, whoever wrote it.
+//! Checks the invariants of applying an untrusted proposal.
 
 use kms_domain::{Applied, Proposal, State};
 use kms_encoding::{
     ROW_BYTES_MAX, decode_error, decode_reply, decode_row, encode_error, encode_reply, encode_row,
 };
 
-/// Applies `proposal` to a copy of `before` at `log_index`. Panics unless the same comes out twice, a refusal changes
-/// nothing, and whatever changed or is answered can be kept and read again.
+/// Applies `proposal` to a copy of `before` at `log_index`. Panics unless the result is deterministic, a
+/// rejected command changes nothing, and all changed rows and replies round-trip through their encodings.
 pub(crate) fn apply(before: &State, log_index: u64, proposal: &Proposal) -> (State, Applied) {
     let (mut after, mut again) = (before.clone(), before.clone());
     let applied = after.apply(log_index, proposal);

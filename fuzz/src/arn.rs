@@ -1,4 +1,4 @@
-//! ARNs, alias names and region names, and what a caller may write where a key is named.
+//! Fuzzes the parsers of ARNs, alias names, region names and key references.
 
 use crate::Seed;
 use crate::inputs::text;
@@ -7,11 +7,11 @@ use kms_domain::vocabulary::{AliasName, KeyArn, KeyReference, Principal, RegionN
 use kms_server::errors::OperationError;
 use kms_server::service::validation::{self, KeyForms};
 
-/// Refusals quote at most 256 characters of what they refuse.
+/// The size limit of an error message, which quotes at most 256 characters of the input.
 const ERROR_BYTES_MAX: usize = 256 * 4 + 512;
 
-/// Names of keys in all their forms: what parses is shown as it was written, and the server's door takes exactly what
-/// the vocabulary takes and quotes little of what it refuses.
+/// Checks that every parsed name displays as it was written, that the server's validation accepts exactly
+/// what the domain types accept, and that error messages stay short.
 pub fn arn(bytes: &[u8]) -> bool {
     let Some(text) = text(bytes) else {
         return false;
@@ -62,7 +62,7 @@ fn is_short(error: &OperationError) -> bool {
     error.to_string().len() <= ERROR_BYTES_MAX
 }
 
-/// One of each form.
+/// One seed per form of name.
 pub fn seeds() -> Vec<Seed> {
     let texts = [
         ("key-id", "5a5a5a5a-5a5a-5a5a-5a5a-5a5a5a5a5a5a"),

@@ -1,5 +1,5 @@
-//! Signatures, codes, RSA and ML-KEM ciphertexts and wrapped key material, as callers bring them to keys that are not
-//! SYMMETRIC_DEFAULT.
+//! Fuzzes the inputs to keys other than SYMMETRIC_DEFAULT: signatures, MACs, RSA and ML-KEM ciphertexts, and
+//! wrapped key material.
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
@@ -17,7 +17,7 @@ const MESSAGE: &[u8] = b"attack at dawn";
 const MATERIAL: [u8; 32] = [0x77; 32];
 const AES_KEY: [u8; 32] = [0x21; 32];
 
-/// What an input is; its first byte chooses one.
+/// The type of an input, selected by its first byte.
 #[derive(Clone, Copy)]
 enum Kind {
     Signature(KeySpec, SigningAlgorithm),
@@ -111,8 +111,8 @@ fn key(spec: KeySpec) -> &'static KeyMaterial {
     of_spec.expect("there is a key of each spec used here")
 }
 
-/// What a caller brings, of the kind that the first byte names: whatever is wrong with it is one refusal, and what is
-/// taken is not taken with a byte more.
+/// Processes the input as the type that its first byte selects. Checks that all failures of a type return the
+/// same error, and that an accepted input is rejected with a trailing byte.
 pub fn asymmetric_input(bytes: &[u8]) -> bool {
     let Some((kind, bytes)) = bytes.split_first() else {
         return false;
@@ -170,7 +170,7 @@ impl Kind {
         }
     }
 
-    /// What the key, or the caller who has its public half, makes.
+    /// Produces a valid input of this type.
     fn valid_input(self) -> Vec<u8> {
         let rsa = key(KeySpec::Rsa2048);
         let input = match self {
@@ -200,7 +200,7 @@ impl Kind {
     }
 }
 
-/// The material wrapped under the AES key that was wrapped before it (RFC 5649).
+/// Appends the key material, wrapped with the AES key (RFC 5649), to the RSA-wrapped AES key.
 fn followed_by_material(mut wrapped_key: Vec<u8>) -> Vec<u8> {
     let kek = AesKek::new(&AES_256, &AES_KEY).expect("32 bytes are an AES key");
     let mut wrapped = [0; 64];
@@ -211,7 +211,7 @@ fn followed_by_material(mut wrapped_key: Vec<u8>) -> Vec<u8> {
     wrapped_key
 }
 
-/// One of each kind.
+/// One seed per input type.
 pub fn seeds() -> Vec<Seed> {
     let numbered = (0u8..).zip(KINDS);
     numbered

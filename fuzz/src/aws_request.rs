@@ -1,20 +1,20 @@
-//! Bodies of AWS clients' requests: JSON for KMS, forms for STS.
+//! Fuzzes the parsers of AWS request bodies: JSON for KMS and forms for STS.
 
 use crate::Seed;
 use kms_domain::Operation;
-use kms_server::http::parsers::{asks_for_identity, comes_back};
+use kms_server::http::parsers::{is_get_caller_identity, round_trips};
 
-/// A body for the operation that the first byte chooses, and as a form. What is read means one thing: written and read
-/// again it is the same.
+/// Parses the body as a form, and as JSON for the operation that the first byte selects. Checks that parsed
+/// JSON round-trips.
 pub fn aws_request(bytes: &[u8]) -> bool {
     let Some((operation, body)) = bytes.split_first() else {
         return false;
     };
-    let identity = asks_for_identity(body);
+    let identity = is_get_caller_identity(body);
     let Some(operation) = Operation::ALL.get(usize::from(*operation)) else {
         return identity;
     };
-    let read = comes_back(*operation, body);
+    let read = round_trips(*operation, body);
     assert_ne!(read, Some(false), "{operation} does not round-trip");
     identity || read == Some(true)
 }
@@ -27,7 +27,7 @@ fn seed(operation: Operation, body: &str) -> Seed {
     Seed::new(operation.as_str(), bytes)
 }
 
-/// Requests with members of each type, one with an unknown member, and the form.
+/// Requests that cover each member type and an unknown member, and one form.
 pub fn seeds() -> Vec<Seed> {
     let form = "\u{1}Action=GetCallerIdentity&Version=2011%2D06-15";
     vec![

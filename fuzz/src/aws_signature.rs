@@ -1,4 +1,4 @@
-//! Headers of AWS clients' requests: who is said to have signed.
+//! Fuzzes the parser of SigV4 headers.
 
 use crate::Seed;
 use crate::inputs::text;
@@ -9,7 +9,8 @@ use kms_server::http::parsers::claimed_key;
 /// 2015-08-30T12:36:00Z
 const NOW: Timestamp = Timestamp(1_440_938_160_000);
 
-/// Headers, one a line. A claim is one of this region and of this day, by a key that the header names.
+/// Parses one header per line. Checks that an accepted credential has the expected region and date, and that
+/// its access key appears in the Authorization header.
 pub fn aws_signature(bytes: &[u8]) -> bool {
     let Some(headers) = text(bytes).and_then(headers) else {
         return false;
@@ -36,7 +37,7 @@ fn headers(text: &str) -> Option<HeaderMap> {
     Some(headers)
 }
 
-/// One of each service.
+/// One seed per service.
 pub fn seeds() -> Vec<Seed> {
     let authorization = |service: &str, signed: &str| {
         format!(

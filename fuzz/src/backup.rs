@@ -1,4 +1,4 @@
-//! Backups, as somebody brings them back from where they lay.
+//! Fuzzes the reader of backup files.
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
@@ -41,16 +41,17 @@ static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     Fixture { key, file }
 });
 
-/// A file that passes for a backup, and one that was changed: what opens in it is what was written, at its place.
+/// Reads the input as a backup, and as a mutation of a valid backup. Checks that any rows that decrypt are
+/// the original rows, in order.
 pub fn backup(bytes: &[u8]) -> bool {
-    // Rows are what an open frame holds; a mutilated one ends them.
+    // The input also serves as a decrypted frame. Iteration must stop at a truncated row.
     let cut = rows(bytes).filter(Option::is_none).count();
     assert!(cut <= 1, "iteration continues after a truncated row");
     check_file(&mutate(&FIXTURE.file, bytes));
     check_file(bytes)
 }
 
-/// Answers whether all of it reads.
+/// Reads a backup, checks its rows, and returns whether the file passes verification.
 fn check_file(file: &[u8]) -> bool {
     let is_intact = check(file).is_ok();
     let Ok(mut reader) = Reader::open(file) else {
@@ -75,7 +76,7 @@ fn check_file(file: &[u8]) -> bool {
     is_intact
 }
 
-/// A backup of a few rows.
+/// A backup with a few rows.
 pub fn seeds() -> Vec<Seed> {
     vec![Seed::new("rows", FIXTURE.file.clone())]
 }

@@ -1,4 +1,4 @@
-//! What comes beside a call: its time-out, its request id, and the URI in the caller's certificate.
+//! Fuzzes the parsers of call metadata: the timeout, the request id and the client certificate's URI.
 
 use crate::Seed;
 use crate::inputs::text;
@@ -8,8 +8,8 @@ use kms_server::identity::{Identity, Subject};
 use kms_server::service::RequestId;
 use std::time::Duration;
 
-/// Texts of a call's metadata. A time-out is exactly what gRPC writes and means what it says, a request id is kept as it
-/// came, and a URI that names somebody has one spelling.
+/// Checks that timeouts are parsed as gRPC specifies, that request ids are kept unchanged, and that each
+/// identity has exactly one URI.
 pub fn call_metadata(bytes: &[u8]) -> bool {
     let Some(text) = text(bytes) else {
         return false;
@@ -66,7 +66,7 @@ fn uri(identity: &Identity) -> String {
     format!("spiffe://{}/{path}", identity.cluster)
 }
 
-/// One of each, with the longest time-out.
+/// One seed per type of value, and the longest timeout.
 pub fn seeds() -> Vec<Seed> {
     [
         ("timeout", "250m"),

@@ -1,4 +1,4 @@
-//! X.509 certificates in DER, as the other end of a connection shows them.
+//! Fuzzes the parser of peer certificates (X.509 in DER).
 
 use crate::Seed;
 use kms_server::identity;
@@ -7,8 +7,8 @@ use rustls_pki_types::CertificateDer;
 
 const CLUSTER: &str = "local";
 
-/// A certificate in DER, whose signature the TLS layer would have checked before: its URI is in it as it is read, and no
-/// certificate is admitted to two kinds of listener.
+/// Parses a certificate whose signature TLS would already have verified. Checks that the extracted URI occurs
+/// in the input, and that at most one type of listener accepts the certificate.
 pub fn certificate(bytes: &[u8]) -> bool {
     let chain = [CertificateDer::from(bytes)];
     let uri = identity::uri_of(&chain);
@@ -26,7 +26,7 @@ pub fn certificate(bytes: &[u8]) -> bool {
     uri.is_ok()
 }
 
-/// One for each listener, and one with a URI that names nobody.
+/// One certificate per type of listener, and one whose URI is not an identity.
 pub fn seeds() -> Vec<Seed> {
     [
         ("user", "spiffe://local/account/123456789012/user/alice"),

@@ -1,4 +1,4 @@
-//! Ciphertexts of symmetric keys, as callers bring them to Decrypt.
+//! Fuzzes the decryption of symmetric ciphertexts.
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
@@ -8,7 +8,7 @@ use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::vocabulary::{EncryptionContext, KeyId, KeySpec, MaterialId};
 use std::sync::LazyLock;
 
-/// A ciphertext, its plaintext, and the name under which it was made.
+/// A valid ciphertext, its plaintext, and the name of the key material that encrypted it.
 struct Sample {
     name: MaterialName,
     plaintext: Vec<u8>,
@@ -30,8 +30,8 @@ static SAMPLES: LazyLock<[Sample; 2]> = LazyLock::new(|| {
     ]
 });
 
-/// A ciphertext blob, and the same bytes as a change of one that was made: what opens was made, under that name and
-/// that encryption context.
+/// Decrypts the input as a ciphertext, and as a mutation of each valid one. Checks that only the original
+/// ciphertexts decrypt, and only with their encryption context.
 pub fn ciphertext(bytes: &[u8]) -> bool {
     for sample in SAMPLES.iter() {
         let changed = mutate(&sample.ciphertext, bytes);
@@ -97,7 +97,7 @@ fn context() -> EncryptionContext {
     EncryptionContext::new(pairs.into()).expect("one short pair")
 }
 
-/// A short and a longest ciphertext.
+/// A short ciphertext and one of the maximum length.
 pub fn seeds() -> Vec<Seed> {
     let [short, longest] = &*SAMPLES;
     vec![

@@ -1,9 +1,9 @@
-//! Randomness that is the same in every run, so that a corpus of sealed bytes stays readable.
+//! A deterministic random number generator, so that encrypted corpus inputs stay valid across runs.
 
 use rand_core::{TryCryptoRng, TryRng};
 use std::convert::Infallible;
 
-/// A stream of numbers from a seed (SplitMix64). Nothing that it makes protects anything.
+/// A seeded SplitMix64 generator. It is not secure, and is only for tests.
 pub(crate) struct FixedRng(pub(crate) u64);
 
 impl TryRng for FixedRng {

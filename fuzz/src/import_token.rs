@@ -1,4 +1,4 @@
-//! Import tokens, as callers bring them back with wrapped key material.
+//! Fuzzes the parser of import tokens.
 
 use crate::Seed;
 use crate::inputs::mutate;
@@ -10,8 +10,8 @@ use std::sync::LazyLock;
 
 static TOKENS: LazyLock<ImportTokens> = LazyLock::new(|| ImportTokens::new(&[7; 32]));
 
-/// A token from a caller, and one that was given out and changed: a token that opens is the one that is made for what it
-/// says, and opens for its own key alone.
+/// Parses the input as a token, and as a mutation of an issued one. Checks that an accepted token equals the
+/// token issued for its contents, and is valid only for its own key.
 pub fn import_token(bytes: &[u8]) -> bool {
     is_accepted(&mutate(&issued(), bytes));
     is_accepted(bytes)
@@ -42,7 +42,7 @@ fn here() -> &'static Region {
         .expect("the region is bootstrapped")
 }
 
-/// One token.
+/// One issued token.
 pub fn seeds() -> Vec<Seed> {
     vec![Seed::new("given-out", issued())]
 }

@@ -1,4 +1,4 @@
-//! Key material that callers import: bytes of a fixed length, and private keys in DER of PKCS#8.
+//! Fuzzes the parsers of imported key material: fixed-length secrets and PKCS#8 private keys in DER.
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
@@ -6,7 +6,7 @@ use crate::keys::pkcs8;
 use kms_crypto::{CryptoError, KeyMaterial, SecretBytes, signing};
 use kms_domain::vocabulary::{KeySpec, KeyUsage, MessageType};
 
-/// The first byte of an input chooses one.
+/// The key specs. The first byte of an input selects one.
 const SPECS: [KeySpec; 13] = [
     KeySpec::SymmetricDefault,
     KeySpec::Rsa2048,
@@ -23,8 +23,8 @@ const SPECS: [KeySpec; 13] = [
     KeySpec::Hmac512,
 ];
 
-/// Unwrapped material for a key of the spec that the first byte names, as imported and as kept. What is taken is whole,
-/// and has one form in which it is kept.
+/// Parses the input both as newly imported and as stored material of the selected key spec. Checks that
+/// accepted material is usable and has exactly one stored encoding.
 pub fn imported_material(bytes: &[u8]) -> bool {
     let Some((spec, bytes)) = bytes.split_first() else {
         return false;
@@ -52,7 +52,8 @@ pub fn imported_material(bytes: &[u8]) -> bool {
     }
 }
 
-/// What was imported is kept, is imported again as the same, and signs what its public half verifies.
+/// Checks that imported material can be stored, loaded and reimported unchanged, and that its signatures
+/// verify.
 fn check_imported(imported: &KeyMaterial, spec: KeySpec) {
     assert_eq!(imported.spec(), spec);
     let stored = SecretBytes::copy_of(imported.bytes());
@@ -72,7 +73,7 @@ fn check_imported(imported: &KeyMaterial, spec: KeySpec) {
     }
 }
 
-/// A key of each spec, those in DER as OpenSSL writes them.
+/// One key per spec. Private keys are in the DER that OpenSSL writes.
 pub fn seeds() -> Vec<Seed> {
     let numbered = (0u8..).zip(SPECS);
     numbered

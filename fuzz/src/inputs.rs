@@ -1,6 +1,8 @@
-//! What the targets for sealed bytes share: a fuzzer never guesses a tag, but it can leave one alone.
+//! Helpers that convert fuzzer input.
 
-/// `sealed` with the bits flipped that are set in `difference`, and the rest of `difference` behind it.
+/// XORs `difference` into `sealed`, and appends any excess bytes.
+///
+/// A fuzzer cannot guess an authentication tag, but by mutating a valid message it can leave the tag intact.
 pub(crate) fn mutate(sealed: &[u8], difference: &[u8]) -> Vec<u8> {
     let mut changed = sealed.to_vec();
     let (within, beyond) = difference.split_at(difference.len().min(sealed.len()));
@@ -11,7 +13,7 @@ pub(crate) fn mutate(sealed: &[u8], difference: &[u8]) -> Vec<u8> {
     changed
 }
 
-/// The text in `bytes`; `None` when they are not UTF-8, which no parser of text ever sees.
+/// Returns `bytes` as text, or `None` if they are not UTF-8, which text parsers never receive.
 pub(crate) fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }

@@ -1,4 +1,4 @@
-//! Ids as callers, configurations and peers write them.
+//! Fuzzes the parsers of ids from callers, configuration files and peers.
 
 use crate::Seed;
 use crate::inputs::text;
@@ -7,8 +7,7 @@ use kms_domain::vocabulary::{AccountId, Incarnation, KeyId, MaterialId, StoreId}
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-/// Every kind of id: what parses is shown as it was written, so that one id has one spelling; and the bytes of an id
-/// come back from its text.
+/// Checks that each type of id has exactly one text form, and that a key id round-trips through its text.
 pub fn key_id(bytes: &[u8]) -> bool {
     if let Some((kind, Some(id))) = bytes.split_first().map(|(kind, rest)| (kind, rest.first_chunk())) {
         let kind = match kind % 2 {
@@ -31,7 +30,7 @@ pub fn key_id(bytes: &[u8]) -> bool {
     parsed.contains(&true)
 }
 
-/// Panics when `text` parses as something that is shown otherwise; answers whether it parses.
+/// Returns whether `text` parses as `T`. Panics if the value displays as a different text.
 pub(crate) fn check_canonical_text<T: FromStr + Display + Debug>(text: &str) -> bool {
     let Ok(value) = text.parse::<T>() else {
         return false;
@@ -40,7 +39,7 @@ pub(crate) fn check_canonical_text<T: FromStr + Display + Debug>(text: &str) -> 
     true
 }
 
-/// One of each kind.
+/// One seed per form of id.
 pub fn seeds() -> Vec<Seed> {
     [
         ("uuid", KeyId::uuid([0x5a; 16]).to_string()),

@@ -1,10 +1,10 @@
-//! Private keys that OpenSSL made (`openssl genpkey`, then `openssl pkcs8 -topk8 -nocrypt`, both `-outform DER`). They
-//! protect nothing.
+//! Private keys for tests only, generated with `openssl genpkey` and `openssl pkcs8 -topk8 -nocrypt`, both
+//! with `-outform DER`.
 
 use kms_crypto::{KeyMaterial, SecretBytes};
 use kms_domain::vocabulary::KeySpec;
 
-/// The private key of a spec, DER of PKCS#8.
+/// The test key for a spec, as PKCS#8 in DER.
 pub(crate) fn pkcs8(spec: KeySpec) -> &'static [u8] {
     match spec {
         KeySpec::Rsa2048 => include_bytes!("../keys/rsa-2048"),
@@ -19,7 +19,7 @@ pub(crate) fn pkcs8(spec: KeySpec) -> &'static [u8] {
     }
 }
 
-/// The key of a spec.
+/// The test key for a spec, as imported key material.
 pub(crate) fn imported(spec: KeySpec) -> KeyMaterial {
     KeyMaterial::import(spec, &SecretBytes::copy_of(pkcs8(spec))).expect("OpenSSL keys can be imported")
 }

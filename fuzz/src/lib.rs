@@ -1,13 +1,13 @@
-//! Fuzz targets for every parser of bytes that come from outside: from callers, from other regions, from the nodes of
-//! this region, and back from disk.
+//! Fuzz targets for every parser of external input: from callers, other regions, other nodes and the disk.
 //!
-//! A target is a function of bytes, in a file of its name, that panics when a promise is broken: that nothing panics,
-//! that what decodes encodes to the same bytes, that only what was sealed opens. It answers whether the bytes were
-//! accepted, so that the corpus test sees a seed that has come to mean nothing. `fuzz_targets/NAME.rs` hands it to
-//! libFuzzer, `corpus/NAME` holds inputs that every run of the tests goes through, findings among them
-//! (`tests/corpus.rs`). CONTRIBUTING.md says how to fuzz.
+//! A target is a function over bytes, in a module of the same name. It panics if a guarantee is violated, for
+//! example if a decoded value encodes differently or a forged ciphertext decrypts. It returns whether the
+//! input was accepted, so that the corpus test detects seeds that are no longer valid.
 //!
-//! Keys, names and states in here are the same in every run: an input that was sealed once must open for ever.
+//! `fuzz_targets/NAME.rs` connects a target to libFuzzer. `corpus/NAME` holds its seeds and the inputs that
+//! once failed, which `tests/corpus.rs` replays in every test run. CONTRIBUTING.md explains how to fuzz.
+//!
+//! All keys, names and states are fixed, because encrypted corpus inputs must stay valid.
 
 mod applying;
 mod fixed_rng;
@@ -45,11 +45,11 @@ pub mod snapshot_transfer;
 pub mod trail;
 pub mod wrapped_key;
 
-/// An input that a target accepts, and the name of its file in the corpus.
+/// A valid input for a target, stored as a file in its corpus.
 pub struct Seed {
     /// The file's name.
     pub name: String,
-    /// What is in it.
+    /// The file's contents.
     pub bytes: Vec<u8>,
 }
 
@@ -60,14 +60,14 @@ impl Seed {
     }
 }
 
-/// One parser under test.
+/// A fuzz target and its seeds.
 pub struct Target {
-    /// Its name here, in `fuzz_targets` and in `corpus`.
+    /// The name of its module, of its file in `fuzz_targets` and of its folder in `corpus`.
     pub name: &'static str,
-    /// Feeds it; answers whether the bytes were accepted.
+    /// Runs the target, and returns whether the input was accepted.
     pub run: fn(&[u8]) -> bool,
-    /// Inputs from the real encoders, all accepted. `cargo run -p kms-fuzz --example seeds` writes those to the corpus
-    /// that are not there.
+    /// Generates valid inputs with the real encoders. `cargo run -p kms-fuzz --example seeds` adds missing
+    /// ones to the corpus.
     pub seeds: fn() -> Vec<Seed>,
 }
 

@@ -1,4 +1,4 @@
-//! What this node reads back from its own disk: log entries, log marks and the snapshot's index row.
+//! Fuzzes the parsers of a node's stored log entries, log marks and snapshot index row.
 
 use crate::Seed;
 use crate::inputs::mutate;
@@ -18,8 +18,8 @@ static RECORD: LazyLock<LogRecord> = LazyLock::new(|| LogRecord {
 
 static ENCRYPTED: LazyLock<Vec<u8>> = LazyLock::new(|| fuzzing::seal_log_entry(&RECORD));
 
-/// A sealed entry, the same bytes as a change of one, and as the plaintext in a right seal; then as a log mark and as
-/// an index row. Only what was sealed opens, in its place; what reads is written as the same.
+/// Parses the input as an encrypted entry, a mutation of one, a decrypted entry, a log mark and an index row.
+/// Checks that only the original entry decrypts, only at its own index, and that parsed values round-trip.
 pub fn log_record(bytes: &[u8]) -> bool {
     if let Ok(record) = fuzzing::open_log_entry(INDEX, &mutate(&ENCRYPTED, bytes)) {
         assert_eq!(record, *RECORD);

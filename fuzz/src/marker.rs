@@ -1,4 +1,4 @@
-//! Pagination markers, as callers bring them back.
+//! Fuzzes the parser of pagination markers.
 
 use crate::Seed;
 use crate::inputs::{mutate, text};
@@ -11,8 +11,8 @@ static MARKERS: LazyLock<Markers> = LazyLock::new(|| Markers::new(&[7; 32]));
 
 const LISTINGS: [&str; 3] = ["ListKeys", "ListAliases", "ListKeyRotations"];
 
-/// A marker from a caller, one that was given out and changed, and a position to put into one. A marker that opens is
-/// the one that is made for its position, in its listing alone; so it has one spelling, and no change of it opens.
+/// Uses the input as a marker, as a mutation of an issued marker, and as a position to encode. Checks that an
+/// accepted marker equals the one issued for its position, and is valid for only one operation.
 pub fn marker(bytes: &[u8]) -> bool {
     let Some(text) = text(bytes) else {
         return false;
@@ -49,7 +49,7 @@ fn account() -> AccountId {
     "123456789012".parse().expect("an account")
 }
 
-/// One of each listing.
+/// One marker per list operation.
 pub fn seeds() -> Vec<Seed> {
     let positions = ["mrk-00112233445566778899aabbccddeeff", "alias/payroll", "3"];
     let pairs = LISTINGS.iter().zip(positions);

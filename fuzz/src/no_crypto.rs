@@ -1,12 +1,12 @@
-//! Cryptography that believes everything, so that the rules of the protocol stand alone.
+//! A stand-in for cryptography that accepts everything, so that inputs reach the protocol's rules.
 
 use kms_domain::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::multi_region::{HandoverProof, MaterialBinding, Reseal, ResealError, Said, SecretBinding};
 use kms_domain::rows::{PeerRegion, Region};
 use std::sync::Arc;
 
-/// A region that believes every seal and signature: a shipment meets the rules alone, as one does from a region that
-/// was taken over and signs what it likes.
+/// Accepts every ciphertext and signature. Only the protocol's rules then check a shipment, as they would for
+/// one from a compromised region that can sign anything.
 pub(crate) struct NoCrypto;
 
 impl Reseal for NoCrypto {

@@ -1,4 +1,4 @@
-//! Public keys of other parties in DER, as callers give them to DeriveSharedSecret.
+//! Fuzzes the parser of the DER public keys that callers pass to DeriveSharedSecret.
 
 use crate::Seed;
 use crate::keys::imported;
@@ -12,7 +12,8 @@ const SECRET_BYTES: [usize; 3] = [32, 48, 66];
 
 static KEYS: LazyLock<[KeyMaterial; 3]> = LazyLock::new(|| SPECS.map(imported));
 
-/// A public key: it is taken on its own curve alone, and gives a secret of that curve's length, the same each time.
+/// Checks that a public key is accepted on at most one curve, and yields a deterministic secret of that
+/// curve's length.
 pub fn peer_public_key(bytes: &[u8]) -> bool {
     let mut accepted_curves = 0;
     for (key, secret_bytes) in KEYS.iter().zip(SECRET_BYTES) {
@@ -29,7 +30,7 @@ pub fn peer_public_key(bytes: &[u8]) -> bool {
     accepted_curves > 0
 }
 
-/// A public key of each curve.
+/// One public key per curve.
 pub fn seeds() -> Vec<Seed> {
     let public_key = |key: &KeyMaterial| key.public_key_der().map(<[u8]>::to_vec);
     KEYS.iter()

@@ -1,4 +1,4 @@
-//! Policy documents, and what they decide.
+//! Fuzzes the parsing and evaluation of policy documents.
 
 use std::borrow::Cow;
 
@@ -10,8 +10,8 @@ use kms_policy::{
 
 const KINDS: [Kind; 3] = [Kind::Identity, Kind::Key, Kind::Trust];
 
-/// A document, or a part of one. No document asks for more steps than a decision has, and whatever stands beside a Deny of
-/// everything, in the same document, does not get rid of it.
+/// Parses the input as a document, and as a fragment next to a statement that denies everything. Checks that
+/// no document exhausts the step budget, and that no fragment disables the Deny.
 pub fn policy(bytes: &[u8]) -> bool {
     let Some(text) = text(bytes) else {
         return false;
@@ -50,7 +50,7 @@ const fn deny_everything(kind: Kind) -> &'static str {
     }
 }
 
-/// What a document decides about a user, a role's session and a token's bearer, who ask for a few things.
+/// Evaluates a few requests each from a user, a role session and a web identity, and returns the reasons.
 fn reasons(document: &Document, kind: Kind) -> Vec<Reason> {
     let account = "111122223333";
     let session = CallerKind::Session {
@@ -118,7 +118,7 @@ fn reasons(document: &Document, kind: Kind) -> Vec<Reason> {
     reasons
 }
 
-/// A value for every key, chosen by its name: none, one of each type, or several.
+/// Condition keys whose values depend on the key's name: absent, a single value of some type, or a list.
 struct SampleFacts;
 
 impl Facts for SampleFacts {
@@ -140,7 +140,7 @@ impl Facts for SampleFacts {
     }
 }
 
-/// A document of each kind, and parts that leave room for the Deny.
+/// One document per kind, and fragments that are valid next to the Deny.
 pub fn seeds() -> Vec<Seed> {
     let texts = [
         (

@@ -1,4 +1,4 @@
-//! Log entries: proposals, as the log keeps them and a follower forwards them.
+//! Fuzzes the decoding and applying of proposals, as stored in the log and forwarded by followers.
 
 use crate::Seed;
 use crate::applying::apply;
@@ -7,11 +7,11 @@ use kms_domain::command::DeleteAlias;
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_encoding::{decode_proposal, encode_proposal};
 
-/// One line an entry: its name, and its bytes in hexadecimal.
+/// One entry per line: its name and its bytes in hexadecimal.
 const GOLDEN: &str = include_str!("../../crates/encoding/tests/golden/proposals.txt");
 
-/// An encoded proposal: it has one encoding, and applying it panics nowhere, not in a region that is not founded yet
-/// and not at the end of the log's numbers.
+/// Checks that a proposal has exactly one encoding and applies without a panic, including before bootstrap
+/// and at the highest log index.
 pub fn proposal(bytes: &[u8]) -> bool {
     let Ok(proposal) = decode_proposal(bytes) else {
         return false;
@@ -24,7 +24,7 @@ pub fn proposal(bytes: &[u8]) -> bool {
     true
 }
 
-/// The lines of `file` as names and bytes.
+/// Parses the lines of a golden file into names and bytes.
 pub(crate) fn golden(file: &str) -> impl Iterator<Item = (&str, Vec<u8>)> {
     file.lines()
         .filter_map(|line| line.split_once(' '))
@@ -36,8 +36,8 @@ pub(crate) fn golden(file: &str) -> impl Iterator<Item = (&str, Vec<u8>)> {
         })
 }
 
-/// One entry of every command, as written by earlier versions with every field set, and without its guard, which holds
-/// in no state; and commands that are carried out here.
+/// A few commands that succeed in the test state, and the golden entry of every command. Each golden entry is
+/// also included without its guard, which no state satisfies.
 pub fn seeds() -> Vec<Seed> {
     let mut seeds: Vec<Seed> = successful_commands()
         .map(|(name, proposal)| seed(name, &proposal))

@@ -1,4 +1,4 @@
-//! What the nodes of a region say to each other in Raft's words, and what of it lies in the log and in snapshots.
+//! Fuzzes the decoders of Raft messages, and of the Raft types stored in the log and in snapshots.
 
 use crate::Seed;
 use crate::world::{multi_region_key, proposal};
@@ -10,7 +10,7 @@ use kms_raft::fuzzing;
 use pb::entry_payload::Kind;
 use prost::Message;
 
-/// Bytes as each of Raft's messages: what reads is written in one way, which reads as the same.
+/// Decodes the input as each Raft message type, and checks that re-encoding reaches a fixed point.
 pub fn raft_message(bytes: &[u8]) -> bool {
     let rewriters = [
         fuzzing::rewrite_payload,
@@ -29,7 +29,7 @@ pub fn raft_message(bytes: &[u8]) -> bool {
     accepted
 }
 
-/// Each kind of payload, a joint membership as a snapshot carries it, a vote, a log id, and a request to append.
+/// Each type of payload, a snapshot's joint membership, a vote, a log id and an AppendEntries request.
 pub fn seeds() -> Vec<Seed> {
     let disable = proposal(Command::DisableKey(multi_region_key(0x11)));
     let payloads = [
@@ -82,7 +82,7 @@ fn header() -> pb::CallHeader {
     }
 }
 
-/// Three members, of which one is leaving the voters, and one that was removed before.
+/// A joint membership of three nodes, one of which is leaving the voters, and one removed node.
 fn membership() -> pb::Membership {
     let member = |node_id: u8| pb::Member {
         node_id: node_id.into(),

@@ -1,4 +1,4 @@
-//! The keys of the two regions of the world: what signs, seals and wraps there.
+//! The signing, HPKE and wrapping keys of the two test regions.
 
 use crate::fixed_rng::FixedRng;
 use crate::world::{CLUSTER, NOW};
@@ -11,12 +11,12 @@ use kms_domain::rows::{HpkeKeyRow, PeerRegion, WrappingKeyRow};
 use kms_domain::vocabulary::Incarnation;
 use std::sync::{Arc, LazyLock};
 
-/// The wrapping key of both regions, by the id that golden rows name.
+/// The id of both regions' wrapping key, which matches the golden rows.
 pub(crate) const WRAPPING_KEY: u64 = 2;
 
 const HPKE_KEY: u64 = 7;
 
-/// A region's own keys, open.
+/// A region's unwrapped keys.
 pub(crate) struct RegionKeys {
     pub(crate) life: RegionLife,
     pub(crate) signing: Arc<RegionSigningKey>,

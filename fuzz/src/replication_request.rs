@@ -1,4 +1,4 @@
-//! Requests on the replication listener, from the protobuf bytes to the receipts.
+//! Fuzzes the replication listener, from the request's protobuf bytes to the receipts.
 
 use crate::Seed;
 use crate::applying::apply;
@@ -20,7 +20,7 @@ use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use kms_raft::{decode_receipt, encode_sealed_shipment};
 use kms_replication::{
-    CallingRegion, KeyRing, KeyRingError, Later, Limits, LocalRegion, Outcome, ReceiverOptions,
+    CallingRegion, KeyRing, KeyRingError, Limits, LocalRegion, Outcome, ReceiverOptions, RegionFuture,
     ReplicationError, receiver,
 };
 use pb::shipment_answer::Answer;
@@ -30,7 +30,7 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
-/// The first byte says what the others are.
+/// The first byte of an input selects how the rest is interpreted.
 const WHOLE_REQUEST: u8 = 0;
 const BATCH: u8 = 1;
 const SHIPMENT: u8 = 2;
@@ -43,8 +43,9 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .expect("the runtime starts")
 });
 
-/// A whole request, a batch of shipments between the right regions, or one shipment that the pinned region signed: each
-/// shipment gets its answer, a receipt reads, and nothing panics on the way from the bytes to the state machine.
+/// Sends the input as a whole request, as a batch between the paired regions, or as one shipment with the
+/// peer's valid signature. Checks that a signed shipment gets a response, that receipts decode, and that
+/// neither the service nor the state machine panics.
 pub fn replication_request(bytes: &[u8]) -> bool {
     let Some((kind, bytes)) = bytes.split_first() else {
         return false;
@@ -81,7 +82,7 @@ fn is_receipt(answer: &pb::ShipmentAnswer) -> bool {
     }
 }
 
-/// Calls the service as tonic does, with what the TLS layer would have said of the caller.
+/// Calls the service through tonic, with the caller identity that the TLS layer would have attached.
 fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentAnswer>, Status> {
     let here = LocalStub(Mutex::new((
         World::get().here.state.clone(),
@@ -89,7 +90,7 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentAnswer>, Status> {
     )));
     let service = receiver(ReceiverOptions {
         witness: None,
-        handed_on: None,
+        forwarded_requests: None,
         driver: None,
         region: Arc::new(here),
         key_ring: Arc::new(Keys),
@@ -119,7 +120,7 @@ fn request(shipments: Vec<u8>) -> pb::ShipRequest {
     }
 }
 
-/// A batch of one shipment with its region's signature.
+/// Builds a batch of one shipment, signed by the peer region.
 fn signed(shipment: &[u8]) -> Vec<u8> {
     let (from, to) = (&PEER_KEYS.life, &LOCAL_KEYS.life);
     let fields = Fields::new("concord.kms/shipment/v1")
@@ -134,7 +135,7 @@ fn signed(shipment: &[u8]) -> Vec<u8> {
     [&length.to_be_bytes(), shipment, &signature.0].concat()
 }
 
-/// The region under test, in a copy of its state that lasts for one request.
+/// The region under test, with a copy of its state that lasts for one request.
 struct LocalStub(Mutex<(State, u64)>);
 
 impl LocalRegion for LocalStub {
@@ -150,7 +151,7 @@ impl LocalRegion for LocalStub {
         Ok(None)
     }
 
-    fn note_seen<'a>(&'a self, _: &'a RegionName, _: Vec<u8>) -> Later<'a, ()> {
+    fn note_seen<'a>(&'a self, _: &'a RegionName, _: Vec<u8>) -> RegionFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 
@@ -158,15 +159,15 @@ impl LocalRegion for LocalStub {
         true
     }
 
-    fn read(&self, _: Instant) -> Later<'_, Arc<State>> {
+    fn read(&self, _: Instant) -> RegionFuture<'_, Arc<State>> {
         Box::pin(async { Ok(self.state()) })
     }
 
-    fn state_at(&self, _: u64, _: Instant) -> Later<'_, Arc<State>> {
+    fn state_at(&self, _: u64, _: Instant) -> RegionFuture<'_, Arc<State>> {
         Box::pin(async { Ok(self.state()) })
     }
 
-    fn propose(&self, proposal: Proposal, _: Instant) -> Later<'_, Outcome> {
+    fn propose(&self, proposal: Proposal, _: Instant) -> RegionFuture<'_, Outcome> {
         Box::pin(async move {
             let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             let log_index = log.1 + 1;
@@ -195,8 +196,8 @@ impl KeyRing for Keys {
     }
 }
 
-/// Seals to the region under test as its peer does, in place of whatever is in the row: bytes that are the material's
-/// number.
+/// Encrypts key material to the region under test as the peer would. The test rows hold no real material, so
+/// the material's id is used as the plaintext.
 struct PeerEncryption;
 
 impl Reseal for PeerEncryption {
@@ -287,7 +288,7 @@ impl Reseal for PeerEncryption {
     }
 }
 
-/// A replica that is to be made here, as each kind of input.
+/// A shipment that creates a replica, in each of the three input forms.
 pub fn seeds() -> Vec<Seed> {
     let there = &World::get().there.state;
     let key = multi_region_key(0x15);

@@ -1,4 +1,4 @@
-//! Rows, replies and refusals: what snapshots and the image hold, and what a leader answers.
+//! Fuzzes the decoders of rows (stored in snapshots and the image), and of the leader's replies and errors.
 
 use crate::Seed;
 use crate::proposal::golden;
@@ -10,11 +10,11 @@ use kms_encoding::{
     decode_error, decode_reply, decode_row, encode_error, encode_reply, encode_row, encode_row_key,
 };
 
-/// One line a row: its name, and its bytes in hexadecimal.
+/// One row per line: its name and its bytes in hexadecimal.
 const GOLDEN: &str = include_str!("../../crates/encoding/tests/golden/rows.txt");
 
-/// An encoded row, reply or refusal: it has one encoding; a state that holds the row goes on when time passes, as far
-/// as time goes.
+/// Checks that a row, reply or error has exactly one encoding, and that a state containing the row survives
+/// pulses up to the maximum time.
 pub fn row(bytes: &[u8]) -> bool {
     let row = decode_row(bytes);
     if let Ok(row) = &row {
@@ -35,8 +35,8 @@ pub fn row(bytes: &[u8]) -> bool {
     row.is_ok() || reply.is_ok() || error.is_ok()
 }
 
-/// The rows beside it are not those it was written with, as after damage that every checksum missed. What is derived
-/// from such rows may contradict itself; that they can be read again may not.
+/// Inserts the row into an unrelated state, as corruption that escaped every checksum would, and applies
+/// pulses. The state may be inconsistent, but its rows must still round-trip.
 fn check_pulses_with(row: &Row) {
     let here = &World::get().here;
     let others = here.state.rows().filter(|other| other.key() != row.key());
@@ -51,7 +51,7 @@ fn check_pulses_with(row: &Row) {
     }
 }
 
-/// One row of every kind, as written by earlier versions, a reply and a refusal.
+/// The golden row of every type, a reply and an error.
 pub fn seeds() -> Vec<Seed> {
     let key_id = plain_key(0x7c).key_id;
     let error = KmsError::Validation("a digest has 32 bytes".to_owned());

@@ -1,4 +1,4 @@
-//! Key material, and commitments to imported material, that another region sealed to this one.
+//! Fuzzes the HPKE decryption of key material, and of commitments to imported material, from another region.
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
@@ -18,7 +18,7 @@ const SIGNATURE_BYTES: usize = 64;
 const MATERIAL: [u8; 32] = [0x44; 32];
 const COMMITMENT: [u8; 32] = [0x45; 32];
 
-/// What travels: its labels, and one that was sealed.
+/// A payload type: its labels, a valid frame, and a function that decrypts a frame.
 struct Payload {
     info_label: &'static str,
     signature_label: &'static str,
@@ -54,8 +54,9 @@ static EPOCH: LazyLock<Epoch> = LazyLock::new(|| Epoch {
     incarnation: PEER_KEYS.life.incarnation,
 });
 
-/// A frame, the same bytes as a change of one that was sealed, and both of these signed by the sender: only what was
-/// sealed opens, as what it was sealed as, even from a sender who signs what it likes.
+/// Decrypts the input as a frame and as a mutation of a valid one, each also with a valid signature from the
+/// sender. Checks that only the original frames decrypt, and only as their own type, even if the sender is
+/// malicious.
 pub fn sealed_material(bytes: &[u8]) -> bool {
     for payload in PAYLOADS.iter() {
         let changed = mutate(&payload.sealed, bytes);
@@ -94,7 +95,7 @@ fn opens_as_commitment(frame: &[u8]) -> bool {
 }
 
 impl Payload {
-    /// The frame with the sender's signature over what it holds; `None` when it is too short to hold anything.
+    /// Re-signs a frame with the sender's key. Returns `None` if the frame is too short.
     fn signed(&self, frame: &[u8]) -> Option<Vec<u8>> {
         let (body, _) = frame.split_last_chunk::<SIGNATURE_BYTES>()?;
         let (_, sealed) = body.split_at_checked(HEADER_BYTES)?;
@@ -107,7 +108,7 @@ impl Payload {
         Some([body, &signature.0].concat())
     }
 
-    /// What a frame to [`place`] is bound to, as `kms_crypto::region` documents it.
+    /// The HPKE info for a frame addressed to [`place`], as `kms_crypto::region` documents it.
     fn info(&self) -> Fields {
         let place = place();
         Fields::new(self.info_label)
@@ -144,7 +145,7 @@ fn place() -> ShipmentPlace<'static> {
     }
 }
 
-/// A material and a commitment.
+/// One frame with key material and one with a commitment.
 pub fn seeds() -> Vec<Seed> {
     let [material, commitment] = &*PAYLOADS;
     vec![
@@ -157,7 +158,7 @@ pub fn seeds() -> Vec<Seed> {
 mod tests {
     use super::PAYLOADS;
 
-    /// Else no forged frame would get past its signature.
+    /// Otherwise every forged frame would fail the signature check and never reach decryption.
     #[test]
     fn test_signature_equals_production_signature() {
         for payload in PAYLOADS.iter() {

@@ -1,4 +1,4 @@
-//! HPKE keys as regions publish them.
+//! Fuzzes the parser of the signed HPKE keys that regions publish.
 
 use crate::Seed;
 use crate::inputs::mutate;
@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 
 static PUBLISHED: LazyLock<Vec<u8>> = LazyLock::new(|| PEER_KEYS.signed_hpke_key().to_bytes());
 
-/// What a peer answers when it is asked for its sealing key, and the same bytes as a change of what it published: what
-/// reads is written as the same bytes, and only what the region signed is taken.
+/// Parses the input as a peer's signed HPKE key, and as a mutation of the published one. Checks that a parsed
+/// key round-trips, and that only the key that the region signed is accepted.
 pub fn sealing_key(bytes: &[u8]) -> bool {
     is_accepted(&mutate(&PUBLISHED, bytes));
     is_accepted(bytes)
@@ -34,7 +34,7 @@ fn is_accepted(bytes: &[u8]) -> bool {
     accepted
 }
 
-/// The peer's present key.
+/// The peer's current key.
 pub fn seeds() -> Vec<Seed> {
     vec![Seed::new("published", PUBLISHED.as_slice())]
 }

@@ -1,4 +1,4 @@
-//! What regions tell each other of keys, accounts and access keys: shipments, and the receipts for them.
+//! Fuzzes shipments and receipts, which replicate keys, accounts and access keys between regions.
 
 use crate::Seed;
 use crate::applying::apply;
@@ -9,8 +9,9 @@ use kms_domain::multi_region::{AnyReceipt, AnyShipment, any_outcome, any_receipt
 use kms_raft::{decode_receipt, decode_sealed_shipment, encode_receipt, encode_sealed_shipment};
 use std::sync::Arc;
 
-/// A shipment or a receipt in which every seal and signature is believed, as from a region that was taken over. It has
-/// one encoding, is judged without a panic, and what it leaves and answers can be kept and sent.
+/// Processes the input as a shipment or receipt without cryptographic checks, as if a compromised region had
+/// sent it. Checks that it has exactly one encoding and causes no panic, and that the resulting rows and
+/// receipt round-trip.
 pub fn shipment(bytes: &[u8]) -> bool {
     let shipment = decode_sealed_shipment(bytes);
     if let Ok(shipment) = &shipment {
@@ -50,7 +51,8 @@ fn check_receipt(receipt: &AnyReceipt) {
     apply(&here.state, here.index + 1, &note);
 }
 
-/// What the two regions told each other: replicas made, a hand-over, an account with its access keys, and the answers.
+/// The shipments and receipts that the test regions exchanged: new replicas, a handover, and accounts with
+/// access keys.
 pub fn seeds() -> Vec<Seed> {
     let world = World::get();
     let shipments = world.shipments.iter().map(encode_sealed_shipment);

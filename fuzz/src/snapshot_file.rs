@@ -1,4 +1,4 @@
-//! Snapshot files, as a node finds them on its own disk.
+//! Fuzzes the reader of a node's snapshot files.
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
@@ -18,11 +18,11 @@ const CHUNK_BYTES_MAX: usize = 4 << 10;
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A node's data folder, gone when its thread ends.
+/// A temporary data folder, deleted on drop.
 pub(crate) struct Disk {
     pub(crate) snapshots: SnapshotStore,
     data: DataFolder,
-    // Last, so that the folder is closed before it is deleted.
+    // Declared last, so that the folder is closed before it is deleted.
     _folder: TempDir,
 }
 
@@ -48,7 +48,7 @@ impl Disk {
         }
     }
 
-    /// Builds the snapshot that counts from now on.
+    /// Builds a snapshot of `rows` and makes it the current one.
     pub(crate) fn build(&self, rows: &Rows) {
         let mut hash = StateHash::default();
         for (key, value) in rows {
@@ -71,7 +71,7 @@ impl Disk {
     }
 }
 
-/// Gives the same storage key for every disk, so that a snapshot of one run opens in the next.
+/// Returns the same storage key for every disk, so that corpus snapshots decrypt in every run.
 struct FixedRoot;
 
 impl RootKey for FixedRoot {
@@ -84,7 +84,7 @@ impl RootKey for FixedRoot {
     }
 }
 
-/// A disk with a snapshot, what is in it, and the file's bytes when it was built.
+/// A disk with a snapshot, the snapshot's rows, and the original bytes of its file.
 struct Built {
     disk: Disk,
     rows: Rows,
@@ -100,8 +100,8 @@ thread_local! {
     };
 }
 
-/// The snapshot's file replaced, and changed: it is refused, or it reads as the rows that were written, as far as it
-/// reads.
+/// Replaces the snapshot file with a mutation of it, and then with the input. Checks that any rows read
+/// before an error are the original rows.
 pub fn snapshot_file(bytes: &[u8]) -> bool {
     BUILT.with(|built| {
         check_file(built, &mutate(&built.original, bytes));
@@ -109,7 +109,7 @@ pub fn snapshot_file(bytes: &[u8]) -> bool {
     })
 }
 
-/// Answers whether all of it reads.
+/// Writes `file` as the snapshot, checks the rows read from it, and returns whether all were read.
 fn check_file(built: &Built, file: &[u8]) -> bool {
     std::fs::write(built.disk.snapshot_path(), file).expect("the file can be written");
     let Ok(reader) = built.disk.snapshots.read_current() else {
@@ -127,7 +127,8 @@ fn check_file(built: &Built, file: &[u8]) -> bool {
     true
 }
 
-/// Rows of many lengths. They mean nothing, so that they stay as they are when the state's own rows change.
+/// Rows of varied lengths. They are arbitrary bytes, so changes to the real row format do not affect the
+/// corpus.
 pub(crate) fn rows() -> Rows {
     let rng = &mut FixedRng(9);
     let mut bytes = |length: usize| {
@@ -140,7 +141,7 @@ pub(crate) fn rows() -> Rows {
         .collect()
 }
 
-/// A snapshot of these rows.
+/// A valid snapshot file.
 pub fn seeds() -> Vec<Seed> {
     let disk = Disk::new();
     disk.build(&rows());

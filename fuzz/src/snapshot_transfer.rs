@@ -1,4 +1,4 @@
-//! Snapshots on their way between the nodes of a region, part by part.
+//! Fuzzes the chunked transfer of snapshots between nodes.
 
 use crate::Seed;
 use crate::snapshot_file::{Disk, rows};
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kms_storage::{SnapshotChunk, SnapshotReceiver, SnapshotStore, StorageError};
 use sha2::{Digest, Sha256};
 
-/// What an input says beside a part's bytes: one byte of flags.
+/// Bits in the flag byte that precedes each chunk in an input.
 const DAMAGED: u8 = 1;
 const REPEATED: u8 = 2;
 const OTHER_TOTAL: u8 = 4;
@@ -15,8 +15,9 @@ thread_local! {
     static DISK: Disk = Disk::new();
 }
 
-/// A snapshot from a peer: parts one after another, each with flags and its length as a big-endian 16-bit number. A
-/// damaged part and one that is not wanted change nothing; what arrives whole is kept, and reads as what was sent.
+/// Receives a snapshot. The input is a sequence of chunks, each preceded by a flag byte and a big-endian
+/// 16-bit length. Checks that damaged and unexpected chunks change nothing, and that a complete snapshot is
+/// stored and readable.
 pub fn snapshot_transfer(bytes: &[u8]) -> bool {
     let Some(parts) = parts(bytes) else {
         return false;
@@ -33,7 +34,7 @@ pub fn snapshot_transfer(bytes: &[u8]) -> bool {
     })
 }
 
-/// The input as parts; `None` when it ends within one.
+/// Splits the input into chunks. Returns `None` if the last one is truncated.
 fn parts(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
     let mut parts = Vec::new();
     while let Some((flags, rest)) = bytes.split_first() {
@@ -79,7 +80,8 @@ fn chunk(flags: u8, expected: u64, bytes: &[u8], total: u64) -> SnapshotChunk {
     }
 }
 
-/// An older snapshot than the one that is kept already is received and not kept.
+/// Finishes the transfer, and checks that the store's current snapshot matches the result and is readable. A
+/// snapshot older than the current one is received but not stored.
 fn check_stored(store: &SnapshotStore, receiver: SnapshotReceiver) -> bool {
     let info = receiver.finish().expect("a complete snapshot can be stored");
     let reader = store
@@ -95,7 +97,7 @@ fn check_stored(store: &SnapshotStore, receiver: SnapshotReceiver) -> bool {
     true
 }
 
-/// A snapshot in as many parts as it can have here, and one with a damaged, a repeated and a further part in between.
+/// A clean transfer in many chunks, and one that also has damaged and repeated chunks.
 pub fn seeds() -> Vec<Seed> {
     let disk = Disk::new();
     disk.build(&rows());

@@ -1,4 +1,4 @@
-//! Audit trails, as somebody brings them to be verified, and their indexes, as they lie on a disk.
+//! Fuzzes the audit trail verifier and the parser of trail indexes.
 
 use crate::Seed;
 use crate::inputs::mutate;
@@ -6,7 +6,7 @@ use crate::region_keys::LOCAL_KEYS;
 use kms_trail::{Checkpoint, Event, Head, Hex, Note, Report, Verifier, digest_of, fuzzing, signed_fields};
 use std::sync::LazyLock;
 
-/// Calls before the region's signature.
+/// The number of events before the signed checkpoint.
 const CALLS: u64 = 5;
 
 static FIXTURE: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -26,7 +26,7 @@ static FIXTURE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     };
     let signing = &LOCAL_KEYS.signing;
     let signature = signing.sign(&signed_fields("concord-test", &head));
-    events.push(fuzzing::noted(&Note::Checkpoint(Box::new(Checkpoint {
+    events.push(fuzzing::note_event(&Note::Checkpoint(Box::new(Checkpoint {
         cluster: "concord-test".to_owned(),
         head,
         key: Hex(*signing.verifying_key().as_bytes()),
@@ -46,7 +46,8 @@ fn verified(file: &[u8]) -> Report {
     verifier.finish()
 }
 
-/// A file that passes for a trail, or an index, and a trail that was changed: of what is signed nothing is another.
+/// Parses the input as a trail, as an index and as a mutation of a valid trail. Checks that verification
+/// detects every change to signed lines.
 pub fn trail(bytes: &[u8]) -> bool {
     let changed = mutate(&FIXTURE, bytes);
     let report = verified(&changed);

@@ -1,7 +1,8 @@
-//! Two small regions that are paired and hold keys of each other: what a decoded command, row or shipment meets. The
-//! names are those of `crates/encoding/tests/golden`, so that its lines speak of keys that are here.
+//! The test state that decoded commands, rows and shipments are applied to: two paired regions with replicas
+//! of each other's keys. `here` is the region under test and `there` is its peer.
 //!
-//! Their signing and HPKE keys are real; key material is not, since nothing here opens it.
+//! The names match `crates/encoding/tests/golden`, so golden entries refer to keys that exist. The signing
+//! and HPKE keys are real. The key material is not, because nothing here unwraps it.
 
 use crate::no_crypto::NoCrypto;
 use crate::region_keys::{LOCAL_KEYS, PEER_KEYS, RegionKeys, WRAPPING_KEY};
@@ -30,7 +31,7 @@ pub(crate) const NOW: Timestamp = Timestamp(1_795_000_000_123);
 
 const DAY_MS: u64 = 86_400_000;
 
-/// A region whose every command succeeds, because it was written to.
+/// A region's state and its last applied log index.
 #[derive(Clone)]
 pub(crate) struct Log {
     pub(crate) state: State,
@@ -50,7 +51,7 @@ impl Log {
         self.state.region().expect("the region is bootstrapped")
     }
 
-    /// Applies a command of the account's user.
+    /// Applies a command as the test user. Panics if the command fails.
     pub(crate) fn run(&mut self, command: Command) -> Reply {
         self.index += 1;
         self.state
@@ -68,7 +69,7 @@ impl Log {
         self.run(Command::CreateKey(Box::new(create_key(key, material))));
     }
 
-    /// Makes a key of origin EXTERNAL that has no material yet.
+    /// Creates a key with origin EXTERNAL and no material.
     fn create_external(&mut self, key: KeyName) {
         self.run(Command::CreateKey(Box::new(CreateKey {
             origin: KeyOrigin::External,
@@ -107,7 +108,7 @@ impl Log {
     }
 }
 
-/// Both regions, and what they told each other on the way.
+/// Both regions, and the shipments and receipts that they produced during setup.
 pub(crate) struct World {
     pub(crate) here: Log,
     pub(crate) there: Log,
@@ -118,7 +119,7 @@ pub(crate) struct World {
 static WORLD: LazyLock<World> = LazyLock::new(World::new);
 
 impl World {
-    /// The world; made once.
+    /// Returns the shared instance, which is built on first use.
     pub(crate) fn get() -> &'static Self {
         &WORLD
     }
@@ -138,7 +139,7 @@ impl World {
         world
     }
 
-    /// A replica that was here and has been deleted.
+    /// Creates a local replica and deletes it.
     fn leave_a_tombstone(&mut self) {
         let (key, scheduled_at) = (multi_region_key(0x14), Timestamp(NOW.0 - 9 * DAY_MS));
         self.there.create(key, 0x14);
@@ -167,8 +168,8 @@ impl World {
         }));
     }
 
-    /// One key is primary here and held there, one is only on its way there, one is a replica here, one is to become
-    /// one, and one is being handed over to this region.
+    /// Adds five keys: two local primaries (one replicated, one not yet shipped), a local replica, a replica
+    /// whose shipment has not arrived, and a key whose primary role is being handed over to this region.
     fn add_multi_region_keys(&mut self) {
         let (held, in_flight) = (multi_region_key(0x11), multi_region_key(0x13));
         self.here.create(held, 0x22);
@@ -196,8 +197,8 @@ impl World {
         self.hand_over_to_here(moving);
     }
 
-    /// One key of this region waits for an import, one has material and a token for more; of one that is primary there,
-    /// both regions have imported the bytes, and the primary has been told.
+    /// Adds three keys with origin EXTERNAL: one that awaits an import, one with material and an unused
+    /// import token, and a replica whose material both regions have imported, as its primary knows.
     fn imported_keys(&mut self) {
         let (waiting, imported, shared) = (plain_key(0x7e), plain_key(0x7f), multi_region_key(0x17));
         self.here.create_external(waiting);
@@ -214,8 +215,8 @@ impl World {
         self.deliver_to_peer(shared);
     }
 
-    /// An account of each region with an access key: one is told to this region, one is only on its way; of this
-    /// region's own, the other one knows all.
+    /// Adds an account with an access key to each region. Everything is replicated except the peer's access
+    /// key, whose shipment has not arrived.
     fn identities(&mut self) {
         for (log, account, number) in [
             (&mut self.there, account_there(), 0x18),
@@ -262,7 +263,7 @@ impl World {
         self.record_undelivered(&key.into());
     }
 
-    /// What is said but has not arrived.
+    /// Records a shipment from the peer without delivering it.
     fn record_undelivered(&mut self, record: &RecordId) {
         let pending = shipment(&self.there.state, &LOCAL_KEYS.life.region, record, &NoCrypto);
         self.shipments.push(pending);
@@ -281,7 +282,7 @@ impl World {
     }
 }
 
-/// Carries what one region has to say of a record to the other, and the answer back.
+/// Ships a record from one region to the other, and applies the receipt at the sender.
 fn deliver(from: &mut Log, to: &mut Log, record: RecordId) -> (AnyShipment<Arc<[u8]>>, AnyReceipt) {
     let shipment = shipment(&from.state, &to.region().name, &record, &NoCrypto);
     let sender = to
@@ -297,7 +298,7 @@ fn deliver(from: &mut Log, to: &mut Log, record: RecordId) -> (AnyShipment<Arc<[
     (shipment, receipt)
 }
 
-/// What `state`'s region has to say of a record.
+/// Builds the shipment of a record from `state`'s region to `to`.
 pub(crate) fn shipment(
     state: &State,
     to: &RegionName,
@@ -310,7 +311,7 @@ pub(crate) fn shipment(
         .expect("the record needs shipping")
 }
 
-/// The account's user asks for `command`.
+/// Wraps `command` in a proposal from the test user.
 pub(crate) fn proposal(command: Command) -> Proposal {
     Proposal {
         time: NOW,
@@ -374,7 +375,7 @@ pub(crate) fn account_here() -> AccountId {
     principal().account()
 }
 
-/// An account whose home is the other region.
+/// An account whose home is the peer region.
 pub(crate) fn account_there() -> AccountId {
     "210987654321".parse().expect("an account")
 }

@@ -1,4 +1,4 @@
-//! Wrapped keys and root key files: bytes that were kept and may come back altered, or from another place.
+//! Fuzzes the parsers of wrapped keys and root key files.
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 const CLUSTER: &str = "concord-test";
 const WRAPPING_KEY: u64 = 2;
 
-/// One of each kind of kept bytes, and the keys that open them.
+/// One valid value of each stored type, and the keys that unwrap them.
 struct Fixture {
     root: RootKey,
     wrapping: WrappingKey,
@@ -48,8 +48,8 @@ static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     }
 });
 
-/// Kept bytes of each kind, and the same bytes as a change of one that was kept: only what was wrapped is unwrapped,
-/// and a root key that a file gives is written into the same file again.
+/// Unwraps the input as each stored type, and as a mutation of each valid value. Checks that only the
+/// original values unwrap, and that a parsed root key file round-trips.
 pub fn wrapped_key(bytes: &[u8]) -> bool {
     let fixture = &*FIXTURE;
     let originals = [&fixture.wrapping_key, &fixture.material, &fixture.commitment].map(Vec::as_slice);
@@ -102,7 +102,7 @@ fn place(region: &RegionName) -> MaterialPlace<'_> {
     }
 }
 
-/// One of each kind.
+/// One seed per stored type.
 pub fn seeds() -> Vec<Seed> {
     vec![
         Seed::new("root-key-file", FIXTURE.root_key_file.expose()),

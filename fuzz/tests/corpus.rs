@@ -1,6 +1,6 @@
-//! Every input in every corpus, findings of earlier runs among them, still keeps every promise of its target.
+//! Replays every corpus input, including those that once failed, through its fuzz target.
 
-// In tests a panic is how an expectation fails.
+// A panic is the normal way for a test to fail.
 #![allow(clippy::unwrap_used)]
 
 use kms_fuzz::TARGETS;
@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 
-/// All corpora together, in bytes: they are committed.
+/// The size limit of all corpora together, which are committed to the repository.
 const CORPUS_BYTES_MAX: u64 = 200 << 10;
 
 fn folder(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
 }
 
-/// What lies in a folder, in order of name.
+/// Lists a folder's entries, sorted by name.
 fn entries(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
@@ -23,7 +23,7 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// The names without extension of the files in `folder` that have this one; for none, of everything.
+/// Returns the file stems in `folder`, filtered by extension if one is given.
 fn names(folder: &Path, extension: Option<&str>) -> BTreeSet<String> {
     let expected =
         |path: &&PathBuf| extension.is_none_or(|expected| path.extension().is_some_and(|e| e == expected));

@@ -1,14 +1,14 @@
-//! Which actions a statement is about.
+//! Action names and the patterns in `Action` and `NotAction`.
 
 use crate::Malformed;
 use crate::budget::{BudgetExhausted, Context};
 use crate::malformed::quoted;
 use crate::wildcard::Pattern;
 
-/// The action of a request, ready to be compared: names of actions ignore case.
+/// The action of a request, in lower case because action names are case-insensitive.
 pub(crate) struct Action {
     lower: String,
-    /// Where the colon stands.
+    /// Byte offset of the colon, or the length if there is none.
     colon: usize,
 }
 
@@ -23,18 +23,18 @@ impl Action {
         &self.lower[..self.colon]
     }
 
-    /// What the service is asked to do, in lower case.
+    /// The part after the service prefix, in lower case.
     pub(crate) fn operation(&self) -> &str {
         self.lower.get(self.colon + 1..).unwrap_or_default()
     }
 }
 
-/// An action as a policy names it: `*` or `kms:Describe*`.
+/// An action pattern in a policy, such as `*` or `kms:Describe*`.
 #[derive(Debug)]
 pub(crate) struct ActionPattern(Pattern);
 
 impl ActionPattern {
-    /// Reads one. The service is named without wildcards.
+    /// Parses a pattern. The service prefix cannot contain wildcards, except in `*` and `*:*`.
     pub(crate) fn parse(text: &str) -> Result<Self, Malformed> {
         if text == "*" || text == "*:*" {
             return Ok(Self(Pattern::with_wildcards("*")));

@@ -1,4 +1,4 @@
-//! The form of ARNs in policies, and the mistakes for which AWS rejects a policy.
+//! Splits ARN patterns and detects the malformed ones for which AWS rejects a policy.
 
 use crate::Malformed;
 use crate::budget::Context;
@@ -19,7 +19,7 @@ const PARTITIONS: [&str; 8] = [
     "aws-eusc",
 ];
 
-/// How the resource part of an IAM ARN can begin.
+/// The valid prefixes of the resource part of an IAM ARN.
 const IAM_RESOURCE_TYPES: [&str; 19] = [
     "root",
     "user/",
@@ -52,7 +52,7 @@ pub(crate) struct ArnPattern<'a> {
 }
 
 impl<'a> ArnPattern<'a> {
-    /// Splits a text that begins with `arn:`.
+    /// Splits a pattern into its parts. Returns `None` if it does not begin with `arn:`.
     pub(crate) fn of(text: &'a str) -> Option<Self> {
         let mut parts: Vec<&str> = text.strip_prefix("arn:")?.splitn(5, ':').collect();
         // In a short pattern a wildcard stands for several parts, and a variable may contain colons. The
@@ -72,7 +72,7 @@ impl<'a> ArnPattern<'a> {
         })
     }
 
-    /// Why AWS rejects it, if it does.
+    /// Returns the reason why AWS rejects this pattern, or `None` if AWS accepts it.
     pub(crate) fn defect(&self) -> Option<String> {
         let is_iam = self.service == "iam";
         if !PARTITIONS.iter().any(|known| may_equal(self.partition, known)) {
@@ -134,7 +134,7 @@ pub(crate) fn may_equal(pattern: &str, text: &str) -> bool {
     matches.unwrap_or(true)
 }
 
-/// A request in which every condition key has this value.
+/// Treats a single value as a request in which every condition key has that value.
 impl Facts for Fact<'_> {
     fn fact(&self, _: &str) -> Fact<'_> {
         self.clone()

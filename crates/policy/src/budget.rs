@@ -1,24 +1,28 @@
-//! What a decision may cost. Patterns and values come from whoever writes policies and from whoever asks; neither may keep a
-//! node busy. Work is therefore counted, and a decision that asks for too much of it is No.
+//! Limits the work that one decision can cause.
+//!
+//! Policy authors choose the patterns and callers choose the values, and neither must be able to tie up a
+//! node. Evaluation therefore counts steps, and denies a request that exceeds its budget.
 
 use crate::{Fact, Facts};
 
-/// Steps of one decision, all documents together. A step is about a nanosecond: one character compared with a wildcard's
-/// surroundings, or one short text with another. A caller with as many and as large documents as AWS allows,
-/// full of ARNs of keys, needs a fifth.
+/// The step budget of one decision, across all policies.
+///
+/// A step takes about a nanosecond: one character comparison next to a wildcard, or one comparison of short
+/// strings. A caller with the most and largest policies that AWS allows, filled with key ARNs, uses a fifth
+/// of it.
 pub(crate) const DECISION_STEPS_MAX: usize = 250_000;
 
-/// Steps for asking whoever knows the request.
+/// The steps charged for looking up a condition key.
 const FACT_STEPS: usize = 50;
 
-/// Bytes that are compared or copied in one step where no wildcard is near.
+/// The bytes compared or copied per step outside wildcard matching.
 const STEP_BYTES: usize = 16;
 
-/// There are no steps left.
+/// Policy evaluation exceeded its step budget. The request is denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BudgetExhausted;
 
-/// What the request says, for as many questions as there are steps.
+/// The request's condition keys and the remaining step budget.
 pub(crate) struct Context<'a> {
     facts: &'a dyn Facts,
     steps_left: usize,
@@ -32,18 +36,18 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Pays for work that is about to be done.
+    /// Deducts `steps` from the budget. Call it before doing the work.
     pub(crate) fn charge(&mut self, steps: usize) -> Result<(), BudgetExhausted> {
         self.steps_left = self.steps_left.checked_sub(steps).ok_or(BudgetExhausted)?;
         Ok(())
     }
 
-    /// Pays for going once over so many bytes.
+    /// Deducts the cost of one pass over `bytes` bytes.
     pub(crate) fn charge_bytes(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
         self.charge(1 + bytes / STEP_BYTES)
     }
 
-    /// What the request says under a key, whose name is in lower case. A list without values says nothing.
+    /// Looks up a condition key, given in lower case. An empty list counts as absent.
     pub(crate) fn fact(&mut self, key: &str) -> Result<Fact<'a>, BudgetExhausted> {
         self.charge(FACT_STEPS)?;
         match self.facts.fact(key) {

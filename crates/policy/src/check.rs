@@ -10,7 +10,7 @@ use crate::malformed::quoted;
 use crate::statement::{Effect, Statement};
 use crate::{Document, Fact, Kind, PrincipalName};
 
-/// Findings reported for one document. Fixing them reveals any others.
+/// The most findings reported for one document. Fixing them reveals any others.
 const FINDINGS_MAX: usize = 100;
 
 /// Condition keys that are present only when a service acts on a caller's behalf.
@@ -31,7 +31,7 @@ pub trait Environment {
     /// The values that a condition key, in lower case, can have in requests for these actions.
     fn key_values(&self, key: &str, actions: &[&str], kind: Kind) -> KeyValues;
 
-    /// Why no caller can be this principal, if that is so.
+    /// Explains why no caller can be this principal. Returns `None` if one can.
     fn missing_principal(&self, name: &PrincipalName) -> Option<String>;
 
     /// The names of the regions.
@@ -71,14 +71,14 @@ pub struct Finding {
     pub statement: Option<usize>,
     /// The statement's Sid.
     pub sid: Option<String>,
-    /// Its category.
+    /// The category of the finding.
     pub problem: Problem,
     /// The cause and its consequence.
     pub message: String,
 }
 
 impl Problem {
-    /// Its name in reports.
+    /// The category's name in reports.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Rejected => "Rejected",
@@ -185,7 +185,7 @@ impl<'a> Checker<'a> {
             .zip(is_listed)
             .filter(|(_, is_listed)| *is_listed != is_negated);
         let covered: Vec<&str> = covered.map(|(action, _)| action.as_str()).collect();
-        // Next to actions that exist, those of other AWS services are harmless.
+        // Actions of other AWS services are harmless in a statement that also lists an existing action.
         unknown.retain(|action| covered.is_empty() || self.is_of_own_service(action));
         let listed = match unknown.as_slice() {
             [] => "the statement".to_owned(),

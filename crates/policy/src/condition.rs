@@ -1,6 +1,7 @@
-//! What a statement's Condition asks of a request.
+//! Parses and evaluates a statement's `Condition` element.
 //!
-//! Operators and keys must all hold, one value of several is enough, and for a negated operator none may match
+//! Every operator and key must hold. A key holds if any of the policy's values matches or, with a negated
+//! operator, if none does
 //! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-logic-multiple-context-keys-or-values.html>).
 
 mod base64;
@@ -25,16 +26,16 @@ use crate::malformed::quoted;
 use crate::template::Variables;
 use crate::{Fact, Malformed};
 
-/// One operator on one key.
+/// One operator applied to one condition key, with the values to compare against.
 #[derive(Debug)]
 pub(crate) struct Condition {
-    /// In lower case.
+    /// The condition key, in lower case.
     key: String,
     operator: Operator,
     values: Values,
 }
 
-/// Reads a Condition.
+/// Parses a `Condition` element into one entry per operator and key.
 pub(crate) fn parse(condition: &Json, variables: Variables) -> Result<Vec<Condition>, Malformed> {
     let mut conditions = Vec::new();
     for (name, keys) in object(condition)? {
@@ -76,7 +77,7 @@ impl Condition {
         })
     }
 
-    /// The key that it tests, in lower case.
+    /// The condition key, in lower case.
     pub(crate) fn key(&self) -> &str {
         &self.key
     }
@@ -85,17 +86,17 @@ impl Condition {
         self.operator.set == Some(Set::All)
     }
 
-    /// The keys that it reads, those of variables included.
+    /// The keys that the condition reads, including those in policy variables.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.key.as_str()).chain(self.values.keys())
     }
 
-    /// Whether it compares the key with policy variables.
+    /// Whether any of the condition's values contains a policy variable.
     pub(crate) fn has_variables(&self) -> bool {
         self.values.keys().next().is_some()
     }
 
-    /// Whether it holds for a request.
+    /// Evaluates the condition for a request.
     pub(crate) fn holds(&self, context: &mut Context<'_>) -> Result<Truth, BudgetExhausted> {
         let fact = context.fact(&self.key)?;
         if let Values::Null(expected) = &self.values {
@@ -112,7 +113,8 @@ impl Condition {
             (Fact::Absent, None) => Ok(Truth::from(negated)),
             (Fact::Absent, Some(set)) => Ok(Truth::from(set == Set::All)),
             (Fact::One(value), None) => self.holds_for(&value, context),
-            // AWS requires a set operator for such a key, and does not say what happens without one. No Allow rests on that.
+            // AWS requires a set operator for a multivalued key and does not define the result without one.
+            // `Unknown` ensures that no Allow depends on it.
             (Fact::Many(_), None) => Ok(Truth::Unknown),
             (Fact::One(value), Some(set)) => self.holds_for_set(set, &[value], context),
             (Fact::Many(values), Some(set)) => self.holds_for_set(set, &values, context),
@@ -143,7 +145,7 @@ impl Condition {
         Ok(so_far)
     }
 
-    /// Whether it holds for one value of the request: one that matches any of the policy's, or none if it is negated.
+    /// Evaluates one request value: it must match a policy value or, if the operator is negated, match none.
     fn holds_for(&self, value: &str, context: &mut Context<'_>) -> Result<Truth, BudgetExhausted> {
         let matches = self.values.any_matches(value, context)?;
         Ok(if self.operator.negated {

@@ -1,6 +1,7 @@
-//! The order in which documents decide
-//! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_evaluation-logic.html>,
-//! <https://docs.aws.amazon.com/kms/latest/developerguide/policy-evaluation.html>).
+//! Policy evaluation logic: combines all applicable policies into one decision.
+//!
+//! Follows <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_evaluation-logic.html> and
+//! <https://docs.aws.amazon.com/kms/latest/developerguide/policy-evaluation.html>.
 
 use crate::action::Action;
 use crate::budget::{BudgetExhausted, Context};
@@ -11,11 +12,12 @@ use crate::{
     CallerKind, Decision, Document, Grantee, Layer, Policies, Reason, Request, ResourcePolicy, Statement,
 };
 
-/// Whether the caller may do what it asks.
+/// Decides whether the policies allow a request.
 ///
-/// A Deny that applies ends it, in whichever document it stands. Then somebody must allow it: the policy of the resource or a
-/// grant, and, unless those mean the caller itself, also the caller's own policies within their limits. Callers of another
-/// account need both in any case. What cannot be evaluated denies.
+/// A matching Deny in any policy denies the request. Otherwise the resource policy or a grant must allow it.
+/// If that Allow names only the caller's account, an identity policy must allow the request too. If it names
+/// the account or a role, the permissions boundary and session policies also apply. A cross-account caller
+/// needs permission from both accounts. A request that cannot be evaluated is denied.
 pub fn decide(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
     let mut evaluation = Evaluation {
         request,
@@ -29,7 +31,7 @@ pub fn decide(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
     Decision::because(reason.unwrap_or_else(|reason| reason))
 }
 
-/// One decision in the making. Its functions answer `Err` with a reason that ends it.
+/// The state of one evaluation. Its methods return `Err` with the reason as soon as the request is denied.
 struct Evaluation<'a, 'p> {
     request: &'a Request<'a>,
     policies: &'a Policies<'p>,
@@ -37,16 +39,17 @@ struct Evaluation<'a, 'p> {
     context: Context<'a>,
 }
 
-/// How the resource is open to the caller.
+/// The access that the resource's side (its policy or a grant) gives the caller.
 #[derive(Clone, Copy)]
 struct ResourceAccess {
     matched: PrincipalMatch,
-    /// None where it is the account's own affair.
+    /// The statement or grant that gives access. `None` if no resource policy applies, so that the caller's
+    /// account decides alone.
     reason: Option<Reason>,
 }
 
 impl Evaluation<'_, '_> {
-    /// Looks for a Deny that applies.
+    /// Returns an error if a Deny in any policy matches the request.
     fn check_denies(&mut self) -> Result<(), Reason> {
         let policies = self.policies;
         if let Some(policy) = &policies.resource {
@@ -89,9 +92,9 @@ impl Evaluation<'_, '_> {
         Ok(())
     }
 
-    /// Looks for what allows the request, once nothing denies it.
+    /// Finds the statement or grant that allows the request. Call it after `check_denies`.
     fn find_permission(&mut self) -> Result<Reason, Reason> {
-        // Whom a grant lets retire it needs no permission of an account, not even of its own.
+        // A principal that a grant allows to retire it needs no permission from any account, even its own.
         let is_cross_account =
             self.is_cross_account() && !(self.is_retirement() && self.policies.grant.is_some());
         if is_cross_account && !works_across_accounts(&self.action) {
@@ -104,7 +107,7 @@ impl Evaluation<'_, '_> {
         let mut reason = access.reason;
         if is_cross_account || access.matched == PrincipalMatch::Account {
             let own = self.find_identity_allow()?;
-            // Where the resource leaves it to the account, it is the account that allows.
+            // The resource delegates to the account, so report the identity policy's statement as the reason.
             if access.matched == PrincipalMatch::Account {
                 reason = own.or(reason);
             }
@@ -115,7 +118,7 @@ impl Evaluation<'_, '_> {
         Ok(reason.unwrap_or(Reason::AllowedAsRoot))
     }
 
-    /// The widest opening that the resource's policy or a grant gives the caller.
+    /// Finds the broadest access that the resource policy or a grant gives the caller.
     fn find_resource_access(&mut self, is_cross_account: bool) -> Result<Option<ResourceAccess>, Reason> {
         let mut widest = match &self.policies.resource {
             Some(policy) if !self.is_retirement() => self.find_policy_access(policy)?,
@@ -165,7 +168,8 @@ impl Evaluation<'_, '_> {
         Ok(widest)
     }
 
-    /// The statement of the caller's own policies that allows it; none for an account itself, which needs none.
+    /// Finds the identity policy statement that allows the request. Returns `None` for the account root,
+    /// which needs none.
     fn find_identity_allow(&mut self) -> Result<Option<Reason>, Reason> {
         if self.is_root() {
             return Ok(None);
@@ -174,7 +178,8 @@ impl Evaluation<'_, '_> {
         Ok(Some(Reason::Allowed(statement)))
     }
 
-    /// Asks what gives nothing, and limits what others give.
+    /// Checks that the permissions boundary and the session policies allow the request. They only restrict
+    /// permissions and never grant any.
     fn check_limits(&mut self) -> Result<(), Reason> {
         if let Some(boundary) = self.policies.boundary
             && !self.is_root()
@@ -187,11 +192,12 @@ impl Evaluation<'_, '_> {
         Ok(())
     }
 
-    /// The first statement in these documents that allows the request.
+    /// Finds the first statement in `documents` that allows the request.
     fn find_allow(&mut self, documents: &[&Document], layer: Layer) -> Result<Statement, Reason> {
         for (document, compiled) in documents.iter().enumerate() {
             for (statement, compiled) in compiled.statements(Effect::Allow) {
-                // What is meant for some principals only was never a policy of this caller.
+                // A statement with a Principal belongs to a resource policy, and grants nothing in this
+                // position.
                 if compiled.principals.is_none()
                     && self.covers_action(compiled, layer)?
                     && self.holds(compiled, layer)? == Truth::True
@@ -212,13 +218,14 @@ impl Evaluation<'_, '_> {
         covers.map_err(|BudgetExhausted| Reason::TooCostly(layer))
     }
 
-    /// Whether a statement about the action, and about the caller, holds for the rest of the request.
+    /// Evaluates a statement's resources and conditions. Its action and principal must already have matched.
     fn holds(&mut self, statement: &Compiled, layer: Layer) -> Result<Truth, Reason> {
         let holds = statement.holds_for(self.request.resource, &mut self.context);
         holds.map_err(|BudgetExhausted| Reason::TooCostly(layer))
     }
 
-    /// Whether a Deny of the resource's policy means the caller. One that names nobody was never a resource's; it denies.
+    /// Whether a Deny in the resource policy applies to the caller. A statement without a Principal is not
+    /// valid in a resource policy; to fail closed, it applies to every caller.
     fn deny_covers_caller(&self, statement: &Compiled, policy: &ResourcePolicy<'_>) -> bool {
         statement.principals.as_ref().is_none_or(|principals| {
             self.match_principal(statement, policy).is_some()
@@ -232,7 +239,7 @@ impl Evaluation<'_, '_> {
         principals.match_principal(&self.request.caller, policy, has_boundary)
     }
 
-    /// Whether it is about retiring a grant, which a key policy can deny but not allow
+    /// Whether the action is RetireGrant, which a key policy can deny but not allow
     /// (<https://docs.aws.amazon.com/kms/latest/developerguide/grant-manage.html#grant-delete>).
     fn is_retirement(&self) -> bool {
         self.action.service() == "kms" && self.action.operation() == "retiregrant"
@@ -242,7 +249,7 @@ impl Evaluation<'_, '_> {
         matches!(self.request.caller.kind, CallerKind::Root)
     }
 
-    /// Whether the caller has an account of its own, and it is not the owner's.
+    /// Whether the caller belongs to an account other than the resource owner's.
     fn is_cross_account(&self) -> bool {
         let caller = &self.request.caller;
         match caller.kind {
@@ -254,7 +261,7 @@ impl Evaluation<'_, '_> {
     }
 }
 
-/// What AWS KMS does with keys of other accounts, in lower case
+/// The AWS KMS operations that work on keys of other accounts, in lower case
 /// (<https://docs.aws.amazon.com/kms/latest/developerguide/key-policy-modifying-external-accounts.html>).
 const KMS_ACROSS_ACCOUNTS: [&str; 20] = [
     "creategrant",
@@ -279,7 +286,7 @@ const KMS_ACROSS_ACCOUNTS: [&str; 20] = [
     "verifymac",
 ];
 
-/// Whether a policy can open an action to other accounts at all.
+/// Whether a policy can allow this action for callers in other accounts.
 fn works_across_accounts(action: &Action) -> bool {
     action.service() != "kms" || KMS_ACROSS_ACCOUNTS.contains(&action.operation())
 }

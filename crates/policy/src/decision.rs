@@ -1,11 +1,11 @@
-//! What was decided, and why.
+//! The result of policy evaluation.
 
-/// The answer to a request.
+/// Whether a request is allowed, and why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Decision {
-    /// Whether the caller may.
+    /// Whether the request is allowed.
     pub allowed: bool,
-    /// What decided it.
+    /// The reason for the decision.
     pub reason: Reason,
 }
 
@@ -19,44 +19,44 @@ impl Decision {
     }
 }
 
-/// Why a request is allowed or not.
+/// Why a request is allowed or denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// The statement that allowed it. Where the resource's policy leaves the decision to the caller's account, it is the
+    /// This statement allows the request. If the resource policy delegates to the caller's account, it is the
     /// identity policy's statement.
     Allowed(Statement),
-    /// A grant allowed it.
+    /// A grant allows the request.
     AllowedByGrant,
-    /// The account itself asked, and no policy of a resource had to let it in.
+    /// The caller is the account root, and no resource policy had to allow the request.
     AllowedAsRoot,
-    /// The statement that denies it.
+    /// This statement explicitly denies the request.
     Denied(Statement),
-    /// Nothing allows it; the layer is the one whose missing Allow AWS would name.
+    /// Implicit deny. The layer is the policy type that AWS's error message would name as lacking an Allow.
     NotAllowed(Layer),
-    /// The documents ask for more steps than one decision may take. Denied; the layer is where the last step went.
+    /// The request is denied because evaluation exceeded its step budget while in this layer.
     TooCostly(Layer),
 }
 
-/// Where a statement stands.
+/// The location of a statement among the policies of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Statement {
-    /// What its document is to the request.
+    /// The type of the policy that contains the statement.
     pub layer: Layer,
-    /// The document's place in the slice that was given; 0 where there is but one.
+    /// The policy's index in its slice of `Policies`; 0 for layers that have a single policy.
     pub document: usize,
-    /// Its place in the document, from 0.
+    /// The statement's index in the policy, from 0.
     pub statement: usize,
 }
 
-/// What a document is to a request.
+/// The role that a policy plays in evaluating a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Layer {
-    /// The policy of the key or role that is asked for.
+    /// The key policy or trust policy of the requested resource.
     Resource,
-    /// A policy of the caller, its groups, or attached to them.
+    /// An inline or attached policy of the caller or of its groups.
     Identity,
     /// The caller's permissions boundary.
     Boundary,
-    /// A policy that came with the session.
+    /// A session policy, passed when the role was assumed.
     Session,
 }

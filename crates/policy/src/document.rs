@@ -1,4 +1,4 @@
-//! A policy document, checked and compiled.
+//! Parses, validates and compiles policy documents.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,34 +13,35 @@ use crate::{Caller, CallerKind, Malformed, PrincipalName, SessionArn, arn};
 const VERSION_WITH_VARIABLES: &str = "2012-10-17";
 const VERSION_WITHOUT: &str = "2008-10-17";
 
-/// What a document is attached to, which decides what may stand in it.
+/// The type of a policy, which determines the elements that it may contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Users', groups', roles' and managed policies, boundaries, session policies: no Principal, needs Resource.
+    /// An inline or managed policy, permissions boundary or session policy. It requires Resource and forbids
+    /// Principal.
     Identity,
-    /// A key's policy: needs Principal; a `*` resource is that key; a statement without Resource is accepted and has no effect,
-    /// a Deny neither: so does AWS KMS.
+    /// A key policy. It requires Principal, and the resource `*` means the key itself. As in AWS KMS, a
+    /// statement without Resource is accepted but has no effect, even if it is a Deny.
     Key,
-    /// A role's trust policy: needs Principal, takes no Resource.
+    /// A role's trust policy. It requires Principal and forbids Resource.
     Trust,
 }
 
-/// A policy document, checked and compiled. Cheap to share in an `Arc`.
+/// A validated and compiled policy document. Share it in an `Arc`.
 pub struct Document {
     variables: Variables,
     statements: Vec<Statement>,
     principals: Vec<PrincipalName>,
-    /// Those whom an Allow names.
+    /// The principals named in Allow statements.
     allowed_principals: BTreeSet<PrincipalName>,
     keys: BTreeSet<String>,
     size: usize,
 }
 
 impl Document {
-    /// Reads a document.
+    /// Parses and validates a document.
     ///
     /// # Errors
-    /// [`Malformed`] says where and why the text is no policy of this kind.
+    /// [`Malformed`] gives the location and the cause if the text is not a valid policy of this kind.
     pub fn parse(text: &str, kind: Kind) -> Result<Self, Malformed> {
         let document = Json::parse(text)?;
         let Json::Object(members) = &document else {
@@ -83,7 +84,7 @@ impl Document {
     /// documents may contain those, so they are read with [`Self::parse`].
     ///
     /// # Errors
-    /// [`Malformed`] names the place and the cause.
+    /// [`Malformed`] gives the location and the cause.
     pub fn parse_submitted(text: &str, kind: Kind) -> Result<Self, Malformed> {
         let document = Self::parse(text, kind)?;
         for (index, statement) in Json::parse(text)?.member("Statement").iter().enumerate() {
@@ -94,7 +95,7 @@ impl Document {
         Ok(document)
     }
 
-    /// The version of the policy language that it is written in; the older one if it names none.
+    /// The policy language version. A document without a Version has `2008-10-17`.
     pub const fn version(&self) -> &'static str {
         match self.variables {
             Variables::Replaced => VERSION_WITH_VARIABLES,
@@ -102,13 +103,14 @@ impl Document {
         }
     }
 
-    /// Every principal that a Principal or NotPrincipal names, each once.
+    /// The principals named in any Principal or NotPrincipal, without duplicates.
     pub fn principals(&self) -> impl Iterator<Item = &PrincipalName> {
         self.principals.iter()
     }
 
-    /// Whether an Allow names a caller as it is called now, its role, its account or everybody, for whatever action and under whatever
-    /// conditions. It reads no statement.
+    /// Whether any Allow names the caller (by current ARN or unique id), its role, its account or `*`.
+    ///
+    /// This is a quick lookup that evaluates no statement, so it ignores actions and conditions.
     pub fn may_let_in(&self, caller: &Caller<'_>) -> bool {
         use PrincipalName::{Account, Anyone, Arn, Federated, Id, Service};
         let names = |name: PrincipalName| self.allowed_principals.contains(&name);
@@ -134,12 +136,13 @@ impl Document {
             }
     }
 
-    /// Every condition key and policy variable that it reads, in lower case, each once, sorted.
+    /// The condition keys and policy variables that the document reads: lower case, sorted and without
+    /// duplicates.
     pub fn condition_keys(&self) -> impl Iterator<Item = &str> {
         self.keys.iter().map(String::as_str)
     }
 
-    /// The Sid of a statement, by its place.
+    /// The Sid of the statement at this index.
     pub fn sid(&self, statement: usize) -> Option<&str> {
         self.statements.get(statement)?.sid.as_deref()
     }
@@ -149,7 +152,7 @@ impl Document {
         &self.statements
     }
 
-    /// Its statements with this effect, each with its place.
+    /// The statements with this effect, each with its index.
     pub(crate) fn statements(&self, effect: Effect) -> impl Iterator<Item = (usize, &Statement)> {
         let statements = self.statements.iter().enumerate();
         statements.filter(move |(_, statement)| statement.effect == effect)
@@ -162,7 +165,7 @@ impl fmt::Debug for Document {
     }
 }
 
-/// Variables came with the newer of the two; a document that names none is of the older.
+/// Parses the Version element. Only `2012-10-17` supports policy variables.
 fn version(version: &Json) -> Result<Variables, Malformed> {
     match version.text()? {
         VERSION_WITH_VARIABLES => Ok(Variables::Replaced),
@@ -177,7 +180,7 @@ fn version(version: &Json) -> Result<Variables, Malformed> {
     }
 }
 
-/// IAM wants the Sids of a document to differ, as far as they say anything.
+/// Rejects duplicate non-empty Sids, as IAM does.
 fn check_sids(statements: &[Statement]) -> Result<(), Malformed> {
     let mut seen = BTreeSet::new();
     let sids = statements.iter().filter_map(|statement| statement.sid.as_deref());
@@ -192,7 +195,7 @@ fn check_sids(statements: &[Statement]) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// Each once, in the order in which they are named.
+/// Collects the named principals in order of appearance, without duplicates.
 fn principals(statements: &[Statement]) -> Vec<PrincipalName> {
     let mut seen = BTreeSet::new();
     let principals = statements
@@ -202,7 +205,8 @@ fn principals(statements: &[Statement]) -> Vec<PrincipalName> {
     names.filter(|name| seen.insert(*name)).cloned().collect()
 }
 
-/// The characters of a document that count against AWS's limits: all but white space outside of strings.
+/// Counts the characters that AWS's policy size limits apply to: everything except white space outside
+/// strings.
 pub fn counted_length(text: &str) -> usize {
     let (mut count, mut in_string, mut escaped) = (0, false, false);
     for character in text.chars() {

@@ -1,4 +1,4 @@
-//! Members of the objects that a document consists of.
+//! Reads the elements of a policy or statement, and detects unknown ones.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crate::Malformed;
 use crate::json::{Json, Members};
 use crate::malformed::quoted;
 
-/// Elements of a document or statement that nobody has read yet.
+/// The elements of a policy or statement that have not been parsed yet.
 pub(crate) struct Elements<'a>(BTreeMap<&'a str, &'a Json>);
 
 impl<'a> Elements<'a> {
@@ -19,7 +19,7 @@ impl<'a> Elements<'a> {
         )
     }
 
-    /// Reads an element, if it is there.
+    /// Removes and parses an element. Returns `None` if it is absent.
     pub(crate) fn read<T>(
         &mut self,
         name: &str,
@@ -31,7 +31,8 @@ impl<'a> Elements<'a> {
             .transpose()
     }
 
-    /// Reads the element of this name or the one that means all others; says which it was.
+    /// Parses an element or its `Not` form, such as Action or NotAction, and fails if both are present. The
+    /// second argument of `read` is true for the `Not` form.
     pub(crate) fn read_or_negated<T>(
         &mut self,
         name: &str,
@@ -48,7 +49,7 @@ impl<'a> Elements<'a> {
         Ok(one.or(other))
     }
 
-    /// Refuses what is left.
+    /// Fails if any element has not been read. `of` names the enclosing object in the error.
     pub(crate) fn reject_unknown(&self, of: &str) -> Result<(), Malformed> {
         match self.0.keys().next() {
             Some(unknown) => Err(Malformed::new(format!(

@@ -1,5 +1,7 @@
-//! JSON as policies are written in it. A member that appears twice is refused, at any depth: readers differ in which of the two
-//! they believe, and one of them may be a Deny.
+//! A strict JSON parser for policies.
+//!
+//! Duplicate members are rejected at any depth. Parsers disagree about which duplicate wins, and the
+//! discarded one could be a Deny.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -10,19 +12,20 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use crate::Malformed;
 use crate::malformed::quoted;
 
-/// Bytes of a document, white space included; more than any of AWS's APIs takes.
+/// The maximum size of a document, including white space. It exceeds the limit of every AWS API.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 131_072;
 
-/// Lists and objects within each other. A list of a condition's values lies at this depth, and nothing lies deeper.
+/// The maximum nesting of lists and objects. The deepest valid element, a condition's value list, is at this
+/// depth.
 pub(crate) const DEPTH_MAX: usize = 6;
 
-/// Values of a document, lists and objects included.
+/// The maximum number of values in a document, including lists and objects.
 pub(crate) const VALUES_MAX: usize = 10_000;
 
 /// The members of an object by name.
 pub(crate) type Members = BTreeMap<String, Json>;
 
-/// A value of a policy document.
+/// A JSON value in a policy document.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Json {
     Null,
@@ -35,7 +38,7 @@ pub(crate) enum Json {
 }
 
 impl Json {
-    /// Reads a document.
+    /// Parses a document, enforcing the limits on size, depth and number of values.
     pub(crate) fn parse(text: &str) -> Result<Self, Malformed> {
         if text.len() > DOCUMENT_BYTES_MAX {
             let why = format!(
@@ -56,7 +59,7 @@ impl Json {
             .map_err(|error| Malformed::new(error.to_string()))
     }
 
-    /// The text, or what should be one.
+    /// Returns the string, or an error if the value has another type.
     pub(crate) fn text(&self) -> Result<&str, Malformed> {
         match self {
             Self::Text(text) => Ok(text),
@@ -67,7 +70,8 @@ impl Json {
         }
     }
 
-    /// Reads each value of a list that has some, or the one value that stands for such a list.
+    /// Applies `read` to each value of a list, and fails if the list is empty. Any other value counts as a
+    /// list of one.
     pub(crate) fn each<T>(
         &self,
         mut read: impl FnMut(&Self) -> Result<T, Malformed>,
@@ -103,7 +107,7 @@ impl Json {
         self.member(name).iter().filter_map(|value| value.text().ok())
     }
 
-    /// What it is, for those who expected something else.
+    /// The value's type for error messages, such as "a number".
     pub(crate) const fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -116,7 +120,7 @@ impl Json {
     }
 }
 
-/// Reads one value, and what lies in it as deep as is left.
+/// Deserializes one value while tracking the remaining depth and number of values.
 #[derive(Clone, Copy)]
 struct Reader<'a> {
     depth_left: usize,
@@ -166,7 +170,8 @@ impl<'de> Visitor<'de> for Reader<'_> {
         Ok(Json::Number(number.to_string()))
     }
 
-    /// Decimals keep their text. Whole numbers that arrive here have lost digits, and would equal others than are written.
+    /// Converts decimals to text. Large integers that arrive here have lost digits and would equal numbers
+    /// other than the one written, so they are rejected.
     fn visit_f64<E: Error>(self, number: f64) -> Result<Json, E> {
         const EXACT_BELOW: f64 = 9_007_199_254_740_992.0;
         if number.abs() < EXACT_BELOW {

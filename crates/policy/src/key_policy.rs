@@ -1,17 +1,17 @@
-//! What AWS KMS refuses in key policies, though it is well-formed
+//! Rejects well-formed statements that AWS KMS does not accept in key policies
 //! (<https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>).
 
 use crate::Malformed;
 use crate::malformed::quoted;
 use crate::statement::Statement;
 
-/// Starts of condition keys, in lower case, that have a value for identity policies only.
+/// Lower-case prefixes of the condition keys that have a value only in identity policies.
 const WITHOUT_VALUE: [&str; 2] = ["aws:resourcetag/", "kms:resourcealiases"];
 
-/// Starts of condition keys, in lower case, that have one value at most. ForAllValues would let requests pass that have none.
+/// Lower-case prefixes of single-valued condition keys. ForAllValues would match requests that lack the key.
 const NOT_FOR_ALL_VALUES: [&str; 2] = ["kms:encryptioncontext:", "aws:requesttag/"];
 
-/// Refuses a statement whose conditions would not do what they seem to.
+/// Rejects a statement whose conditions would not have their apparent effect.
 pub(crate) fn check(statement: &Statement) -> Result<(), Malformed> {
     let starts_with_one = |key: &str, starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
     if let Some(key) = statement.keys().find(|key| starts_with_one(key, &WITHOUT_VALUE)) {

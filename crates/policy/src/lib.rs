@@ -1,11 +1,14 @@
-//! Policy documents as AWS writes them, and what they decide.
+//! Parses AWS policy documents and evaluates requests against them.
 //!
-//! Pure: bytes of documents in, decisions out; no clock, no randomness, no IO, and nothing of this service's own state.
-//! [`Document::parse`] checks a text and compiles it, once; [`decide()`] asks the documents that bear on a request.
+//! The crate is pure: it uses no clock, randomness or IO, and knows nothing about the service's state.
+//! [`Document::parse`] validates and compiles a policy once. [`decide()`] evaluates a request against the
+//! policies that apply to it.
 //!
-//! Two rules stand above all others here. What cannot be evaluated denies, inside a Deny too. And no text is accepted in which
-//! a Deny gets lost: a member that stands twice, an operator that nobody knows, a value that no request could ever match are
-//! refused with their place, where a lenient reader would go on without them.
+//! Two rules keep evaluation fail-closed:
+//!
+//! - If a condition cannot be evaluated, an Allow does not apply and a Deny does.
+//! - The parser rejects any document in which a Deny could be lost. Duplicate members, unknown operators and
+//!   values that no request can match are errors, where a lenient parser would skip them.
 
 #![forbid(unsafe_code)]
 

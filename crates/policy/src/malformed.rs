@@ -1,11 +1,11 @@
-//! Why a text is no policy.
+//! The error for an invalid policy document.
 
 use std::fmt;
 
-/// Where and why a text is no policy.
+/// The location and cause of an error in a policy document.
 ///
-/// Shown as one line that a caller may see. It names the place, `Statement[1].Condition.StringEquals` or a line and column,
-/// and quotes little of what stands there.
+/// It displays as one line that is safe to show to the caller. The location is a path such as
+/// `Statement[1].Condition.StringEquals`, or a line and column. Quoted values are truncated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{location}{}{why}", if location.is_empty() { "" } else { ": " })]
 pub struct Malformed {
@@ -14,7 +14,7 @@ pub struct Malformed {
 }
 
 impl Malformed {
-    /// What is wrong, with the place still to be said by those who know it.
+    /// Creates an error without a location. Callers add one with `within`.
     pub(crate) fn new(why: impl Into<String>) -> Self {
         Self {
             location: String::new(),
@@ -22,7 +22,7 @@ impl Malformed {
         }
     }
 
-    /// Says that it happened inside of `element`.
+    /// Prepends `element` to the error's location.
     pub(crate) fn within(mut self, element: impl fmt::Display) -> Self {
         self.location = match self.location.as_str() {
             "" => element.to_string(),
@@ -33,10 +33,10 @@ impl Malformed {
     }
 }
 
-/// Characters of a document that a refusal quotes.
+/// The most characters of a value that an error message quotes.
 const QUOTED_CHARACTERS_MAX: usize = 64;
 
-/// What a document says, in quotation marks, on one line and not too long.
+/// Quotes a value for an error message: escaped to fit on one line, and truncated.
 pub(crate) fn quoted(text: &str) -> String {
     let mut characters = text.chars();
     let start: String = characters.by_ref().take(QUOTED_CHARACTERS_MAX).collect();

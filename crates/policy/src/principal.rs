@@ -1,29 +1,30 @@
-//! Names of principals
+//! Parses the principals that a policy names
 //! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements_principal.html>).
 
 use crate::Malformed;
 use crate::json::Json;
 use crate::malformed::quoted;
 
-/// A principal as a policy names it.
+/// A principal named in a policy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PrincipalName {
-    /// `*`, also as `{"AWS": "*"}`.
+    /// Every principal: `*` or `{"AWS": "*"}`.
     Anyone,
-    /// `arn:aws:iam::111122223333:root` or the bare number; here its 12 digits.
+    /// A 12-digit account id, written in the policy alone or as `arn:aws:iam::111122223333:root`.
     Account(String),
-    /// `arn:aws:iam::111122223333:user/…`, `…:role/…` or `arn:aws:sts::111122223333:assumed-role/ROLE/SESSION`.
+    /// The ARN of a user, a role or a role session (`arn:aws:sts::111122223333:assumed-role/ROLE/SESSION`).
     Arn(String),
-    /// `AIDA…`, `AROA…`: the user or role with this unique id, as services keep it. One that was deleted is shown so.
+    /// The unique id of a user (`AIDA…`) or role (`AROA…`). Stored policies use this form, and it remains
+    /// visible after the principal is deleted.
     Id(String),
-    /// `s3.amazonaws.com`
+    /// A service principal, such as `s3.amazonaws.com`.
     Service(String),
-    /// A provider of web identities: its ARN or its host.
+    /// A web identity provider's ARN or host name.
     Federated(String),
 }
 
 impl PrincipalName {
-    /// Reads what a Principal or NotPrincipal names.
+    /// Parses the value of a Principal or NotPrincipal element.
     pub(crate) fn parse_all(principal: &Json) -> Result<Vec<Self>, Malformed> {
         let kinds = match principal {
             Json::Text(text) if text == "*" => return Ok(vec![Self::Anyone]),
@@ -119,7 +120,7 @@ fn is_account(text: &str) -> bool {
     text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// A name of IAM, or a part of its path.
+/// Whether `text` is a valid IAM name or path segment.
 fn is_name(text: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
     !text.is_empty() && text.bytes().all(is_letter)

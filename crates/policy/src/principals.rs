@@ -1,4 +1,4 @@
-//! Whom a statement of a key's or role's policy means.
+//! Matches a caller against the Principal or NotPrincipal of a key policy or trust policy.
 
 use crate::json::Json;
 use crate::{Caller, CallerKind, Malformed, PrincipalName, ResourcePolicy, SessionArn};
@@ -6,21 +6,21 @@ use crate::{Caller, CallerKind, Malformed, PrincipalName, ResourcePolicy, Sessio
 /// A Principal or NotPrincipal.
 #[derive(Debug)]
 pub(crate) struct Principals {
-    /// Whether it means all but those it names.
+    /// Whether this is a NotPrincipal, which covers every principal except those in `names`.
     negated: bool,
     pub(crate) names: Vec<PrincipalName>,
 }
 
-/// How a policy came to mean a caller. In this order: the later, the less else is needed to be allowed.
+/// How a statement's principal matches a caller. Later variants need fewer additional permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PrincipalMatch {
-    /// It names the caller's account, which then decides by its own policies.
+    /// It names the caller's account, which delegates the decision to the account's identity policies.
     Account,
-    /// It names the role of the session that calls; what limits the role's sessions still does.
+    /// It names the calling session's role. The permissions boundary and session policies still apply.
     Role,
-    /// It names the caller itself, or everybody.
+    /// It names the caller directly, or is `*`.
     Own,
-    /// It names the service that the caller is, which needs no permission from its own account.
+    /// It names the caller's service principal. The caller then needs no permission from its own account.
     Service,
 }
 
@@ -46,7 +46,8 @@ impl Principals {
         !self.negated && self.names.iter().any(is_acting)
     }
 
-    /// How they mean a caller, if they do. `has_boundary` says that permissions boundaries bind the caller.
+    /// Returns the strongest match for the caller, if any. `has_boundary` is whether a permissions boundary
+    /// applies to the caller.
     pub(crate) fn match_principal(
         &self,
         caller: &Caller<'_>,
@@ -64,10 +65,11 @@ impl Principals {
         all_matches.max()
     }
 
-    /// Whether a NotPrincipal lists a caller fully: a user with its account, a session with its role and their account.
+    /// Whether a NotPrincipal exempts the caller. It must list a user together with its account, and a
+    /// session together with its role and account.
     ///
-    /// Callers with a permissions boundary are never spared: AWS says so at
-    /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/access_policies_boundaries.html>.
+    /// A caller with a permissions boundary is never exempt, so this is not called for one
+    /// (<https://docs.aws.amazon.com/IAM/latest/UserGuide/access_policies_boundaries.html>).
     fn exempt(&self, caller: &Caller<'_>, policy: &ResourcePolicy<'_>) -> bool {
         let lists = |expected| {
             let mut all_matches = self
@@ -89,7 +91,7 @@ impl Principals {
     }
 }
 
-/// How one name means a caller, if it does.
+/// Matches one principal name against the caller.
 fn match_principal(
     name: &PrincipalName,
     caller: &Caller<'_>,
@@ -97,14 +99,15 @@ fn match_principal(
 ) -> Option<PrincipalMatch> {
     let own = |is_match: bool| is_match.then_some(PrincipalMatch::Own);
     match (name, caller.kind) {
-        // Whoever a provider vouches for is let in by the provider's name alone, and kept out by `*` as well.
+        // Only an Allow that names the provider admits a web identity, but a Deny for `*` applies to it. The
+        // weakest match has exactly that effect.
         (PrincipalName::Anyone, CallerKind::Federated { .. }) => Some(PrincipalMatch::Account),
         (PrincipalName::Anyone, _) => Some(PrincipalMatch::Own),
         (PrincipalName::Account(account), CallerKind::Root) => own(account == caller.account),
         (PrincipalName::Account(account), CallerKind::User { .. } | CallerKind::Session { .. }) => {
             (account == caller.account).then_some(PrincipalMatch::Account)
         }
-        // Whoever was renamed keeps the id, and with it what a policy gives and denies.
+        // A renamed user keeps its unique id, so the policy's Allow and Deny statements still apply.
         (PrincipalName::Arn(arn), CallerKind::User { id }) => {
             own((policy.ids)(arn).map_or(arn == caller.arn, |stored_id| stored_id == id))
         }

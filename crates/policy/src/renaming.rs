@@ -1,10 +1,13 @@
-//! Other names for the principals of a document, whose text stays as it is in all else: services that keep policies keep unique
-//! ids in them instead of names, so that whoever is made again under an old name inherits nothing.
+//! Rewrites the principals in a policy document.
+//!
+//! Stored policies contain unique ids instead of ARNs, so that a principal recreated under the same name
+//! inherits no permissions.
 
 use serde_json::Value;
 
-/// The same text with other names for those principals for which `rename` has one. The text is a document that was read before; of any
-/// other, no more is promised than that this ends.
+/// Replaces each principal for which `rename` returns a new name, and preserves all other text.
+///
+/// `text` should be a valid policy. For other input the function terminates, but the result is unspecified.
 pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String>) -> String {
     let mut cursor = Cursor::default();
     let mut renamed = String::with_capacity(text.len());
@@ -55,7 +58,7 @@ pub fn without_empty_principal_lists(text: String) -> String {
     if is_changed { document.to_string() } else { text }
 }
 
-/// The length of the string with which a text begins, or of its one sign.
+/// The length in bytes of the first token: a JSON string or one punctuation character.
 fn token_bytes(text: &str) -> usize {
     if !text.starts_with('"') {
         return 1;
@@ -69,14 +72,14 @@ fn token_bytes(text: &str) -> usize {
     end.map_or(text.len(), |(at, _)| at + 1)
 }
 
-/// Where in a document a reader is.
+/// The scanner's position in the structure of a document.
 #[derive(Default)]
 struct Cursor {
-    /// Of each value that holds this one, whether it is an object.
+    /// One entry per enclosing container: true for an object, false for a list.
     within: Vec<bool>,
-    /// The next string is no member's name.
+    /// Whether the next string is a value rather than a member name.
     is_value: bool,
-    /// How many values hold the Principal or NotPrincipal that is being read.
+    /// The nesting depth of the Principal or NotPrincipal being scanned, if any.
     principals_within: Option<usize>,
 }
 
@@ -103,12 +106,12 @@ impl Cursor {
         }
     }
 
-    /// Whether a string is a principal's name; notes where such names begin.
+    /// Whether `string` names a principal. Also records where a Principal or NotPrincipal element starts.
     fn is_principal(&mut self, string: &str) -> bool {
         if self.is_value {
             return self.principals_within.is_some();
         }
-        // A statement is an object within the document's.
+        // Two enclosing objects means a statement: the document and the statement itself.
         let objects = self.within.iter().filter(|is_object| **is_object).count();
         if objects == 2 && matches!(string, "Principal" | "NotPrincipal") {
             self.principals_within = Some(self.within.len());

@@ -1,17 +1,18 @@
-//! Who asks for what, and which documents bear on it.
+//! The inputs to policy evaluation: the request and the policies that apply to it.
 
 use std::borrow::Cow;
 
 use crate::Document;
 
-/// Who asks.
+/// The principal that makes a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller<'a> {
     /// The caller's account, 12 digits.
     pub account: &'a str,
-    /// `arn:aws:iam::ACCOUNT:user/…`, `arn:aws:sts::ACCOUNT:assumed-role/ROLE/SESSION` or `arn:aws:iam::ACCOUNT:root`.
+    /// The caller's ARN: `arn:aws:iam::ACCOUNT:user/…`, `arn:aws:sts::ACCOUNT:assumed-role/ROLE/SESSION` or
+    /// `arn:aws:iam::ACCOUNT:root`.
     pub arn: &'a str,
-    /// What it is.
+    /// The type of principal.
     pub kind: CallerKind<'a>,
     /// The service that makes the request with this caller's credentials, if any.
     pub services: Services<'a>,
@@ -27,106 +28,107 @@ pub struct Services<'a> {
     pub via: &'a [String],
 }
 
-/// What a caller is.
+/// The type of a calling principal.
 #[derive(Debug, Clone, Copy)]
 pub enum CallerKind<'a> {
-    /// The account itself: no identity policy can bind it; a key policy must still let it in.
+    /// The account root. Identity policies do not apply to it, but a key policy must still allow it.
     Root,
-    /// A user.
+    /// An IAM user.
     User {
-        /// `AIDA…`
+        /// The user's unique id (`AIDA…`).
         id: &'a str,
     },
-    /// A session of a role.
+    /// An assumed-role session.
     Session {
         /// The role's ARN.
         role_arn: &'a str,
-        /// `AROA…`
+        /// The role's unique id (`AROA…`).
         role_id: &'a str,
     },
-    /// Someone who shows a web identity token; only trust policies know it.
+    /// The holder of a web identity token. Only trust policies can name it.
     Federated {
-        /// The provider as a trust policy names it: its ARN, or its host.
+        /// The provider's ARN or host name, as a trust policy writes it.
         provider: &'a str,
     },
-    /// A service that asks in its own name.
+    /// A service that calls in its own name.
     Service {
-        /// `s3.amazonaws.com`
+        /// The service principal, such as `s3.amazonaws.com`.
         name: &'a str,
     },
 }
 
-/// What the conditions ask about.
+/// Supplies the values of a request's condition keys.
 ///
-/// Asked by the name of the key in lower case, and only when a statement that fits otherwise needs it, so that whoever answers
-/// can note what a decision rests on.
+/// The evaluator looks up a key only when a statement that otherwise matches needs it. An implementation can
+/// therefore record which data the decision depends on.
 pub trait Facts {
-    /// What the request says under this key.
+    /// Returns the request's value for a condition key, which is given in lower case.
     fn fact(&self, key: &str) -> Fact<'_>;
 }
 
-/// What a request says under a condition key.
+/// The value of a condition key in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fact<'a> {
-    /// Nothing.
+    /// The request does not have the key.
     Absent,
-    /// The value of a key that has at most one.
+    /// The value of a single-valued key.
     One(Cow<'a, str>),
-    /// The values of a multivalued key, also when there is one or none.
+    /// The values of a multivalued key, even if there is only one or none.
     Many(Vec<Cow<'a, str>>),
 }
 
-/// What is asked for.
+/// A request to authorize.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    /// Who asks.
+    /// The principal that makes the request.
     pub caller: Caller<'a>,
-    /// `kms:Encrypt`
+    /// The action, such as `kms:Encrypt`.
     pub action: &'a str,
-    /// An ARN, or `*` for operations that have none.
+    /// The resource's ARN, or `*` for operations without a resource.
     pub resource: &'a str,
     /// The account that owns the resource, 12 digits.
     pub owner: &'a str,
-    /// What conditions may ask about.
+    /// The values of the request's condition keys.
     pub facts: &'a dyn Facts,
 }
 
-/// The documents that bear on a request.
+/// The policies that apply to a request.
 #[derive(Clone, Copy)]
 pub struct Policies<'a> {
-    /// The key's or role's own; none where the operation knows none, as with CreateKey, ListKeys, and all of IAM.
+    /// The key policy or trust policy. `None` for operations without one, such as CreateKey, ListKeys and all
+    /// IAM operations.
     pub resource: Option<ResourcePolicy<'a>>,
-    /// The caller's own, its groups', and those attached, in any order.
+    /// The inline and attached policies of the caller and its groups, in any order.
     pub identity: &'a [&'a Document],
     /// The caller's permissions boundary.
     pub boundary: Option<&'a Document>,
-    /// Session policies; empty when the session has none. Together they allow what any of them allows.
+    /// The session policies, or empty if there are none. Together they allow whatever any one of them allows.
     pub session: &'a [&'a Document],
-    /// To whom a grant was given that fits the request; found by whoever asks for the decision.
+    /// The grantee of a grant that matches the request. The caller of `decide` must find that grant.
     pub grant: Option<Grantee>,
 }
 
-/// The policy of a key or role.
+/// A key policy or a role's trust policy.
 #[derive(Clone, Copy)]
 pub struct ResourcePolicy<'a> {
-    /// What it says.
+    /// The policy document.
     pub document: &'a Document,
-    /// The unique id that a principal's ARN stood for when the policy was put. An ARN for which there is one means the caller
-    /// with that id, so that a user made again under the same name inherits nothing.
+    /// Maps a principal's ARN to the unique id that it had when the policy was stored. Such an ARN matches
+    /// only the caller with that id, so that a user recreated under the same name inherits no permissions.
     pub ids: &'a dyn Fn(&str) -> Option<&'a str>,
 }
 
-/// To whom a grant was given.
+/// How a grant's grantee relates to the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grantee {
-    /// The caller's account, which then decides by its own policies.
+    /// The caller's account, which delegates the decision to the account's identity policies.
     Account,
-    /// The user.
+    /// The calling user.
     User,
-    /// The session.
+    /// The calling session.
     Session,
-    /// The role: a session of it keeps its limits.
+    /// The calling session's role. The permissions boundary and session policies still apply.
     Role,
-    /// The service.
+    /// The calling service.
     Service,
 }

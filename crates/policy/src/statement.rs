@@ -1,4 +1,4 @@
-//! One statement: read, checked and compiled.
+//! Parses, validates and evaluates a single statement.
 
 use crate::action::{Action, ActionPattern};
 use crate::budget::{BudgetExhausted, Context};
@@ -10,15 +10,15 @@ use crate::principals::Principals;
 use crate::template::{Comparison, Template, Variables};
 use crate::{Kind, Malformed, key_policy};
 
-/// Colons of an ARN before the part that names the resource.
+/// The number of colons before the resource part of an ARN.
 const COLONS_BEFORE_RESOURCE: usize = 5;
 
-/// A statement, ready to be asked.
+/// A compiled statement.
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) sid: Option<String>,
     pub(crate) effect: Effect,
-    /// None in identity policies, which mean whom they are attached to.
+    /// `None` in identity policies, which apply to the identity that they are attached to.
     pub(crate) principals: Option<Principals>,
     actions: Actions,
     resources: Resources,
@@ -39,9 +39,10 @@ struct Actions {
 
 #[derive(Debug)]
 enum Resources {
-    /// What the document is attached to, or `*`.
+    /// Every resource: `"Resource": "*"`, or a trust policy's implicit role.
     All,
-    /// All but `*`, or a key policy's statement without Resource: AWS KMS takes it, and it applies to no key
+    /// No resource: `"NotResource": "*"`, or a key policy statement without Resource. AWS KMS accepts the
+    /// latter and applies it to no key
     /// (<https://docs.aws.amazon.com/kms/latest/developerguide/key-policy-overview.html>).
     None,
     Some {
@@ -76,7 +77,7 @@ impl Statement {
         Ok(parsed)
     }
 
-    /// Refuses what is readable and yet must not stand.
+    /// Rejects well-formed statements that are unsafe or not allowed in this kind of policy.
     fn check(&self, kind: Kind) -> Result<(), Malformed> {
         if self.effect == Effect::Allow && self.principals.as_ref().is_some_and(Principals::is_negated) {
             return Err(Malformed::new(
@@ -89,7 +90,7 @@ impl Statement {
         }
     }
 
-    /// The condition keys and variables that it reads, in lower case.
+    /// The condition keys and variables that the statement reads, in lower case.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         let patterns = match &self.resources {
             Resources::Some { patterns, .. } => patterns.as_slice(),
@@ -99,7 +100,8 @@ impl Statement {
         of_resources.chain(self.conditions.iter().flat_map(Condition::keys))
     }
 
-    /// Whether it is about this action. Asked first: it tells most statements apart, and asks nobody for facts.
+    /// Whether the statement covers this action. Check this first: it rules out most statements and reads no
+    /// condition keys.
     pub(crate) fn covers_action(
         &self,
         action: &Action,
@@ -108,7 +110,7 @@ impl Statement {
         self.actions.cover(action, context)
     }
 
-    /// Whether it is about this resource, in these circumstances.
+    /// Evaluates the statement's resources and conditions for a request.
     pub(crate) fn holds_for(
         &self,
         resource: &str,
@@ -182,7 +184,7 @@ fn actions(elements: &mut Elements<'_>) -> Result<Actions, Malformed> {
 fn resources(elements: &mut Elements<'_>, kind: Kind, variables: Variables) -> Result<Resources, Malformed> {
     let resources = elements.read_or_negated("Resource", |resources, negated| {
         let patterns = resources.each(|resource| resource_patterns(resource.text()?, variables))?;
-        // Only the asterisk alone is none.
+        // Only `*` produces no patterns.
         let all = patterns.iter().any(Vec::is_empty);
         let patterns = patterns.into_iter().flatten().collect();
         Ok(match (all, negated) {
@@ -217,7 +219,7 @@ fn effect(effect: &Json) -> Result<Effect, Malformed> {
     }
 }
 
-/// AWS takes ASCII letters and digits; in key policies anything.
+/// Parses a Sid. AWS allows any text in key policies, and only ASCII letters and digits elsewhere.
 fn sid(sid: &Json, kind: Kind) -> Result<String, Malformed> {
     let sid = sid.text()?;
     if kind != Kind::Key && !sid.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
@@ -229,7 +231,7 @@ fn sid(sid: &Json, kind: Kind) -> Result<String, Malformed> {
     Ok(sid.to_owned())
 }
 
-/// The patterns of a resource; none for `*`.
+/// Compiles a resource into patterns. Returns none for `*`.
 fn resource_patterns(text: &str, variables: Variables) -> Result<Vec<Template>, Malformed> {
     let reject = |why| Err(Malformed::new(format!("{} {why}", quoted(text))));
     if text == "*" {
@@ -248,7 +250,7 @@ fn resource_patterns(text: &str, variables: Variables) -> Result<Vec<Template>, 
         );
     }
     let mut patterns = vec![Template::parse(text, Comparison::Like, variables)?];
-    // AWS completes an ARN that ends early: arn:aws:kms means all that KMS has
+    // AWS completes a short ARN with wildcards, so arn:aws:kms covers every KMS resource
     // (https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements_resource.html).
     if text.matches(':').count() < COLONS_BEFORE_RESOURCE && !text.ends_with('*') {
         patterns.push(Template::parse(

@@ -1,8 +1,8 @@
-//! Texts of a Resource or Condition, in which wildcards and variables may stand.
+//! Strings in a Resource or Condition, which may contain wildcards and policy variables.
 //!
-//! `${key}` stands for what the request says under that key, `${key, 'default'}` for the default if it says nothing, and
-//! `${*}`, `${?}`, `${$}` for these characters. What is put in is literal: an asterisk in somebody's name is no wildcard
-//! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_variables.html>).
+//! `${key}` expands to the request's value for that key, and `${key, 'default'}` adds a fallback. `${*}`,
+//! `${?}` and `${$}` expand to those characters. Substituted text is literal, so an asterisk in a user name
+//! is not a wildcard (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_variables.html>).
 
 use std::borrow::Cow;
 
@@ -12,31 +12,31 @@ use crate::malformed::quoted;
 use crate::wildcard::{Pattern, wildcard_or_byte};
 use crate::{Fact, Malformed};
 
-/// Bytes that are put into a pattern, and looked through there, in one step.
+/// The bytes of a variable's value that are copied into a pattern and scanned per step.
 const COPIED_BYTES: usize = 4;
 
-/// Steps for putting a letter into lower case.
+/// The steps charged per byte for converting to lower case.
 const LETTER_STEPS: usize = 10;
 
-/// How a text is compared.
+/// How strings are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Comparison {
-    /// Character by character.
+    /// Exact and case-sensitive.
     Exact,
-    /// Letters equal each other in either case.
+    /// Case-insensitive.
     IgnoreCase,
     /// `*` and `?` are wildcards.
     Like,
 }
 
-/// Whether `${…}` stands for something: since Version 2012-10-17.
+/// Whether `${…}` is a policy variable, as it is in Version 2012-10-17, or literal text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Variables {
     Replaced,
     Literal,
 }
 
-/// A text to compare others with.
+/// A compiled policy string that request values are matched against.
 #[derive(Debug, Clone)]
 pub(crate) struct Template {
     comparison: Comparison,
@@ -51,7 +51,7 @@ enum Text {
 
 #[derive(Debug, Clone)]
 enum Piece {
-    /// Bytes of a pattern.
+    /// Pattern bytes, with wildcards encoded as `Pattern` expects.
     Fixed(Vec<u8>),
     Variable {
         key: String,
@@ -88,7 +88,7 @@ impl Template {
         Ok(Self { comparison, text })
     }
 
-    /// The keys of its variables, in lower case.
+    /// The condition keys of the template's variables, in lower case.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         let pieces = match &self.text {
             Text::Fixed(_) => &[],
@@ -100,13 +100,13 @@ impl Template {
         })
     }
 
-    /// Whether it matches a value of the request that [`Comparison::normalize`] has made ready. A variable that has neither value
-    /// nor default matches nothing.
+    /// Whether the template matches `value`, which must have passed through [`Comparison::normalize`]. A
+    /// template with a variable that has neither a value nor a default matches nothing.
     pub(crate) fn matches(&self, value: &str, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
         self.matches_segmented(value, 0, context)
     }
 
-    /// As [`Self::matches`], but wildcards take no colon that stands before `segments_end`.
+    /// Like [`Self::matches`], but wildcards cannot match a colon before byte offset `segments_end`.
     pub(crate) fn matches_segmented(
         &self,
         value: &str,
@@ -127,7 +127,7 @@ impl Template {
         pattern.matches_segmented(value, segments_end, context)
     }
 
-    /// The pattern with what the request says in place of the variables.
+    /// Builds the pattern by substituting the request's values. Returns `None` if a variable has no value.
     fn compose(
         &self,
         pieces: &[Piece],
@@ -139,7 +139,7 @@ impl Template {
                 Piece::Fixed(fixed) => bytes.extend_from_slice(fixed),
                 Piece::Variable { key, default } => {
                     let fact = context.fact(key)?;
-                    // A key with several values cannot be a variable: there is no telling which is meant.
+                    // A multivalued key cannot be a variable, because the value to use would be ambiguous.
                     let value = match &fact {
                         Fact::One(value) => Some(value.as_ref()),
                         Fact::Absent | Fact::Many(_) => default.as_deref(),
@@ -157,7 +157,7 @@ impl Template {
 }
 
 impl Comparison {
-    /// A value of the request as templates of this comparison take it.
+    /// Prepares a request value for this comparison, by folding its case if needed.
     pub(crate) fn normalize<'v>(
         self,
         value: &'v str,
@@ -172,7 +172,7 @@ impl Comparison {
         }
     }
 
-    /// What a part of a document's text is in a pattern.
+    /// Converts literal policy text to pattern bytes.
     fn pattern(self, text: &str) -> Vec<u8> {
         match self {
             Self::Exact => text.into(),
@@ -182,7 +182,8 @@ impl Comparison {
     }
 }
 
-/// The text in lower case. A letter that only becomes an ASCII letter by that, such as the sign for kelvin, stays what it is.
+/// Converts text to lower case. Non-ASCII characters whose lower case is ASCII, such as the Kelvin sign, stay
+/// unchanged, so that they cannot imitate ASCII letters.
 fn fold_case(text: &str) -> String {
     let mut lower = String::with_capacity(text.len());
     for character in text.chars() {
@@ -196,14 +197,14 @@ fn fold_case(text: &str) -> String {
     lower
 }
 
-/// What stands between `${` and `}`.
+/// The contents of `${…}`: an escaped character or a condition key.
 enum Variable {
     Character(u8),
     Key { key: String, default: Option<String> },
 }
 
 impl Variable {
-    /// Reads what follows `${`, and returns what is left behind `}`.
+    /// Parses the text after `${`. Returns the variable and the text after its `}`.
     fn parse(text: &str) -> Result<(Self, &str), Malformed> {
         for character in ["*", "?", "$"] {
             let remainder = text

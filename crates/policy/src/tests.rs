@@ -1,4 +1,4 @@
-//! What the crate promises as a whole, and what its tests share.
+//! Crate-level tests and shared test helpers.
 
 mod arns;
 mod cost;
@@ -15,22 +15,22 @@ use crate::{
     Services, decide,
 };
 
-/// A request about which conditions learn nothing.
+/// A request without any condition keys.
 pub(crate) static NO_FACTS: TestFacts = TestFacts {
     facts: Vec::new(),
     requested_keys: Mutex::new(Vec::new()),
 };
 
-/// What a request says.
+/// The condition keys of a test request.
 pub(crate) struct TestFacts {
-    /// By condition key in lower case.
+    /// The values, by lower-case condition key.
     facts: Vec<(&'static str, Fact<'static>)>,
-    /// The keys that were asked for.
+    /// The keys that the evaluator looked up, in order.
     requested_keys: Mutex<Vec<String>>,
 }
 
 impl TestFacts {
-    /// Keys that have one value each.
+    /// Creates single-valued keys.
     pub(crate) fn new(values: &[(&'static str, &'static str)]) -> Self {
         let one = |value: &&'static str| Fact::One(Cow::Borrowed(*value));
         Self {
@@ -59,7 +59,7 @@ impl Facts for TestFacts {
     }
 }
 
-/// The account of all callers here.
+/// The account of all test callers.
 const ACCOUNT: &str = "111122223333";
 
 /// Another account.
@@ -95,7 +95,7 @@ fn root() -> Caller<'static> {
     }
 }
 
-/// Whoever shows a token of this provider.
+/// A caller with a token from this provider.
 fn provider(provider: &'static str) -> Caller<'static> {
     Caller {
         services: Services::default(),
@@ -105,7 +105,7 @@ fn provider(provider: &'static str) -> Caller<'static> {
     }
 }
 
-/// A request, `kms:Encrypt` on a key unless told otherwise, and the documents that bear on it.
+/// Builds a request and its policies. The default request is `kms:Encrypt` on a key.
 struct Scenario {
     caller: Caller<'static>,
     action: &'static str,
@@ -114,7 +114,7 @@ struct Scenario {
     known: TestFacts,
     ids: Vec<(&'static str, &'static str)>,
     resource_kind: Kind,
-    /// Statements of the key's or role's policy; none where there is no such policy.
+    /// The statements of the key policy or trust policy. Empty means that there is no such policy.
     resource_statements: Vec<String>,
     identity: Vec<Document>,
     boundary: Option<Document>,
@@ -157,7 +157,7 @@ impl Scenario {
         self
     }
 
-    /// What a principal's ARN stood for when the policy was put.
+    /// Sets the unique id that `arn` had when the policy was stored.
     fn ids(mut self, arn: &'static str, id: &'static str) -> Self {
         self.ids.push((arn, id));
         self

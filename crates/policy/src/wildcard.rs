@@ -1,28 +1,28 @@
-//! Texts with `*` and `?`, and whether another text matches them.
+//! Matches strings against patterns with `*` and `?`.
 //!
-//! No regular expressions, no recursion, no going back further than to the last `*`: a pattern costs at most its length times
-//! the text's, and every step of that is paid for.
+//! The matcher is iterative and backtracks only to the most recent `*`. The cost is at most the pattern's
+//! length times the text's length, and every step is charged to the budget.
 
 use crate::budget::{BudgetExhausted, Context};
 
-/// Stands for `*` in a pattern's bytes. No UTF-8 text has this byte, so that a text put into a pattern stays literal.
+/// Encodes `*` in a pattern. This byte never occurs in UTF-8, so text inserted into a pattern stays literal.
 const ANY: u8 = 0xFF;
 
-/// Stands for `?`: one character.
+/// Encodes `?`, which matches one character.
 const ONE: u8 = 0xFE;
 
-/// A text in which wildcards may stand.
+/// A compiled wildcard pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Pattern {
     bytes: Vec<u8>,
-    /// How many bytes stand before the first wildcard: all, if there is none.
+    /// The number of bytes before the first wildcard, or the whole length if there is none.
     head: usize,
-    /// How many bytes stand behind the last wildcard.
+    /// The number of bytes after the last wildcard.
     tail: usize,
 }
 
 impl Pattern {
-    /// A pattern of UTF-8 texts, [`ANY`] and [`ONE`].
+    /// Creates a pattern from UTF-8 text mixed with [`ANY`] and [`ONE`].
     pub(crate) fn new(bytes: Vec<u8>) -> Self {
         let wildcard = |byte: &u8| matches!(*byte, ANY | ONE);
         let head = bytes.iter().position(wildcard).unwrap_or(bytes.len());
@@ -41,8 +41,8 @@ impl Pattern {
         self.matches_segmented(text, 0, context)
     }
 
-    /// As [`Self::matches`], but wildcards take no colon that stands before `segments_end`. With an ARN's fifth colon in front of the
-    /// fence, each of its six parts is matched for itself.
+    /// Like [`Self::matches`], but wildcards cannot match a colon before byte offset `segments_end`. With
+    /// that offset just past an ARN's fifth colon, the ARN's six parts are matched separately.
     pub(crate) fn matches_segmented(
         &self,
         text: &str,
@@ -73,7 +73,7 @@ impl Pattern {
     }
 }
 
-/// The byte that stands for this one where `*` and `?` are wildcards.
+/// Encodes `*` and `?` as wildcards, and returns other bytes unchanged.
 pub(crate) const fn wildcard_or_byte(byte: u8) -> u8 {
     match byte {
         b'*' => ANY,
@@ -82,7 +82,7 @@ pub(crate) const fn wildcard_or_byte(byte: u8) -> u8 {
     }
 }
 
-/// What is left of pattern and text between the first wildcard and the last.
+/// The pattern and text that remain after removing the literal prefix and suffix.
 struct Middle<'a> {
     pattern: &'a [u8],
     text: &'a [u8],
@@ -92,7 +92,8 @@ struct Middle<'a> {
 impl Middle<'_> {
     fn matches(&self, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
         let (mut p, mut t) = (0, 0);
-        // Where the pattern goes on behind the last `*`, and the text behind what that has taken.
+        // The backtracking point: the pattern offset after the last `*`, and the text offset after what that
+        // `*` has consumed.
         let mut last: Option<(usize, usize)> = None;
         while t < self.text.len() {
             context.charge(1)?;
@@ -124,7 +125,7 @@ impl Middle<'_> {
         Ok(self.pattern[p..].iter().all(|byte| *byte == ANY))
     }
 
-    /// Whether a wildcard may take the character at `t`.
+    /// Whether a wildcard may match the character at `t`.
     fn may_consume(&self, t: usize) -> bool {
         t >= self.segments_end || self.text[t] != b':'
     }
@@ -139,7 +140,7 @@ impl Middle<'_> {
     }
 }
 
-/// The length in UTF-8 of a character that begins with this byte.
+/// The length of the UTF-8 character that begins with this byte.
 const fn character_bytes(first: u8) -> usize {
     match first {
         0..0xC0 => 1,
@@ -189,7 +190,7 @@ mod tests {
         }
     }
 
-    /// Says by trying everything what [`Pattern::matches_segmented`] says quickly.
+    /// A slow recursive reference for [`Pattern::matches_segmented`].
     fn matches_by_brute_force(pattern: &[char], text: &[char], segments_end: usize) -> bool {
         let may_consume = |text: &[char]| text.first().is_some_and(|c| *c != ':' || segments_end == 0);
         match pattern.split_first() {
@@ -209,7 +210,7 @@ mod tests {
         }
     }
 
-    /// All texts of up to `length` of these characters.
+    /// All strings over `characters` of up to `length` characters.
     fn texts(characters: &[char], length: usize) -> Vec<Vec<char>> {
         let mut all = vec![vec![]];
         let mut from = 0;

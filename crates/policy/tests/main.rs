@@ -1,9 +1,11 @@
-//! Who may do what: the engine's answers against AWS's documentation.
+//! Checks the policy engine against AWS's documentation and against two other evaluators.
 //!
-//! - `decisions/*.json` are decisions that AWS's pages state; every one is asked of the engine.
-//! - `reference_evaluator` is an evaluator of its own, written from the same pages, plain and slow. It has to answer the tables, too.
-//! - `random` gives both evaluators policies and requests that nearly match, and wants one answer.
-//! - `iam-simulate` is a public evaluator, which gets the same; its README explains where it answers otherwise.
+//! - `decisions/*.json` lists decisions that AWS's documentation states. The engine must agree with each.
+//! - `reference_evaluator` is a simple, slow evaluator written from the same documentation. It must agree
+//!   with the tables too.
+//! - `random` generates policies and requests that nearly match, and requires both evaluators to agree.
+//! - `iam-simulate` is a third-party evaluator that gets the same random queries. Its README explains the
+//!   known differences.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
@@ -15,7 +17,7 @@ mod table;
 use query::{Query, Verdict};
 use table::{Decision, Expected};
 
-/// One line for each decision that `answer` gets wrong.
+/// Returns a description of each decision that `answer` gets wrong.
 fn wrong(decisions: &[Decision], answer: impl Fn(&Query) -> Result<Verdict, String>) -> Vec<String> {
     let mut wrong = Vec::new();
     for decision in decisions {
@@ -45,7 +47,7 @@ fn engine_agrees_with_the_decision_tables() {
     );
 }
 
-/// The second opinion reads no policy critically, so that refusals are not asked of it.
+/// The reference evaluator does not validate policies, so decisions that expect a rejection are skipped.
 #[test]
 fn reference_evaluator_agrees_with_the_decision_tables() {
     let decisions: Vec<_> = table::decisions()

@@ -1,4 +1,4 @@
-//! One question to an evaluator: documents as they are written, and everything that they may ask about.
+//! The input and output types that all evaluators under test share.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use kms_policy::{
 };
 use serde_json::Value;
 
-/// Who may do what to which resource.
+/// A request, its condition keys and the uncompiled policies that apply to it.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Query {
     /// The caller's account.
@@ -19,7 +19,7 @@ pub(crate) struct Query {
     pub(crate) action: String,
     pub(crate) resource: String,
     pub(crate) owner: String,
-    /// By the condition key in lower case.
+    /// The values, by lower-case condition key.
     pub(crate) facts: BTreeMap<String, FactValue>,
     pub(crate) resource_policy: Option<ResourceDocument>,
     pub(crate) identity: Vec<Value>,
@@ -28,7 +28,7 @@ pub(crate) struct Query {
     pub(crate) grant: Option<Grantee>,
 }
 
-/// What the caller is.
+/// The type of the calling principal.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum CallerType {
     Root,
@@ -39,7 +39,7 @@ pub(crate) enum CallerType {
         role_arn: String,
         role_id: String,
     },
-    /// Someone who shows a web identity token.
+    /// The holder of a web identity token.
     Federated {
         provider: String,
     },
@@ -48,34 +48,34 @@ pub(crate) enum CallerType {
     },
 }
 
-/// What a request says under a condition key.
+/// The value of a condition key in a request.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum FactValue {
     One(String),
     Many(Vec<String>),
 }
 
-/// The policy of the resource itself.
+/// A key policy or trust policy.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ResourceDocument {
     pub(crate) policy: Value,
     pub(crate) kind: Kind,
-    /// The ids that principals had when the policy was put, by their ARN.
+    /// The unique ids that principals had when the policy was stored, by ARN.
     pub(crate) ids: BTreeMap<String, String>,
 }
 
-/// What an evaluator says.
+/// An evaluator's decision.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Verdict {
     pub(crate) allowed: bool,
-    /// The words of AWS's message for the cause of a denial.
+    /// The cause of a denial, as AWS's error message words it.
     pub(crate) message: &'static str,
-    /// The statement that decided it.
+    /// The deciding statement.
     pub(crate) statement: Option<Statement>,
 }
 
 impl Verdict {
-    /// Whether a statement denies it, instead of none allowing it.
+    /// Whether the request was denied by a Deny statement rather than for lack of an Allow.
     pub(crate) fn is_explicit_denial(&self) -> bool {
         !self.allowed && self.message.starts_with("explicit")
     }
@@ -93,7 +93,7 @@ impl Facts for Query {
     }
 }
 
-/// The engine's answer, or why it refuses a document.
+/// Evaluates a query with the engine. Returns the parse error if the engine rejects a document.
 pub(crate) fn evaluate_with_engine(query: &Query) -> Result<Verdict, String> {
     let parse = |policy: &Value, kind| {
         Document::parse(&policy.to_string(), kind).map_err(|malformed| format!("{malformed} in {policy}"))
@@ -156,7 +156,7 @@ pub(crate) fn evaluate_with_engine(query: &Query) -> Result<Verdict, String> {
             grant: query.grant,
         },
     );
-    // Whoever comes in from another account by the resource's policy is among those whom that says it may let in.
+    // The quick principal lookup must include every cross-account caller that the resource policy allows.
     if decision.allowed && query.account != query.owner && query.grant.is_none() {
         assert!(
             resource_policy
@@ -178,7 +178,7 @@ pub(crate) fn evaluate_with_engine(query: &Query) -> Result<Verdict, String> {
     })
 }
 
-/// The words of AWS's message where a policy denies.
+/// The wording of AWS's error message for an explicit deny.
 pub(crate) const fn explicit(layer: Layer) -> &'static str {
     match layer {
         Layer::Resource => "explicit deny in a resource-based policy",
@@ -188,7 +188,7 @@ pub(crate) const fn explicit(layer: Layer) -> &'static str {
     }
 }
 
-/// The words of AWS's message where no policy allows.
+/// The wording of AWS's error message for an implicit deny.
 pub(crate) const fn implicit(layer: Layer) -> &'static str {
     match layer {
         Layer::Resource => "no resource-based policy allows",

@@ -1,8 +1,11 @@
-//! Random policies and requests, made so that statements often nearly match: few callers, actions, resources, condition keys and
-//! values, which collide all the time. The engine and the second opinion have to give one answer.
+//! Compares the engine with the reference evaluator on random policies and requests.
 //!
-//! `CONCORD_POLICY_CASES` sets how many are asked (5,000 when unset), a thousand for each seed; `CONCORD_POLICY_SEED` runs one
-//! seed alone. What fails is made small and becomes a decision in the tables, under the rule that was broken.
+//! The generators use few callers, actions, resources, condition keys and values, so statements often match
+//! or nearly match.
+//!
+//! `CONCORD_POLICY_CASES` sets the number of queries (default 5,000, with 1,000 per seed).
+//! `CONCORD_POLICY_SEED` runs a single seed. A failing query is shrunk; add it to the decision tables under
+//! the rule that it broke.
 
 mod conditions;
 mod differences;
@@ -58,7 +61,7 @@ fn runner(seed: u64) -> TestRunner {
     TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes))
 }
 
-/// If almost all requests were denied for want of an Allow, agreement would mean little.
+/// Agreement would mean little if almost all requests were implicitly denied.
 #[test]
 fn random_queries_reach_every_outcome() {
     let mut runner = runner(0);
@@ -80,8 +83,8 @@ fn random_queries_reach_every_outcome() {
     }
 }
 
-/// Says what the evaluators disagree about: the answer, whether a statement denies it, or whether the statement that the engine
-/// names fits the request at all.
+/// Fails if the evaluators disagree on the decision or on whether a denial is explicit, or if the statement
+/// that the engine cites does not apply to the request.
 fn compare(query: &Query) -> Result<(), String> {
     let engine = evaluate_with_engine(query)?;
     let second = reference_evaluator::decide(query);

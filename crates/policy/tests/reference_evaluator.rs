@@ -1,9 +1,10 @@
-//! A second evaluator of policies: written from AWS's documentation alone, without a look at the engine, and interpreting the
-//! documents as they are written. It is slow, and trusts every document to be well formed.
+//! A reference policy evaluator, written from AWS's documentation independently of the engine. It interprets
+//! the JSON directly, is slow, and assumes that every document is valid.
 //!
-//! Sources: IAM User Guide, "Policy evaluation logic" and its parts, "Condition operators", "Conditions with multiple context keys
-//! or values", "Variables and tags", "Principal", "NotPrincipal", "Resource"; KMS Developer Guide, "Default key policy", "Allowing
-//! users in other accounts to use a KMS key", "Grants".
+//! Sources in the IAM User Guide: "Policy evaluation logic" and its subpages, "Condition operators",
+//! "Conditions with multiple context keys or values", "Variables and tags", "Principal", "NotPrincipal" and
+//! "Resource". In the KMS Developer Guide: "Default key policy", "Allowing users in other accounts to use a
+//! KMS key" and "Grants".
 
 mod conditions;
 mod patterns;
@@ -14,18 +15,18 @@ use serde_json::Value;
 use crate::query::{CallerType, Query, ResourceDocument, Verdict, explicit, implicit};
 use patterns::{matches_action, matches_resource};
 
-/// Operations that work on keys of other accounts, besides the cryptographic ones.
+/// The operations that work on keys of other accounts.
 const ACROSS_ACCOUNTS: &str = "DescribeKey GetPublicKey GetKeyRotationStatus CreateGrant ListGrants RetireGrant RevokeGrant
     Encrypt Decrypt ReEncryptFrom ReEncryptTo GenerateDataKey GenerateDataKeyWithoutPlaintext GenerateDataKeyPair
     GenerateDataKeyPairWithoutPlaintext Sign Verify GenerateMac VerifyMac DeriveSharedSecret";
 
-/// How a resource's policy names a caller; the further down, the less limits the permission.
+/// How a resource policy names a caller. Later variants need fewer additional permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Named {
-    /// By its account, which then decides by its own policies.
+    /// By its account, which delegates the decision to the account's identity policies.
     ByAccount,
     ByRole,
-    /// The user, the session, or everybody.
+    /// As the user, the session or `*`.
     Itself,
 }
 
@@ -53,7 +54,7 @@ pub(crate) fn decide(query: &Query) -> Verdict {
     }
 }
 
-/// Where an Allow is missing, if one is.
+/// Returns the layer that lacks a required Allow, if any.
 fn missing_allow(query: &Query) -> Option<Layer> {
     let limits = limits(query);
     let by_identity = query
@@ -77,7 +78,7 @@ fn missing_allow(query: &Query) -> Option<Layer> {
     if !same_account && resource_policy.kind == Kind::Key && !works_across_accounts(&query.action) {
         return Some(Layer::Resource);
     }
-    // Whoever a grant lets retire it needs no permission besides.
+    // A principal that a grant allows to retire it needs no other permission.
     let retires_by_grant = query.action == "kms:RetireGrant" && query.grant.is_some();
     match resource_access(query) {
         None => Some(Layer::Resource),
@@ -88,7 +89,7 @@ fn missing_allow(query: &Query) -> Option<Layer> {
     }
 }
 
-/// What of boundary and session policy leaves the request unsaid.
+/// Returns the boundary or session layer if that layer does not allow the request.
 fn limits(query: &Query) -> Option<Layer> {
     let allows = |layer, document| some(query, "Allow", layer, document);
     if query
@@ -109,7 +110,7 @@ fn some(query: &Query, effect: &str, layer: Layer, document: &Value) -> bool {
     statements(document).any(|it| it["Effect"] == effect && applies(query, layer, document, it))
 }
 
-/// Whether the statement that an evaluator names is there, does what it says, and fits the request.
+/// Whether the cited statement has this effect and applies to the request.
 pub(crate) fn confirms(query: &Query, named: Statement, effect: &str) -> bool {
     let layers = layers(query);
     let (_, documents) = layers.iter().find(|(layer, _)| *layer == named.layer).unwrap();
@@ -130,11 +131,11 @@ fn layers(query: &Query) -> [(Layer, Vec<&Value>); 4] {
     ]
 }
 
-/// The best that the resource's policy and a grant give to the caller.
+/// The broadest access that the resource policy or a grant gives the caller.
 fn resource_access(query: &Query) -> Option<Named> {
     let policy = &query.resource_policy.as_ref()?.policy;
     let by_policy = if query.action == "kms:RetireGrant" {
-        // No key policy can allow it. It belongs to the account that owns the key, and to those whom the grant names.
+        // A key policy cannot allow RetireGrant. Only the key's account and the grant's principals have it.
         (query.account == query.owner).then_some(Named::ByAccount)
     } else {
         statements(policy)
@@ -160,7 +161,7 @@ fn statements(document: &Value) -> impl Iterator<Item = &Value> {
     one_or_many(&document["Statement"])
 }
 
-/// Where the grammar wants a list, a single value may stand without brackets.
+/// Iterates over a list, or over a single value written without brackets.
 fn one_or_many(value: &Value) -> impl Iterator<Item = &Value> {
     match value {
         Value::Array(values) => values.iter(),
@@ -226,7 +227,7 @@ fn is_caller(query: &Query, principal: &str) -> Option<Named> {
     if principal == query.account || principal == account_arn {
         return Some(Named::ByAccount);
     }
-    // A user or role that was made again has another id than the one that the policy was written for.
+    // A recreated user or role has a different unique id from the one that the policy was stored with.
     let is = |arn: &str, id: &str| {
         let ResourceDocument { ids, .. } = query.resource_policy.as_ref().unwrap();
         principal == arn && ids.get(principal).is_none_or(|written_for| written_for == id)
@@ -239,8 +240,8 @@ fn is_caller(query: &Query, principal: &str) -> Option<Named> {
     }
 }
 
-/// A user is spared if it is named together with its account; a session, if its role is named as well; nobody who has a
-/// permissions boundary.
+/// Whether a NotPrincipal exempts the caller. It must list a user with its account, and a session with its
+/// role and account. A caller with a permissions boundary is never exempt.
 fn exempts_caller(query: &Query, others: &Value) -> bool {
     let named: Vec<_> = one_or_many(&others["AWS"])
         .filter_map(|it| is_caller(query, it.as_str().unwrap()))

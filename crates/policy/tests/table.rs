@@ -1,4 +1,4 @@
-//! Reads `decisions/*.json`, whose README.md says what everything in them means.
+//! Loads the decision tables. `decisions/README.md` describes their format.
 
 mod facts;
 mod grants;
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::query::{Query, Verdict};
 
-/// A decision of the tables, ready to be asked.
+/// One decision from the tables, ready to evaluate.
 #[derive(Debug)]
 pub(crate) struct Decision {
     /// File, scene and decision, counted from 1.
@@ -16,11 +16,11 @@ pub(crate) struct Decision {
     pub(crate) rule: String,
     pub(crate) source: String,
     pub(crate) expected: Expected,
-    /// What AWS's message says of the cause.
+    /// The expected cause of the denial, as AWS's error message words it.
     message: Option<String>,
-    /// Why the engine is not asked.
+    /// If set, the reason why the engine skips this decision.
     pub(crate) engine: Option<String>,
-    /// One for each permission that the call needs. The first denial is the call's.
+    /// One query per permission that the operation needs. The first denial decides the result.
     queries: Vec<Query>,
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum Expected {
 }
 
 impl Decision {
-    /// Asks `answer`, and says what differs from the table.
+    /// Evaluates the queries with `answer`, and describes any difference from the table.
     pub(crate) fn check(&self, answer: &impl Fn(&Query) -> Result<Verdict, String>) -> Result<(), String> {
         let mut denied = None;
         for query in &self.queries {
@@ -115,7 +115,8 @@ fn read(location: String, scene: &Value, decision: &Value) -> Decision {
     }
 }
 
-/// What a decision says goes before what its scene says: objects member by member.
+/// Overrides a scene's member with a decision's. Objects are merged member by member, and null removes a
+/// member.
 fn overlay(all: &mut Map<String, Value>, name: &str, value: &Value) {
     match (all.get_mut(name), value) {
         (Some(Value::Object(below)), Value::Object(above)) => {

@@ -1,5 +1,6 @@
-//! What proto/ declares beyond messages and calls, as macros: other crates hand each of them a macro of their own, which gets
-//! every operation, shape or secret as one row.
+//! Generates macros that list the operations, message shapes and secret messages declared in proto/.
+//!
+//! Another crate passes in a macro of its own, which is invoked with one row per item.
 
 use std::fmt::Write;
 
@@ -8,14 +9,14 @@ use prost_reflect::{
 };
 use tonic_prost_build::Config;
 
-/// Fields that have a name in AWS's service model have lower numbers.
+/// The first field number of Concord's extensions. Fields from AWS's service model have lower numbers.
 const OWN_FIELDS_FROM: u32 = 1_000;
 
-/// Texts that prove something, or say no more than where a listing goes on.
+/// Fields left out of audit records although they are not marked secret: grant tokens and pagination markers.
 const TOKENS: [&str; 4] = ["grant_token", "grant_tokens", "marker", "next_marker"];
 
-/// Gives the messages of the public APIs a `Serialize` for records: with the names of AWS CloudTrail, and without bytes, secrets
-/// and tokens.
+/// Derives `Serialize` on the public API messages for audit records. It uses CloudTrail's field names and
+/// omits bytes, secrets and tokens.
 pub(crate) fn derive_audit_serialize(config: &mut Config, pool: &DescriptorPool) {
     let public = ["concord.kms.v1", "concord.kms.admin.v1"];
     for message in pool.all_messages() {
@@ -29,7 +30,7 @@ pub(crate) fn derive_audit_serialize(config: &mut Config, pool: &DescriptorPool)
     }
 }
 
-/// How a field is told, if it is.
+/// Returns the serde attribute that renames or skips a field in audit records.
 fn serde_attribute(field: &FieldDescriptor) -> String {
     let is_secret = is_set(&field.options(), "debug_redact") || TOKENS.contains(&field.name());
     if is_secret || field.kind() == Kind::Bytes {
@@ -71,7 +72,7 @@ pub(crate) fn secret_messages(pool: &DescriptorPool) -> Vec<MessageDescriptor> {
     pool.all_messages().filter(has_secret).collect()
 }
 
-/// Rust source of the macros.
+/// Generates the Rust source of the macros.
 pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> String {
     let mut source = String::new();
     for (service, name) in [
@@ -107,10 +108,11 @@ fn push_macro(source: &mut String, name: &str, doc: &str, rows: &str) {
     );
 }
 
-/// `create_key CreateKey change CreateKeyRequest -> CreateKeyResponse;`, with `look` for what changes nothing.
+/// Generates one row per operation, such as `create_key CreateKey change CreateKeyRequest ->
+/// CreateKeyResponse;`. Read-only operations have `look` instead of `change`.
 fn operations(service: &ServiceDescriptor) -> String {
     let mut rows = String::new();
-    // What answers with a stream is written by hand.
+    // Streaming operations are implemented by hand.
     for method in service.methods().filter(|method| !method.is_server_streaming()) {
         let level = method
             .options()
@@ -128,7 +130,7 @@ fn operations(service: &ServiceDescriptor) -> String {
     rows
 }
 
-/// `Tag { tag_key: "TagKey", ... }`: the fields, and their members in AWS JSON.
+/// Generates a row that maps a message's fields to AWS JSON members: `Tag { tag_key: "TagKey", ... }`.
 fn shape(message: &MessageDescriptor) -> String {
     let mut row = format!("{} {{", message.name());
     for field in message.fields() {
@@ -148,7 +150,7 @@ fn shape(message: &MessageDescriptor) -> String {
     row + " }\n"
 }
 
-/// `kms::EncryptRequest,`
+/// Generates a row such as `kms::EncryptRequest,`.
 fn secret_message(message: &MessageDescriptor) -> String {
     let api = if message.package_name() == "concord.kms.v1" {
         "kms"
@@ -158,7 +160,7 @@ fn secret_message(message: &MessageDescriptor) -> String {
     format!("{api}::{},\n", message.name())
 }
 
-/// Whether an option, built in or one of ours by its full name, is true.
+/// Whether a boolean option is true. `name` is a built-in option or the full name of an extension.
 fn is_set(options: &DynamicMessage, name: &str) -> bool {
     let ours = options
         .extensions()

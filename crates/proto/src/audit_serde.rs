@@ -1,10 +1,10 @@
-//! Messages as records tell them: `Serialize` of the public APIs' messages leaves out what proto/ marks as secret, bytes, and
-//! tokens.
+//! Helpers for serializing public API messages into audit records. The generated `Serialize` implementations
+//! omit secrets, bytes and tokens.
 
 use prost_types::Timestamp;
 use serde::{Serialize, Serializer};
 
-/// Seconds since the Unix epoch, as AWS JSON has them.
+/// Serializes a time as seconds since the Unix epoch, like AWS JSON.
 pub(crate) fn time<S: Serializer>(time: &Option<Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
     let seconds = time.as_ref().map(|time| time.seconds);
     seconds.serialize(serializer)

@@ -1,5 +1,5 @@
-//! Code generated from proto/: the public API, the calls between nodes and regions, and the encoding of log
-//! entries, rows and snapshots. Apart from [`protocol_text`], nothing here knows what a message means.
+//! Code generated from proto/: the public APIs, the RPCs between nodes and regions, and the encoding of log
+//! entries, rows and snapshots. Apart from [`protocol_text`], this crate does not interpret messages.
 
 include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
@@ -7,7 +7,7 @@ mod audit_serde;
 pub mod protocol_text;
 mod redacted;
 
-/// The generated code, in the nesting of the .proto packages, which is what the code itself expects.
+/// The generated code. It requires modules that mirror the .proto packages.
 #[allow(missing_docs, unreachable_pub, clippy::all, rustdoc::all)]
 mod concord {
     pub mod kms {
@@ -68,7 +68,7 @@ pub mod admin {
     pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/admin_descriptor.bin"));
 }
 
-/// Protocols and encodings that only nodes see (proto/kms/internal/v1).
+/// The internal protocols and encodings (proto/kms/internal/v1).
 pub mod internal {
     /// Calls between the nodes of one region.
     pub mod raft {
@@ -82,7 +82,7 @@ pub mod internal {
     pub mod replication {
         pub use crate::concord::kms::internal::replication::v1;
     }
-    /// What nodes ask each other of their audit trails.
+    /// Queries between nodes for their audit trails.
     pub mod trail {
         pub use crate::concord::kms::internal::trail::v1;
     }

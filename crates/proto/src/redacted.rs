@@ -1,5 +1,4 @@
-//! Debug for the messages that carry secrets, which proto/ marks with `debug_redact`: the type's name and nothing of its
-//! content.
+//! Implements Debug for messages with a `debug_redact` field. It prints only the type's name.
 
 use std::fmt::{Debug, Formatter, Result};
 
@@ -15,7 +14,7 @@ macro_rules! redacted {
             }
         )+
 
-        /// What Debug shows of each of them.
+        /// The Debug output of every secret message.
         #[cfg(test)]
         fn shown() -> Vec<String> {
             vec![$(format!("{:?}", $api::v1::$message::default())),+]
@@ -30,7 +29,7 @@ mod tests {
     use prost::Message;
     use prost_types::field_descriptor_proto::Type;
 
-    /// What secrets are called in the public API.
+    /// The names and types of secret fields in the public APIs.
     const SECRET: [(&str, Type); 6] = [
         ("json", Type::String),
         ("plaintext", Type::Bytes),
@@ -40,7 +39,7 @@ mod tests {
         ("secret_access_key", Type::String),
     ];
 
-    /// Every message of a public API with a secret in it, read from the descriptors.
+    /// Lists the messages in a descriptor set that have a secret field.
     fn messages_with_secrets(descriptors: &[u8]) -> Vec<String> {
         let set = prost_types::FileDescriptorSet::decode(descriptors)
             .expect("the descriptors were encoded by the build");

@@ -7,7 +7,7 @@ use crate::malformed::quoted;
 
 const ACCOUNT_DIGITS: usize = 12;
 
-/// Characters of a key id, in both of its forms.
+/// The length of a key id, which is the same for single-Region and multi-Region keys.
 const KEY_ID_CHARS: usize = 36;
 
 /// The only actions that are authorized on an alias.
@@ -25,7 +25,7 @@ impl Checker<'_> {
         let is_relevant = |text: &str| {
             ArnPattern::of(text).is_none_or(|arn| actions.iter().any(|action| applies_to(action, &arn)))
         };
-        // A statement that is also about other AWS services may list their resources next to ours.
+        // A statement that also covers other AWS services may list their resources next to ours.
         let is_shared = json.texts("Action").any(|action| !self.is_of_own_service(action))
             && resources.iter().any(|text| is_relevant(text));
         for text in resources {

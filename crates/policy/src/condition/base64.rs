@@ -1,4 +1,4 @@
-//! Base64 (RFC 4648, section 4) as BinaryEquals takes it: padded, and in the one spelling that each value has.
+//! Canonical, padded base64 (RFC 4648, section 4) for BinaryEquals.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,4 @@
-//! Dates as Date operators take them: the ISO 8601 forms of <https://www.w3.org/TR/NOTE-datetime>, or seconds since 1970.
+//! Values of Date operators: the ISO 8601 forms of <https://www.w3.org/TR/NOTE-datetime>, or Unix time.
 
 /// Nanoseconds since 1970-01-01T00:00:00Z.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -7,15 +7,16 @@ pub(super) struct Date(i128);
 const NANOSECONDS: i128 = 1_000_000_000;
 const DAY_SECONDS: i64 = 86_400;
 
-/// Digits of a second's fraction.
+/// The most digits in the fraction of a second.
 const FRACTION_DIGITS_MAX: usize = 9;
 
-/// Digits of seconds since 1970.
+/// The most digits in a Unix time.
 const EPOCH_DIGITS_MAX: usize = 12;
 
 impl Date {
-    /// `2026`, `2026-12`, `2026-12-24`, `2026-12-24T18:00Z`, `2026-12-24T18:00:00.5+01:00` or `1798135200`. What is left out is
-    /// the earliest it can be. A time needs `Z` or an offset from UTC. Four digits alone are a year.
+    /// Parses `2026`, `2026-12`, `2026-12-24`, `2026-12-24T18:00Z`, `2026-12-24T18:00:00.5+01:00` or
+    /// `1798135200`. Omitted fields default to their lowest value. A time requires `Z` or a UTC offset. A
+    /// four-digit number is a year.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let is_epoch = matches!(text.len(), 1..=3 | 5..=EPOCH_DIGITS_MAX)
             && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -36,7 +37,7 @@ impl Date {
         let midnight = days_since_1970(year, month, day) * DAY_SECONDS;
         match time {
             None => Some(Self::at(midnight, 0)),
-            // A time belongs to a day.
+            // A time requires a complete date.
             Some(_) if date.len() < "2026-12-24".len() => None,
             Some(time) => {
                 let (seconds, nanoseconds) = time_of_day(time)?;
@@ -50,7 +51,7 @@ impl Date {
     }
 }
 
-/// Seconds since midnight in UTC, and nanoseconds, of `18:00:00.5+01:00`.
+/// Parses a time such as `18:00:00.5+01:00` into seconds since midnight UTC and nanoseconds.
 fn time_of_day(text: &str) -> Option<(i64, i64)> {
     let zone = text.find(['Z', '+', '-'])?;
     let (clock, zone) = text.split_at(zone);
@@ -74,14 +75,14 @@ fn time_of_day(text: &str) -> Option<(i64, i64)> {
     Some((hours_and_minutes(minutes)? + second - offset, nanoseconds))
 }
 
-/// Seconds of `18:00`.
+/// Converts `HH:MM` to seconds.
 fn hours_and_minutes(text: &str) -> Option<i64> {
     let (hours, minutes) = text.split_once(':')?;
     let (hours, minutes) = (digits(hours, 2)?, digits(minutes, 2)?);
     (hours < 24 && minutes < 60).then_some(hours * 3600 + minutes * 60)
 }
 
-/// A number that has exactly so many digits.
+/// Parses a number of exactly `count` digits.
 fn digits(text: &str, count: usize) -> Option<i64> {
     let all = text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit());
     if all { text.parse().ok() } else { None }
@@ -98,13 +99,14 @@ fn days_of_month(year: i64, month: i64) -> Option<i64> {
     }
 }
 
-/// Counts days in the Gregorian calendar, with years that begin in March so that a leap day is their last.
+/// Counts days in the Gregorian calendar. Years start in March here, so that a leap day is the last day of
+/// its year.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let year = if month < 3 { year - 1 } else { year };
     let month = (month + 9) % 12;
     let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
     let day_of_year = (153 * month + 2) / 5 + day - 1;
-    // From 1 March of the year 0 to 1 January 1970.
+    // Days from 1 March of year 0 to 1 January 1970.
     const UNTIL_1970: i64 = 719_468;
     year * 365 + leap_days + day_of_year - UNTIL_1970
 }

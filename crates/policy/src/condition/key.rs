@@ -3,10 +3,10 @@
 use crate::Malformed;
 use crate::malformed::quoted;
 
-/// A condition key in lower case, as requests are asked for it.
+/// Validates a condition key and returns it in lower case, the form used for lookups.
 ///
-/// What names the key itself is ASCII. Behind that, as in `aws:PrincipalTag/…` and `kms:EncryptionContext:…`, stands what users
-/// chose, in any letters.
+/// The key's own name must be ASCII. A user-chosen suffix, as in `aws:PrincipalTag/…` and
+/// `kms:EncryptionContext:…`, may contain any characters.
 pub(crate) fn key_name(name: &str) -> Result<String, Malformed> {
     let reject = |why: &str| Err(Malformed::new(format!("{} {why}", quoted(name))));
     let Some((service, remainder)) = name.split_once(':') else {

@@ -23,7 +23,7 @@ impl Network {
             }
             Some(_) => return None,
         };
-        // A range of IPv4-mapped addresses is an IPv4 range, as the addresses of requests are.
+        // Convert an IPv4-mapped range to IPv4, as `address` does for requests.
         let canonical = network.addr().to_canonical();
         match network.prefix_len().checked_sub(MAPPED_BITS) {
             Some(bits) if canonical.is_ipv4() => IpNet::new(canonical, bits).ok().map(Self),
@@ -37,7 +37,7 @@ impl Network {
     }
 }
 
-/// The address of a request. One of IPv4 that arrived on a socket for both kinds is one of IPv4.
+/// Parses a request's address. An IPv4-mapped address, as a dual-stack socket reports it, becomes IPv4.
 pub(super) fn address(text: &str) -> Option<IpAddr> {
     text.parse::<IpAddr>().ok().map(|address| address.to_canonical())
 }

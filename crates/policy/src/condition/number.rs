@@ -1,14 +1,14 @@
-//! Numbers as Numeric operators compare them: exactly, not as floating point.
+//! Values of Numeric operators, which are compared exactly rather than as floating point.
 
-/// Digits before the point, and as many behind it.
+/// The most digits on each side of the decimal point.
 const DIGITS_MAX: usize = 18;
 
-/// A decimal number, in units of its last possible digit.
+/// A fixed-point number, in units of 10^-18.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Number(i128);
 
 impl Number {
-    /// `-12.50`; no exponent, and at most 18 digits on either side of the point.
+    /// Parses a number such as `-12.50`, with no exponent and at most 18 digits on each side of the point.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (sign, digits) = match text.strip_prefix('-') {
             Some(digits) => (-1, digits),

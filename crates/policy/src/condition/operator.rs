@@ -1,4 +1,4 @@
-//! Names of condition operators
+//! Parses condition operators
 //! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements_condition_operators.html>).
 
 use std::cmp::Ordering;
@@ -7,43 +7,43 @@ use crate::Malformed;
 use crate::malformed::quoted;
 use crate::template::Comparison;
 
-/// A condition operator with what may stand around its name.
+/// A condition operator and its modifiers.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Operator {
-    /// `ForAllValues:` or `ForAnyValue:`
+    /// The `ForAllValues:` or `ForAnyValue:` prefix, if any.
     pub(super) set: Option<Set>,
-    /// `…IfExists`: holds for a request that lacks the key.
+    /// Whether it ends in `IfExists`, and therefore holds for a request that lacks the key.
     pub(super) if_exists: bool,
-    /// Whether it holds where no value matches.
+    /// Whether it is a `Not` operator, which holds if no value matches.
     pub(super) negated: bool,
     pub(super) test: Test,
 }
 
-/// How a list of values in the request is tested.
+/// A set operator, which determines how a multivalued key is tested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Set {
-    /// Each must hold; none at all do.
+    /// Every request value must match. True for an empty list.
     All,
-    /// One must hold.
+    /// At least one request value must match.
     Any,
 }
 
-/// What it means for a value to match.
+/// The comparison that an operator applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Test {
     Text(Comparison),
-    /// Each of the six parts of an ARN for itself, with wildcards.
+    /// Matches the six parts of an ARN separately, with wildcards.
     Arn,
     Number(Relation),
     Date(Relation),
     Bool,
     Binary,
     Address,
-    /// Whether the key is absent.
+    /// Tests whether the key is absent.
     Null,
 }
 
-/// How the request's value relates to the policy's.
+/// The required ordering of the request's value relative to the policy's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
     Equal,
@@ -90,7 +90,7 @@ impl Operator {
     }
 }
 
-/// What an operator tests, and whether it is negated.
+/// Maps an operator name to its comparison and whether it is negated.
 fn test(name: &str) -> Option<(Test, bool)> {
     use Comparison::{Exact, IgnoreCase, Like};
     use Relation::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};

@@ -1,15 +1,14 @@
-//! Whether something holds, as far as it can be told.
+//! Three-valued logic for conditions.
 
-/// Whether something holds. In this order: of several things that must all hold, the least counts, and of several that may
-/// hold, the greatest.
+/// The result of a condition. The variants are ordered so that `min` is logical AND and `max` is logical OR.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Truth {
-    /// It does not.
+    /// The condition does not hold.
     False,
-    /// It cannot be told: a number is compared with what is none, or a list as if it were one value. An Allow does not apply
-    /// then, and a Deny does.
+    /// The condition cannot be evaluated: the request's value has the wrong type, or a multivalued key is
+    /// tested without a set operator. An Allow then does not apply, but a Deny does.
     Unknown,
-    /// It does.
+    /// The condition holds.
     True,
 }
 

@@ -1,4 +1,4 @@
-//! The values of a condition, read once as what its operator compares.
+//! A condition's values, parsed once into the type that its operator compares.
 
 use super::base64;
 use super::date::Date;
@@ -12,10 +12,10 @@ use crate::json::Json;
 use crate::malformed::quoted;
 use crate::template::{Comparison, Template, Variables};
 
-/// Colons between the six parts of an ARN.
+/// The number of colons that separate the six parts of an ARN.
 const ARN_COLONS: usize = 5;
 
-/// What a condition's key is compared with.
+/// The policy values that a condition key is compared with.
 #[derive(Debug)]
 pub(super) enum Values {
     Texts(Comparison, Vec<Template>),
@@ -25,12 +25,13 @@ pub(super) enum Values {
     Bools(Vec<bool>),
     Binary(Vec<Vec<u8>>),
     Networks(Vec<Network>),
-    /// Whether the key shall be absent.
+    /// True requires the key to be absent, and false requires it to be present.
     Null(Vec<bool>),
 }
 
 impl Values {
-    /// Reads them. A value that its operator could match with nothing is refused: in a Deny it would deny nothing.
+    /// Parses the values for an operator. A value that could never match is rejected, because it would
+    /// silently disable a Deny.
     pub(super) fn parse(test: Test, values: &Json, variables: Variables) -> Result<Self, Malformed> {
         match test {
             Test::Text(comparison) => each(values, |text| Template::parse(text, comparison, variables))
@@ -51,7 +52,7 @@ impl Values {
         }
     }
 
-    /// The keys of variables among them.
+    /// The condition keys of the policy variables in the values.
     pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
         let templates = match self {
             Self::Texts(_, templates) | Self::Arns(templates) => templates.as_slice(),
@@ -60,7 +61,7 @@ impl Values {
         templates.iter().flat_map(Template::keys)
     }
 
-    /// Whether one of them matches a value of the request.
+    /// Whether any policy value matches the request's `value`.
     pub(super) fn any_matches(
         &self,
         value: &str,
@@ -88,13 +89,13 @@ impl Values {
                 bytes == value
             }),
             Self::Networks(networks) => any(networks, address(value), context, Network::contains),
-            // Asked about the key, not about its values.
+            // Null tests the key's presence, which `Condition::holds` handles before it gets here.
             Self::Null(_) => Ok(Truth::False),
         }
     }
 }
 
-/// Reads the texts of one value or of a list. Numbers and truth values stand for their text.
+/// Parses one value or a list of values. Numbers and booleans are parsed from their text.
 fn each<T>(values: &Json, read: impl Fn(&str) -> Result<T, Malformed>) -> Result<Vec<T>, Malformed> {
     values.each(|value| match value {
         Json::Text(text) | Json::Number(text) => read(text),
@@ -116,7 +117,7 @@ fn read_as<T>(what: &str, read: impl Fn(&str) -> Option<T>) -> impl Fn(&str) -> 
 
 fn arn(text: &str, variables: Variables) -> Result<Template, Malformed> {
     let template = Template::parse(text, Comparison::Like, variables)?;
-    // A variable may bring the colons with it.
+    // A variable's value may supply the missing colons.
     if text.matches(':').count() < ARN_COLONS && template.keys().next().is_none() {
         let why = format!(
             "{} is not a valid ARN pattern: it needs six colon-separated parts, and a wildcard cannot span them",
@@ -149,7 +150,7 @@ fn any_template(
     Ok(Truth::False)
 }
 
-/// Whether a value of the request matches one of the policy's. Nobody can tell if it is not of their kind.
+/// Whether the request's value matches any policy value. `Unknown` if it could not be parsed (`None`).
 fn any<T, V>(
     expected: &[T],
     value: Option<V>,

@@ -1,8 +1,8 @@
-//! What decisions cost at most.
+//! Checks that legitimate policies fit in the step budget.
 
 use super::{ACCOUNT, Scenario, user};
 
-/// Characters of a managed policy; a user has ten of them, and ten groups with ten more each.
+/// The size limit of a managed policy. A user can have ten, and ten more in each of its ten groups.
 const MANAGED_POLICY_CHARACTERS_MAX: usize = 6144;
 
 #[test]

@@ -1,4 +1,4 @@
-//! What may stand in a document, and what is refused with its place.
+//! Tests which documents are accepted, and the error locations of those that are rejected.
 
 use crate::{Document, Kind, PrincipalName, counted_length};
 

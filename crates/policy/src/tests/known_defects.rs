@@ -1,4 +1,5 @@
-//! Defects that other evaluators had, each under its name.
+//! Regression tests for defects found in other policy evaluators. A test's name starts with the project and
+//! its issue or advisory, where there is one.
 
 use super::{ACCOUNT, OTHER, Scenario, provider, role_session, user};
 use crate::{Document, Grantee, Kind, Layer, Reason};

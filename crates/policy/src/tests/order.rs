@@ -1,4 +1,4 @@
-//! Who wins where documents disagree.
+//! Tests the precedence of policy types when they disagree.
 
 use super::{ACCOUNT, OTHER, Scenario, document, role_session, root, user};
 use crate::{CallerKind, Grantee, Kind, Layer, Reason};
@@ -198,7 +198,7 @@ fn recreated_user_inherits_no_permissions() {
     let alice = || Scenario::from(user()).key(&to(user().arn, ALLOW));
     allowed(&alice().ids(user().arn, "AIDAALICE"), Layer::Resource);
     not_allowed(&alice().ids(user().arn, "AIDAFORMER"), Layer::Resource);
-    // Whoever was renamed is still meant, by a Deny too.
+    // A renamed user still matches, including in a Deny.
     let before = "arn:aws:iam::111122223333:user/alice-before";
     let renamed = Scenario::from(user())
         .key(&to("*", ALLOW))

@@ -1,8 +1,10 @@
-// What iam-simulate decides: a line of JSON in; Allowed, ExplicitlyDenied or ImplicitlyDenied out.
+// Evaluates requests with iam-simulate. Reads one JSON query per line, and prints Allowed, ExplicitlyDenied or
+// ImplicitlyDenied for each.
 //
 // Usage: answer.mjs NODE_MODULES
-// Its engine is asked directly: of the package's two entries one drops session policies, the other the condition keys that AWS
-// does not list for an action.
+//
+// This calls the package's engine directly. Of its two public entry points, one drops session policies and the
+// other drops the condition keys that AWS does not list for an action.
 
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
@@ -27,7 +29,7 @@ for await (const line of createInterface({ input: process.stdin })) {
     resourcePolicy: read(key ?? byDefault),
     identityPolicies: identity.map(read),
     permissionBoundaries: boundary ? [read(boundary)] : undefined,
-    // It takes one, and several say what all their statements say.
+    // iam-simulate accepts only one session policy, so merge the statements of all.
     sessionPolicy: session.length ? read({ Statement: session.flatMap((policy) => policy.Statement) }) : undefined,
     serviceControlPolicies: [],
     resourceControlPolicies: [],

@@ -1,4 +1,4 @@
-//! Conditions over few keys and values.
+//! Generates conditions over a small set of keys and values.
 
 use proptest::collection::vec;
 use proptest::option::weighted;
@@ -56,7 +56,7 @@ const TEXTS: Family = Family {
     ],
 };
 
-/// With a set operator, and by mistake without one.
+/// Keys for set operators. They are sometimes used without one, as a policy author might by mistake.
 const LISTS: Names = &["kms:EncryptionContextKeys", "aws:TagKeys", "aws:username"];
 
 const NUMBERS: Family = Family {
@@ -98,7 +98,7 @@ const DATES: Family = Family {
     values: MOMENTS,
 };
 
-/// Several ways to write the same moment, and their neighbours.
+/// Equal instants in different formats, and instants close to them.
 pub(super) const MOMENTS: Names = &[
     "2026-01-01",
     "2026-01-01T00:00:00Z",
@@ -157,13 +157,13 @@ const ARNS: Family = Family {
     ],
 };
 
-/// Up to three tests; those with one operator are written together.
+/// Generates a Condition with up to three tests, grouped by operator.
 pub(super) fn condition() -> impl Strategy<Value = Value> {
     vec(test(), 1..4).prop_map(|tests| {
         let mut condition = Map::new();
         for (operator, key, values) in tests {
             let of_operator = condition.entry(operator).or_insert_with(|| Map::new().into());
-            // One key in two spellings is refused as standing twice.
+            // The parser rejects keys that differ only in case as duplicates.
             let of_operator = of_operator.as_object_mut().unwrap();
             of_operator.retain(|other, _| !other.eq_ignore_ascii_case(key));
             of_operator.insert(key.to_owned(), values);

@@ -1,5 +1,5 @@
-//! Where iam-simulate answers otherwise, each with a way to take just that out of a question. `../iam-simulate/README.md` explains
-//! them under the same names. None of them looks at an answer.
+//! The known differences from iam-simulate, each with a function that removes just that feature from a query.
+//! `../iam-simulate/README.md` explains them under the same names. The functions never inspect a result.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) const DIFFERENCES: &[(&str, Remove)] = &[
             query.action = "kms:DescribeKey".to_owned();
         }
     }),
-    ("the account itself", |query| {
+    ("account root", |query| {
         if query.caller_type == CallerType::Root {
             query.arn = query.arn.replace("root", "user/carol");
             query.caller_type = CallerType::User {
@@ -30,7 +30,7 @@ pub(super) const DIFFERENCES: &[(&str, Remove)] = &[
             };
         }
     }),
-    ("users made again", |query| {
+    ("recreated users", |query| {
         if let Some(key) = &mut query.resource_policy {
             key.ids.clear();
         }
@@ -79,7 +79,7 @@ pub(super) const DIFFERENCES: &[(&str, Remove)] = &[
             test.operator.contains("Equals") && test.expects(has_escape)
         });
     }),
-    ("what cannot be compared", |query| {
+    ("incomparable values", |query| {
         without_tests(query, |test| {
             test.denies
                 && match test.actual {
@@ -93,7 +93,7 @@ pub(super) const DIFFERENCES: &[(&str, Remove)] = &[
                 }
         });
     }),
-    ("negated tests of what is no ARN", |query| {
+    ("negated tests of non-ARNs", |query| {
         without_tests(query, |test| {
             test.operator.starts_with("ArnNot") && test.has(|text| !text.starts_with("arn:"))
         });
@@ -119,7 +119,7 @@ pub(super) const DIFFERENCES: &[(&str, Remove)] = &[
     ("all addresses", |query| {
         without_tests(query, |test| test.expects(|text| text == "0.0.0.0/0"))
     }),
-    ("addresses of two kinds", |query| {
+    ("mixed IP versions", |query| {
         without_tests(query, |test| {
             test.operator.starts_with("NotIp")
                 && test.expects(|range| {
@@ -134,7 +134,8 @@ pub(super) const DIFFERENCES: &[(&str, Remove)] = &[
     }),
 ];
 
-/// What stays of NotPrincipal lists the caller wholly or not at all, and never one with a boundary.
+/// Rewrites each NotPrincipal to list the caller either completely or not at all. A caller with a permissions
+/// boundary is never listed.
 fn partly_listed_callers(query: &mut Query) {
     let mut names = vec![
         query.arn.clone(),
@@ -155,7 +156,8 @@ fn partly_listed_callers(query: &mut Query) {
     }
 }
 
-/// Where a session has policies, its own account's key allows its role in the place of the session or of everybody.
+/// For a same-account session with session policies, makes each Allow for the session or `*` name the role
+/// instead.
 fn named_sessions(query: &mut Query) {
     let (CallerType::Session { role_arn, .. }, arn) = (query.caller_type.clone(), query.arn.clone()) else {
         return;
@@ -171,7 +173,7 @@ fn named_sessions(query: &mut Query) {
     }
 }
 
-/// Whether a text has a variable with neither one value nor a default.
+/// Whether `text` has a variable with neither a single value nor a default.
 fn lacks_value(text: &str, facts: &Facts) -> bool {
     let mut names = text.split("${").skip(1).filter_map(|rest| rest.split('}').next());
     names.any(|name| {
@@ -191,12 +193,12 @@ struct Test<'a> {
 }
 
 impl Test<'_> {
-    /// Whether the policy has such a value.
+    /// Whether any policy value satisfies the predicate.
     fn expects(&self, is_such: impl Fn(&str) -> bool) -> bool {
         self.expected.iter().copied().any(is_such)
     }
 
-    /// Whether the request has such a value.
+    /// Whether any request value satisfies the predicate.
     fn has(&self, is_such: impl Fn(&str) -> bool) -> bool {
         self.actual.is_some_and(|actual| match actual {
             FactValue::One(value) => is_such(value),
@@ -250,7 +252,7 @@ fn statements(query: &mut Query) -> impl Iterator<Item = &mut Value> {
     documents(query).flat_map(|document| each(&mut document["Statement"]))
 }
 
-/// One value, or those of a list.
+/// Iterates over a list or a single value.
 fn each(value: &mut Value) -> std::slice::IterMut<'_, Value> {
     match value {
         Value::Array(values) => values.iter_mut(),

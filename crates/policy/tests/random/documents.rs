@@ -1,4 +1,4 @@
-//! Policies that an engine has to accept.
+//! Generates valid policies.
 
 use proptest::collection::vec;
 use proptest::option::weighted;
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::conditions::condition;
 use super::requests::KEY;
 
-/// A statement may lack Resource, and then has no effect.
+/// Generates a key policy. A statement may lack Resource, and then has no effect.
 pub(super) fn key_policy() -> impl Strategy<Value = Value> {
     let this_key =
         || prop_oneof![12 => Just(json!("*")), 1 => Just(json!(KEY))].prop_map(|it| Some(("Resource", it)));
@@ -24,7 +24,7 @@ pub(super) fn key_policy() -> impl Strategy<Value = Value> {
         1 => with_principal(statement(effect(), Just(None)).boxed()),
         2 => with_exceptions,
     ]);
-    // Half of them leave the decision to the owner's account, as most key policies do.
+    // Half of the policies delegate to the owner's account, as most real key policies do.
     (any::<bool>(), random).prop_map(|(delegates, mut policy)| {
         if delegates {
             policy["Statement"].as_array_mut().unwrap().push(json!({
@@ -42,7 +42,7 @@ pub(super) fn identity_policy() -> impl Strategy<Value = Value> {
     document(statement(effect(), resource()))
 }
 
-/// Allows everything now and then, so that what it limits is seen.
+/// Generates a policy that sometimes allows everything, so that the other layers decide the result.
 pub(super) fn generous_policy() -> impl Strategy<Value = Value> {
     prop_oneof![
         1 => Just(json!({ "Version": "2012-10-17", "Statement": { "Effect": "Allow", "Action": "*", "Resource": "*" } })),
@@ -89,12 +89,12 @@ fn with(mut statement: Value, name: &str, value: Value) -> Value {
     statement
 }
 
-/// One value, or a list.
+/// Generates a single value or a list.
 pub(super) fn some_of(values: &'static [&'static str]) -> impl Strategy<Value = Value> {
     prop_oneof![3 => select(values).prop_map(Value::from), 1 => vec(select(values), 1..4).prop_map(Value::from)]
 }
 
-/// What an exception may be; one for everything would leave nothing.
+/// Patterns for Action and NotAction. `*` is omitted because a NotAction with it would match nothing.
 const ACTIONS: [&str; 8] = [
     "kms:Encrypt",
     "kms:encrypt",

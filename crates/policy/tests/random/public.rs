@@ -1,4 +1,4 @@
-//! The same random questions for an evaluator that others have written: `../iam-simulate/README.md`.
+//! Compares the engine with iam-simulate, a third-party evaluator. See `../iam-simulate/README.md`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -11,10 +11,10 @@ use super::differences::DIFFERENCES;
 use super::{number, requests, runner, shown};
 use crate::query::{FactValue, Query, evaluate_with_engine};
 
-/// Enough for each known difference to show.
+/// Enough queries to hit every known difference.
 const CASES: u64 = 30_000;
 
-/// iam-simulate, in a process that ends with its input.
+/// An iam-simulate child process, which exits when its input is closed.
 struct IamSimulate {
     process: Child,
     answers: BufReader<ChildStdout>,
@@ -45,7 +45,7 @@ impl IamSimulate {
     fn evaluate(&mut self, query: &Query) -> String {
         let facts = query.facts.iter().filter_map(|(key, actual)| match actual {
             FactValue::One(value) => Some((key.clone(), json!(value))),
-            // A request without tags or a context has no such key.
+            // A request without tags or an encryption context lacks the key entirely.
             FactValue::Many(values) => (!values.is_empty()).then(|| (key.clone(), json!(values))),
         });
         let request = json!({
@@ -73,7 +73,7 @@ impl IamSimulate {
     }
 }
 
-/// The engine's answer in the other's words.
+/// The engine's decision, in iam-simulate's terms.
 fn engine_result(query: &Query) -> &'static str {
     match evaluate_with_engine(query).unwrap() {
         answer if answer.allowed => "Allowed",

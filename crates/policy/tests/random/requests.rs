@@ -1,4 +1,4 @@
-//! Who asks for what.
+//! Generates callers, requests and condition keys.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(super) const OTHER: &str = "222222222222";
 
 pub(super) const KEY: &str = "arn:aws:kms:eu:111111111111:key/a1";
 
-/// Texts that facts have. `*` and `?` are plain characters there.
+/// String values of condition keys. `*` and `?` are literal characters in a request.
 const TEXTS: [&str; 10] = [
     "a",
     "A",
@@ -68,7 +68,8 @@ pub(super) fn query() -> impl Strategy<Value = Query> {
                     kind: Kind::Key,
                     ids: ids(),
                 }),
-                // Neither the account itself nor a user's own access key can have what limits others.
+                // The account root has no identity policies or boundary, and only sessions have session
+                // policies.
                 identity: if caller_type == CallerType::Root {
                     Vec::new()
                 } else {
@@ -91,9 +92,9 @@ pub(super) fn query() -> impl Strategy<Value = Query> {
     )
 }
 
-/// Users, a role's sessions, and the accounts themselves. One user was made again after the policies were put.
+/// Generates users, role sessions and account roots. One user was recreated after the policies were stored.
 fn caller() -> impl Strategy<Value = (&'static str, String, CallerType)> {
-    // Ids of the other account's identities end with its first digit.
+    // Unique ids in the other account end with that account's first digit.
     let in_account = |id: &str, account: &str| {
         if account == OWNER {
             id.to_owned()
@@ -137,7 +138,8 @@ fn caller() -> impl Strategy<Value = (&'static str, String, CallerType)> {
     })
 }
 
-/// The ids of those whom policies name. Bob of the other account is known by his ARN only.
+/// The unique ids of the principals that policies name. The other account's Bob has none, so he is matched by
+/// ARN.
 fn ids() -> BTreeMap<String, String> {
     let named = [
         ("111111111111:user/alice", "AIDA1"),

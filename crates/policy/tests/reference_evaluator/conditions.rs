@@ -1,4 +1,5 @@
-//! Conditions: all operators and keys must hold; of several values one, or none if the operator is negated.
+//! Evaluates conditions. Every operator and key must hold. A key holds if any value matches or, with a
+//! negated operator, if none does.
 
 use std::net::IpAddr;
 
@@ -8,12 +9,12 @@ use super::one_or_many;
 use super::patterns::{Facts, Piece, like, like_arn, pieces};
 use crate::query::FactValue;
 
-/// What a request is compared with.
+/// The inputs that all conditions of a statement share.
 struct Context<'a> {
     facts: &'a Facts,
     with_variables: bool,
-    /// What a comparison counts for that cannot be made. AWS ends an evaluation with an error as denied, so that a Deny applies,
-    /// and an Allow does not.
+    /// The result of a comparison that cannot be evaluated. AWS denies a request on an evaluation error, so
+    /// this is true in a Deny and false in an Allow.
     if_unclear: bool,
 }
 
@@ -35,7 +36,7 @@ pub(super) fn hold(statement: &Value, facts: &Facts, with_variables: bool) -> bo
         })
 }
 
-/// Numbers and truth values may stand without quotation marks.
+/// Returns a value as text. Numbers and booleans may be written without quotation marks.
 fn text(value: &Value) -> String {
     value
         .as_str()
@@ -46,7 +47,7 @@ fn test(operator: &str, actual: Option<&FactValue>, expected: &[String], context
     let (set, operator) = operator
         .split_once(':')
         .map_or(("", operator), |(set, operator)| (set, operator));
-    // A list without members is as good as none.
+    // An empty list counts as absent.
     let values: Option<&[String]> = match actual {
         None => None,
         Some(FactValue::One(value)) => Some(std::slice::from_ref(value)),
@@ -81,14 +82,14 @@ fn test(operator: &str, actual: Option<&FactValue>, expected: &[String], context
     }
 }
 
-/// The operator that a negated one negates.
+/// Strips `Not` from an operator, and returns whether it was there.
 fn positive(operator: &str) -> (String, bool) {
     let name = operator.replacen("Not", "", 1);
     let negated = name != operator;
     (name, negated)
 }
 
-/// Whether a value is not of the kind that the operator compares.
+/// Whether a value has the wrong type for the operator.
 fn is_unclear(operator: &str, value: &str) -> bool {
     if operator.starts_with("Numeric") {
         decimal(value).is_none()
@@ -127,7 +128,7 @@ fn compare(operator: &str, value: &str, expected: &str, variables: Option<&Facts
     }
 }
 
-/// Wildcards are plain characters to operators that know none.
+/// Converts a piece back to its character, for operators that do not support wildcards.
 const fn character(piece: Piece) -> char {
     match piece {
         Piece::Char(character) => character,
@@ -150,14 +151,14 @@ fn in_order<T: PartialOrd>(how: &str, value: Option<T>, expected: Option<T>) -> 
     }
 }
 
-/// A decimal number in units of its twentieth place.
+/// Parses a decimal number into units of 10^-20.
 fn decimal(text: &str) -> Option<i128> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, "0"));
     Some(sign * format!("{whole}{fraction:0<20}").parse::<i128>().ok()?)
 }
 
-/// Seconds since 1970, given as such or as ISO 8601 with a time zone; a date alone is its first second.
+/// Parses Unix time, or ISO 8601 with a time zone, into seconds since 1970. A date alone means midnight UTC.
 fn moment(text: &str) -> Option<i64> {
     if let Ok(seconds) = text.parse() {
         return Some(seconds);
@@ -207,7 +208,7 @@ fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     years + lengths[..month as usize - 1].iter().sum::<i64>() + day - 1
 }
 
-/// Compares the first bits of two addresses of the same kind.
+/// Whether `address` is in `range` and has the same IP version.
 fn is_within(address: &str, range: &str) -> bool {
     let (network, length) = range.split_once('/').map_or((range, None), |(network, length)| {
         (network, length.parse::<u32>().ok())

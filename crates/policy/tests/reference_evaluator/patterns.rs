@@ -9,7 +9,7 @@ pub(super) type Facts = BTreeMap<String, FactValue>;
 /// A piece of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Piece {
-    /// This character and no other.
+    /// A literal character.
     Char(char),
     /// `?`
     One,
@@ -21,8 +21,8 @@ pub(super) enum Piece {
     AnyWithin,
 }
 
-/// Reads a pattern. With `facts`, variables are filled in; what they stand for is plain text, its wildcards too. None if a
-/// variable has no value: nothing is like it.
+/// Parses a pattern. With `facts`, variables are substituted as literal text. Returns `None` if a variable
+/// has no value, because the pattern then matches nothing.
 pub(super) fn pieces(pattern: &str, facts: Option<&Facts>) -> Option<Vec<Piece>> {
     let mut pieces = Vec::new();
     let mut rest = pattern;
@@ -44,7 +44,7 @@ pub(super) fn pieces(pattern: &str, facts: Option<&Facts>) -> Option<Vec<Piece>>
     Some(pieces)
 }
 
-/// What a variable stands for: a special character, a single-valued condition key, or its default.
+/// Expands a variable to an escaped character, the value of a single-valued key, or its default.
 fn value(variable: &str, facts: &Facts) -> Option<String> {
     if ["*", "?", "$"].contains(&variable) {
         return Some(variable.to_owned());
@@ -80,8 +80,8 @@ pub(super) fn matches_action(pattern: &str, action: &str) -> bool {
     like(&pieces(&pattern.to_lowercase(), None).unwrap(), &text)
 }
 
-/// An ARN that ends early is completed with asterisks. Wildcards stay within their part of the ARN, but an asterisk that ends a
-/// part may run on past colons.
+/// Matches a resource ARN. A short pattern is completed with asterisks. A wildcard stays within its part of
+/// the ARN, except that an asterisk at the end of a part may also match colons.
 pub(super) fn matches_resource(pattern: &str, resource: &str, facts: Option<&Facts>) -> bool {
     let parts = pattern.split(':').count();
     let missing = if pattern.starts_with("arn:") && parts < 6 {
@@ -90,7 +90,7 @@ pub(super) fn matches_resource(pattern: &str, resource: &str, facts: Option<&Fac
         String::new()
     };
     let text: Vec<_> = resource.chars().collect();
-    // Also as it stands, for an asterisk at its end may stand for all that is missing.
+    // Also try the original pattern, whose trailing asterisk may cover all the missing parts.
     let readings = [format!("{pattern}{missing}"), pattern.to_owned()];
     readings
         .iter()
@@ -112,7 +112,7 @@ fn kept_within_parts(mut pieces: Vec<Piece>) -> Vec<Piece> {
     pieces
 }
 
-/// Each of an ARN's six parts is compared by itself.
+/// Matches the six parts of an ARN separately.
 pub(super) fn like_arn(pattern: &[Piece], text: &str) -> bool {
     let patterns: Vec<_> = pattern.splitn(6, |it| *it == Piece::Char(':')).collect();
     let parts: Vec<_> = text.splitn(6, ':').collect();

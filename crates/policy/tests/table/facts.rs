@@ -1,4 +1,4 @@
-//! The condition keys that a call has: those of the caller, of what it is about, and of its parameters.
+//! Derives a request's condition keys from its caller, resource and parameters.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::setup::{ACCOUNT, On, REGION, Setup};
 use crate::query::{CallerType, FactValue};
 
-/// By the key in lower case.
+/// The values, by lower-case condition key.
 #[derive(Default)]
 struct Collected(BTreeMap<String, FactValue>);
 
@@ -16,7 +16,7 @@ impl Collected {
         self.0.insert(key.to_lowercase(), FactValue::One(value.into()));
     }
 
-    /// A parameter that the request has; numbers and truth values count as their text.
+    /// Adds a key unless the value is null. Numbers and booleans are converted to text.
     fn given(&mut self, key: &str, value: &Value) {
         match value {
             Value::Null => {}
@@ -48,7 +48,7 @@ pub(super) fn facts(setup: &Setup, action: &str, on: &On<'_>) -> BTreeMap<String
         On::Role { role, .. } => facts.tags("aws:ResourceTag", &role["tags"]),
         On::Other { .. } => facts.tags("aws:ResourceTag", setup.get("resource_tags")),
     }
-    // A statement about an alias knows nothing of the key, nor of the request's parameters.
+    // Authorization on an alias has no condition keys from the KMS key or the request's parameters.
     if !matches!(on, On::Other { arn } if arn.contains(":alias/")) {
         add_parameter_keys(&mut facts, setup, action);
     }
@@ -134,7 +134,8 @@ fn add_key_keys(facts: &mut Collected, setup: &Setup, action: &str, key: &Value)
     }
 }
 
-/// Those with a default are there also when the call leaves them out, except where AWS says otherwise.
+/// Adds the keys that come from parameters. An omitted parameter contributes its default, except where AWS
+/// documents otherwise.
 fn add_parameter_keys(facts: &mut Collected, setup: &Setup, action: &str) {
     let parameter = |name: &str| setup.parameter(name);
     let mut or = |key: &str, name: &str, default: &str| {

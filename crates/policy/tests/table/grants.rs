@@ -1,4 +1,5 @@
-//! Finds a grant for a call, as the KMS Developer Guide describes grants; the engine is only told that there is one.
+//! Finds a grant that matches a request, following the KMS Developer Guide. The engine receives only the type
+//! of the grantee.
 
 use kms_policy::Grantee;
 use serde_json::{Map, Value};
@@ -6,7 +7,8 @@ use serde_json::{Map, Value};
 use super::setup::Setup;
 use crate::query::CallerType;
 
-/// Operations with an encryption context. Constraints count for these, and for CreateGrant in their own way.
+/// The operations that have an encryption context. Grant constraints apply to these, and in a different way
+/// to CreateGrant.
 const WITH_CONTEXT: [&str; 8] = [
     "Encrypt",
     "Decrypt",
@@ -74,7 +76,7 @@ fn holds(constraints: &Value, context: &Value) -> bool {
     }
 }
 
-/// Whether a grant that is handed on is limited at least as much as the one that allows it.
+/// Whether a child grant's constraints are at least as strict as those of the grant that allows creating it.
 fn is_as_narrow(child: &Value, parent: &Value) -> bool {
     if parent.is_null() {
         return true;

@@ -1,4 +1,4 @@
-//! From what a decision sets up to the questions that its call asks.
+//! Converts a decision from the tables into one query per required permission.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub(crate) const ACCOUNT: &str = "111122223333";
 pub(crate) const OTHER: &str = "444455556666";
 pub(crate) const REGION: &str = "venus-south-1";
 
-/// Operations of KMS that are about no key.
+/// The KMS operations that do not act on a key.
 const WITHOUT_KEY: [&str; 4] = [
     "kms:CreateKey",
     "kms:ListKeys",
@@ -20,7 +20,7 @@ const WITHOUT_KEY: [&str; 4] = [
     "kms:GenerateRandom",
 ];
 
-/// Everything a decision says, with its placeholders filled in.
+/// A decision merged with its scene, with placeholders replaced.
 pub(crate) struct Setup {
     all: Value,
     pub(crate) caller: Caller,
@@ -35,7 +35,7 @@ pub(crate) struct Caller {
     pub(crate) caller_type: CallerType,
 }
 
-/// What a permission is needed for.
+/// The resource that a permission applies to.
 pub(crate) enum On<'a> {
     Key {
         arn: String,
@@ -45,7 +45,7 @@ pub(crate) enum On<'a> {
         arn: String,
         role: &'a Value,
     },
-    /// An alias, an identity, or nothing in particular.
+    /// An alias, an IAM identity or `*`.
     Other {
         arn: String,
     },
@@ -95,7 +95,7 @@ impl Setup {
         &self.all["parameters"][name]
     }
 
-    /// The key that a parameter names: by its ARN, or by an alias.
+    /// The key that a parameter names by ARN or alias.
     fn named_key(&self, parameter: &str) -> &Value {
         match self.parameter(parameter).as_str() {
             Some(arn) if self.all["target"]["arn"] == arn => &self.all["target"],
@@ -103,7 +103,7 @@ impl Setup {
         }
     }
 
-    /// Every permission that the call needs: the action, and on what.
+    /// The action and resource of every permission that the operation needs.
     fn permissions(&self) -> Vec<(String, On<'_>)> {
         let operation = self.all["operation"].as_str().unwrap();
         let key = on_key(self.named_key("KeyId"));
@@ -216,7 +216,7 @@ fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-/// A list of statements stands for a document of today's version.
+/// Wraps a bare list of statements in a document of version 2012-10-17.
 fn document(policy: &Value) -> Value {
     match policy {
         Value::Array(_) => json!({ "Version": "2012-10-17", "Statement": policy }),
@@ -247,7 +247,7 @@ fn default_key_policy() -> Value {
     }]))
 }
 
-/// Gives an id to every user and role that a document names anywhere, as if they all existed when it was put.
+/// Assigns a unique id to every user and role in a document, as if they all existed when it was stored.
 fn collect_ids(value: &Value, ids: &mut BTreeMap<String, String>) {
     match value {
         Value::String(text) if text.contains(":user/") || text.contains(":role/") => {
@@ -259,7 +259,7 @@ fn collect_ids(value: &Value, ids: &mut BTreeMap<String, String>) {
     }
 }
 
-/// The unique id of a user or role, made of its ARN.
+/// Derives a user's or role's unique id from its ARN.
 fn id(arn: &str) -> String {
     let prefix = if arn.contains(":user/") { "AIDA" } else { "AROA" };
     let digest = arn.bytes().fold(7_u64, |digest, byte| {
