@@ -3,7 +3,7 @@
 //! `facts.rs` and `parameters.rs` supply the values, and docs/reference/policies.md lists the keys for users.
 //! A name that ends in `/` or `:` is a prefix.
 
-use crate::parameters::{read_of, read_of_iam, reads_boundary};
+use crate::parameters::{condition_parameters, iam_condition_parameter, reads_boundary};
 use kms_domain::Operation;
 
 /// `kms:TrailingDaysWithoutKeyUsage`, in lower case.
@@ -195,11 +195,13 @@ fn lists(names: &[&str], key: &str) -> bool {
 /// Whether a lower-case condition key can be present in a request for an action such as `kms:Encrypt`.
 pub(crate) fn is_present_for(key: &str, action: &str) -> bool {
     let is_parameter = match action.split_once(':') {
-        Some(("kms", name)) => name
-            .parse::<Operation>()
-            .is_ok_and(|operation| read_of(operation).iter().any(|(read, ..)| *read == key)),
+        Some(("kms", name)) => name.parse::<Operation>().is_ok_and(|operation| {
+            condition_parameters(operation)
+                .iter()
+                .any(|(read, ..)| *read == key)
+        }),
         Some(("iam", name)) => {
-            read_of_iam(name).is_some_and(|(read, _)| read == key)
+            iam_condition_parameter(name).is_some_and(|(read, _)| read == key)
                 || (key == "iam:permissionsboundary" && reads_boundary(name))
         }
         _ => false,
@@ -223,7 +225,9 @@ mod tests {
     #[test]
     fn manual_lists_every_condition_key() {
         let manual = include_str!("../../../docs/reference/policies.md").to_lowercase();
-        let parameters = Operation::ALL.iter().flat_map(|operation| read_of(*operation));
+        let parameters = Operation::ALL
+            .iter()
+            .flat_map(|operation| condition_parameters(*operation));
         let listed = SCOPED
             .iter()
             .map(|(keys, _)| *keys)

@@ -26,9 +26,9 @@ pub enum Reason {
     /// changed since the signature was verified, the session has expired, or the user or role was deleted.
     AccessKeyEnded,
     /// Denied: a user's temporary credentials cannot call IAM.
-    SessionOfUser,
+    UserSessionCallsIam,
     /// Denied: a service that acts on a caller's behalf may only use and describe keys.
-    ServiceActs,
+    NotAllowedForService,
     /// Denied: the caller is on this region's deny list.
     Blocked,
     /// Denied: the caller's account is disabled or deleted.
@@ -38,11 +38,11 @@ pub enum Reason {
     /// Denied: operators have no permissions on the resources of accounts.
     Operator,
     /// Denied: only operators may administer the region.
-    NoOperator,
+    NotAnOperator,
     /// Allowed: every caller may query its own identity.
-    Itself,
+    OwnIdentity,
     /// Denied: the request lists no resource. No operation builds such a request.
-    NothingNamed,
+    NoResource,
 }
 
 impl Reason {
@@ -53,7 +53,7 @@ impl Reason {
             self,
             Self::AdministersAccount
                 | Self::OperatesRegion
-                | Self::Itself
+                | Self::OwnIdentity
                 | Self::Policies(Allowed(_) | AllowedAsRoot | AllowedByGrant)
         )
     }

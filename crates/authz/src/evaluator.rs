@@ -4,7 +4,7 @@
 use crate::facts::{FactCache, RequestFacts};
 use crate::grants::find_grantee;
 use crate::identity::Identity;
-use crate::key_policy::{find_iam_resource, principal_named};
+use crate::key_policy::{find_iam_resource, find_principal};
 use crate::services::ServicePrincipals;
 use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict};
 use kms_domain::iam::IamResource;
@@ -63,7 +63,7 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
         (None, Some(identity)) => evaluation.reasons(identity, &mut depended_on),
     };
     if reasons.is_empty() {
-        reasons.push(Reason::NothingNamed);
+        reasons.push(Reason::NoResource);
     }
     let allowed = reasons.iter().all(|reason| reason.allows());
     Decision {
@@ -83,7 +83,7 @@ fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reaso
             id,
             revision,
         } if !access_key_is_valid(state, principal, id, *revision) => return Some(Reason::AccessKeyEnded),
-        Caller::Session(session) if session.ends <= now => return Some(Reason::AccessKeyEnded),
+        Caller::Session(session) if session.expires_at <= now => return Some(Reason::AccessKeyEnded),
         Caller::AccessKey { .. } | Caller::Session(_) | Caller::WebIdentity(_) | Caller::Administrator(_) => {
         }
     }
@@ -105,7 +105,7 @@ fn is_blocked(state: &State, caller: &Caller) -> bool {
             let user = state.access_key(id).and_then(|row| row.user);
             (Some(IdentityId::AccessKey(*id)), user)
         }
-        Caller::Session(session) if session.lasting.has_blocked_origin(state) => return true,
+        Caller::Session(session) if session.inherited.has_blocked_origin(state) => return true,
         Caller::Session(session) => (None, Some(session.of)),
         Caller::Administrator(_) | Caller::WebIdentity(_) | Caller::Operator(_) => (None, None),
     };
@@ -206,17 +206,17 @@ impl Evaluation<'_> {
             _ => false,
         } || self.key_policy.is_some();
         Some(match (caller, resource) {
-            (_, Resource::Caller) => Reason::Itself,
+            (_, Resource::Caller) => Reason::OwnIdentity,
             (Caller::Operator(_), Resource::Region) => Reason::OperatesRegion,
             (Caller::Operator(_), _) => Reason::Operator,
-            (_, Resource::Region) => Reason::NoOperator,
+            (_, Resource::Region) => Reason::NotAnOperator,
             (Caller::Session(session), _)
                 if session.via.is_some() && !is_allowed_for_services(self.request.action) =>
             {
-                Reason::ServiceActs
+                Reason::NotAllowedForService
             }
             (Caller::Session(session), Resource::Iam(..)) if session.of.kind() == IamKind::User => {
-                Reason::SessionOfUser
+                Reason::UserSessionCallsIam
             }
             _ if owner == Some(caller.principal().account()) && identity.is_unrestricted() && !has_policy => {
                 Reason::AdministersAccount
@@ -275,7 +275,7 @@ impl Evaluation<'_> {
         let key_policy_text = key.map(|key| &key.policy).filter(|policy| !policy.is_empty());
         let stored = match resource {
             Resource::Role(_, arn) => {
-                let role = principal_named(state, arn).and_then(|role| role.trust.as_ref());
+                let role = find_principal(state, arn).and_then(|role| role.trust.as_ref());
                 Some(role.and_then(|trust| trust.document(Kind::Trust)))
             }
             _ => key_policy_text.map(|policy| policy.document(Kind::Key)),

@@ -222,14 +222,14 @@ impl<'a> RequestFacts<'a> {
                 Some(user) => Fact::One(user.name.as_str().into()),
                 None => Fact::One(arn.rsplit('/').next().unwrap_or_default().into()),
             },
-            "tokenissuetime" => session.map_or(Fact::Absent, |session| one(iso_8601(session.begun))),
+            "tokenissuetime" => session.map_or(Fact::Absent, |session| one(iso_8601(session.issued_at))),
             // There is no multi-factor authentication. AWS sets this key to false for temporary credentials,
             // except for federated ones.
             "multifactorauthpresent" if session.is_some_and(|session| session.federated.is_none()) => {
                 Fact::One("false".into())
             }
             "sourceidentity" => {
-                let identity = session.and_then(|session| session.lasting.source_identity.as_deref());
+                let identity = session.and_then(|session| session.inherited.source_identity.as_deref());
                 identity.map_or(Fact::Absent, |identity| Fact::One(identity.into()))
             }
             "sourceip" => one(context.source.to_canonical().to_string()),

@@ -14,15 +14,15 @@ pub const POLICY_NAME: &str = "default";
 
 /// Returns the displayed form of a stored key policy. An empty `document` stands for the default policy of
 /// `account`.
-pub fn policy_shown(state: &State, document: &str, account: AccountId) -> String {
+pub fn display_policy(state: &State, document: &str, account: AccountId) -> String {
     match document {
         "" => default_policy(account),
-        stored => principals_shown(state, stored),
+        stored => display_principals(state, stored),
     }
 }
 
 /// Replaces the unique ids in a stored policy with ARNs. The ids of deleted principals are left as they are.
-pub fn principals_shown(state: &State, stored: &str) -> String {
+pub fn display_principals(state: &State, stored: &str) -> String {
     with_principals(stored, |name| {
         display_session_arn(state, name).or_else(|| Some(principal_with_id(state, name)?.arn()))
     })
@@ -104,7 +104,7 @@ pub const BYTE_ORDER_MARK_ADVICE: &str =
 /// # Errors
 /// [`KmsError::MalformedPolicyDocument`] if a principal does not exist. The message matches AWS's, because
 /// tools retry on it: the user or role may have just been created in another region.
-pub fn policy_kept(
+pub fn stored_policy(
     state: &State,
     text: &str,
     document: &Document,
@@ -121,7 +121,7 @@ pub fn policy_kept(
     }
     let stored = with_principals(text, |name| {
         let session = stored_session_arn(state, name).filter(|_| sessions_by_id);
-        session.or_else(|| principal_named(state, name).map(|row| row.id.to_string()))
+        session.or_else(|| find_principal(state, name).map(|row| row.id.to_string()))
     });
     Ok(without_empty_principal_lists(stored))
 }
@@ -131,7 +131,7 @@ pub(crate) fn principal_exists(state: &State, name: &PrincipalName) -> bool {
     match name {
         PrincipalName::Arn(arn) => match SessionArn::of(arn) {
             Some(session) => role_of(state, session).is_some(),
-            None => principal_named(state, arn).is_some(),
+            None => find_principal(state, arn).is_some(),
         },
         PrincipalName::Id(id) => principal_with_id(state, id).is_some(),
         _ => true,
@@ -139,7 +139,7 @@ pub(crate) fn principal_exists(state: &State, name: &PrincipalName) -> bool {
 }
 
 /// Finds the user or role with this ARN.
-pub fn principal_named<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
+pub fn find_principal<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
     find_iam_resource(state, arn).filter(|row| matches!(row.kind(), IamKind::User | IamKind::Role))
 }
 

@@ -43,10 +43,12 @@ pub use authorized::{Authorized, Denied, Ruling, authorize};
 pub use condition_keys::TRAILING_DAYS;
 pub use decision::{Decision, Reason, Verdict};
 pub use evaluator::{evaluate, reads_condition_key, would_allow};
-pub use parameters::{Parameter, Parameters, ReadParameter, read_of, read_of_iam};
+pub use parameters::{
+    ConditionParameter, Parameter, Parameters, condition_parameters, iam_condition_parameter,
+};
 pub use policy_check::PolicyChecker;
 pub use request::{Action, Caller, Context, Request, Resource};
 pub use services::ConfiguredServices;
-pub use session::{Federated, Lasting, Session, Via};
-pub use simulation::{Rights, Simulated};
+pub use session::{Federated, InheritedAttributes, Session, Via};
+pub use simulation::{PrincipalPolicies, SimulatedRequest};
 pub use web_identity::WebIdentity;

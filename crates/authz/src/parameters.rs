@@ -28,7 +28,7 @@ pub enum Parameter {
 
 /// A request parameter that conditions can read: the condition key, the request member's name in snake case,
 /// and the default value. An empty member name means that the default always applies.
-pub type ReadParameter = (&'static str, &'static str, Option<&'static str>);
+pub type ConditionParameter = (&'static str, &'static str, Option<&'static str>);
 
 impl Parameters {
     /// An empty set of parameters.
@@ -87,27 +87,27 @@ pub(crate) const fn constraint_type(constraint: &GrantConstraint) -> &'static st
     }
 }
 
-const ENCRYPTION: &[ReadParameter] = &[(
+const ENCRYPTION: &[ConditionParameter] = &[(
     "kms:encryptionalgorithm",
     "encryption_algorithm",
     Some("SYMMETRIC_DEFAULT"),
 )];
-const SIGNING: &[ReadParameter] = &[
+const SIGNING: &[ConditionParameter] = &[
     ("kms:signingalgorithm", "signing_algorithm", None),
     ("kms:messagetype", "message_type", Some("RAW")),
 ];
-const MAC: &[ReadParameter] = &[("kms:macalgorithm", "mac_algorithm", None)];
-const SYMMETRIC: &[ReadParameter] = &[("kms:encryptionalgorithm", "", Some("SYMMETRIC_DEFAULT"))];
+const MAC: &[ConditionParameter] = &[("kms:macalgorithm", "mac_algorithm", None)];
+const SYMMETRIC: &[ConditionParameter] = &[("kms:encryptionalgorithm", "", Some("SYMMETRIC_DEFAULT"))];
 /// Services cannot create grants, so this key is always false.
-const FOR_SERVICE: ReadParameter = ("kms:grantisforawsresource", "", Some("false"));
-const BYPASS: ReadParameter = (
+const FOR_SERVICE: ConditionParameter = ("kms:grantisforawsresource", "", Some("false"));
+const BYPASS: ConditionParameter = (
     "kms:bypasspolicylockoutsafetycheck",
     "bypass_policy_lockout_safety_check",
     None,
 );
 
 /// The condition key and parameter name of the parameter that conditions can read in an IAM operation.
-pub fn read_of_iam(operation: &str) -> Option<(&'static str, &'static str)> {
+pub fn iam_condition_parameter(operation: &str) -> Option<(&'static str, &'static str)> {
     match operation {
         "AttachUserPolicy" | "AttachGroupPolicy" | "AttachRolePolicy" | "DetachUserPolicy"
         | "DetachGroupPolicy" | "DetachRolePolicy" => Some(("iam:policyarn", "PolicyArn")),
@@ -144,7 +144,7 @@ const BOUNDARY: &str = "iam:permissionsboundary";
 
 /// The parameters that conditions can read in a KMS operation. A parameter with a default is present even if
 /// the request omits it. If two entries have the same condition key, the first one with a value wins.
-pub const fn read_of(operation: Operation) -> &'static [ReadParameter] {
+pub const fn condition_parameters(operation: Operation) -> &'static [ConditionParameter] {
     match operation {
         Operation::Encrypt | Operation::Decrypt => ENCRYPTION,
         Operation::GenerateDataKey | Operation::GenerateDataKeyWithoutPlaintext => SYMMETRIC,

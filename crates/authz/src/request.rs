@@ -55,7 +55,7 @@ impl Caller {
             Self::Operator(_) => return,
             // The user, role or provider row is added when the policies are collected.
             Self::Administrator(_) | Self::WebIdentity(_) => {}
-            Self::Session(session) => session.lasting.guard_origins(state, guard),
+            Self::Session(session) => session.inherited.guard_origins(state, guard),
             Self::AccessKey { id, .. } => {
                 let revision = state.access_key(id).map(|row| row.revision);
                 guard.access_keys.push((*id, revision));

@@ -53,7 +53,7 @@ impl Federated {
 
 /// The attributes that a session passes on to sessions started from it (role chaining).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Lasting {
+pub struct InheritedAttributes {
     /// The keys of the transitive session tags.
     pub tag_keys: Vec<String>,
     /// The `SourceIdentity` supplied when the chain was started.
@@ -63,7 +63,7 @@ pub struct Lasting {
     pub origins: Vec<IdentityId>,
 }
 
-impl Lasting {
+impl InheritedAttributes {
     /// Records that `caller` starts the session.
     pub fn add_origin(&mut self, state: &State, caller: &Caller) {
         match caller {
@@ -74,7 +74,7 @@ impl Lasting {
             }
             Caller::Session(session) => {
                 self.origins.push(IdentityId::IamResource(session.of));
-                self.origins.extend(&session.lasting.origins);
+                self.origins.extend(&session.inherited.origins);
             }
             Caller::Administrator(_) | Caller::WebIdentity(_) | Caller::Operator(_) => {}
         }
@@ -125,13 +125,13 @@ pub struct Session {
     /// The session tags.
     pub tags: Tags,
     /// The attributes that chained sessions inherit.
-    pub lasting: Lasting,
+    pub inherited: InheritedAttributes,
     /// The web identity that started the session, if any.
     pub federated: Option<Federated>,
     /// The service that uses this session on the caller's behalf, if any.
     pub via: Option<Via>,
     /// When the session was issued.
-    pub begun: Timestamp,
+    pub issued_at: Timestamp,
     /// When the session expires.
-    pub ends: Timestamp,
+    pub expires_at: Timestamp,
 }

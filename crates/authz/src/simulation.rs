@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The identity-based policies and permissions boundary of the principal in a simulation.
 #[derive(Debug)]
-pub struct Rights<'s> {
+pub struct PrincipalPolicies<'s> {
     state: Option<&'s State>,
     identity: Identity<'s>,
     account: String,
@@ -20,7 +20,7 @@ pub struct Rights<'s> {
 
 /// A hypothetical request.
 #[derive(Debug, Clone, Copy)]
-pub struct Simulated<'a> {
+pub struct SimulatedRequest<'a> {
     /// The action, such as `kms:Encrypt`.
     pub action: &'a str,
     /// The resource ARN, or `*`.
@@ -39,7 +39,7 @@ pub struct Simulated<'a> {
     pub boundary: Option<&'a Document>,
 }
 
-impl<'s> Rights<'s> {
+impl<'s> PrincipalPolicies<'s> {
     /// Collects the policies of a user or role.
     pub fn of(state: &'s State, principal: &'s IamResource) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl<'s> Rights<'s> {
     }
 
     /// Evaluates the request.
-    pub fn simulate(&self, simulated: &Simulated<'_>) -> Decision {
+    pub fn simulate(&self, simulated: &SimulatedRequest<'_>) -> Decision {
         let documents = simulated
             .documents
             .iter()

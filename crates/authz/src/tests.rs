@@ -117,9 +117,12 @@ fn region_is_operator_only_and_own_identity_is_always_allowed() {
     let reasons =
         |caller: &Caller, resource: Resource| decide(&State::default(), caller, vec![resource]).reasons;
     assert_eq!(reasons(&operator, Resource::Region), [Reason::OperatesRegion]);
-    assert_eq!(reasons(&administrator(), Resource::Region), [Reason::NoOperator]);
+    assert_eq!(
+        reasons(&administrator(), Resource::Region),
+        [Reason::NotAnOperator]
+    );
     for caller in [operator, administrator()] {
-        assert_eq!(reasons(&caller, Resource::Caller), [Reason::Itself]);
+        assert_eq!(reasons(&caller, Resource::Caller), [Reason::OwnIdentity]);
         for resource in [Resource::Region, Resource::Caller] {
             let decision = decide(&State::default(), &caller, vec![resource]);
             let allows = decision.reasons.iter().all(|reason| reason.allows());

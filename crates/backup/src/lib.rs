@@ -22,7 +22,7 @@ mod rows;
 mod writer;
 
 pub use format::{FORMAT_VERSION, FRAME_BYTES_MAX, Head};
-pub use periodic_sync::Steady;
+pub use periodic_sync::PeriodicSyncWriter;
 pub use reader::{Checked, Damage, Reader, check};
 pub use rows::{append_row, rows};
 pub use writer::Writer;

@@ -9,19 +9,19 @@ const UNSYNCED_BYTES_MAX: usize = 256 << 10;
 /// A writer that syncs after every 256 KiB, so that one large sync cannot delay requests that use the same
 /// disk. All bytes are durable after `flush`.
 #[derive(Debug)]
-pub struct Steady<'a> {
+pub struct PeriodicSyncWriter<'a> {
     file: &'a File,
     unsynced: usize,
 }
 
-impl<'a> Steady<'a> {
+impl<'a> PeriodicSyncWriter<'a> {
     /// Writes at the file's current position.
     pub const fn new(file: &'a File) -> Self {
         Self { file, unsynced: 0 }
     }
 }
 
-impl Write for Steady<'_> {
+impl Write for PeriodicSyncWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.unsynced >= UNSYNCED_BYTES_MAX {
             self.flush()?;

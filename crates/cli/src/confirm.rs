@@ -17,7 +17,7 @@ pub(crate) fn confirm(question: &str, skip_prompt: bool) -> Result<(), Failure> 
             format!("{question}\nCannot ask for confirmation without a terminal: add --yes to proceed.");
         return Err(Failure::Usage(message));
     }
-    output::tell(&format!("{question}\nType yes to continue:"));
+    output::print_stderr(&format!("{question}\nType yes to continue:"));
     let mut answer = String::new();
     stdin
         .lock()

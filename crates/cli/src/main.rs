@@ -38,7 +38,7 @@ use crate::session::Session;
 fn main() -> process::ExitCode {
     let Arguments { options, command } = match Arguments::try_parse() {
         Ok(arguments) => arguments,
-        Err(error) if error.use_stderr() && Format::is_json_asked_for(std::env::args_os()) => {
+        Err(error) if error.use_stderr() && Format::is_json_requested(std::env::args_os()) => {
             let wrong = Failure::Usage(first_words(&error));
             return process::ExitCode::from(report(Format::Json, Err(wrong)) as u8);
         }
@@ -94,8 +94,8 @@ fn report(format: Format, result: Result<(), Failure>) -> ExitCode {
         Err(failure) => failure,
     };
     match format {
-        Format::Table => output::tell(&failure.to_text()),
-        Format::Json => output::tell(&output::json_text(&failure.to_json())),
+        Format::Table => output::print_stderr(&failure.to_text()),
+        Format::Json => output::print_stderr(&output::json_text(&failure.to_json())),
     }
     failure.exit_code()
 }

@@ -24,7 +24,7 @@ pub(crate) enum Format {
 impl Format {
     /// Returns whether the raw arguments request JSON output. Used to format the error when clap cannot parse
     /// them.
-    pub(crate) fn is_json_asked_for(arguments: impl Iterator<Item = OsString>) -> bool {
+    pub(crate) fn is_json_requested(arguments: impl Iterator<Item = OsString>) -> bool {
         let words: Vec<_> = arguments
             .map(|word| word.to_string_lossy().into_owned())
             .collect();
@@ -69,7 +69,7 @@ pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
 }
 
 /// Prints a line to standard error, with terminal controls escaped. Notes, prompts and errors use this.
-pub(crate) fn tell(text: &str) {
+pub(crate) fn print_stderr(text: &str) {
     // A failure to write to standard error cannot be reported anywhere.
     let _ = writeln!(io::stderr().lock(), "{}", escape_for_terminal(text));
 }

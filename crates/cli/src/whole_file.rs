@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use kms_backup::Steady;
+use kms_backup::PeriodicSyncWriter;
 use tempfile::NamedTempFile;
 
 use crate::failure::Failure;
@@ -42,8 +42,8 @@ impl<'a> AtomicFile<'a> {
         Ok(Self { path, folder, file })
     }
 
-    pub(crate) fn writer(&self) -> Steady<'_> {
-        Steady::new(self.file.as_file())
+    pub(crate) fn writer(&self) -> PeriodicSyncWriter<'_> {
+        PeriodicSyncWriter::new(self.file.as_file())
     }
 
     /// Returns the path of the temporary file.

@@ -40,7 +40,7 @@ pub use node::{
     Applied, Clock, Leadership, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus, Role,
     Started,
 };
-pub use restore::{first_free_node_id, lay_down, member_ids, state_hash, surviving_state};
+pub use restore::{first_free_node_id, member_ids, state_hash, surviving_state, write_restored_state};
 pub use settings::RaftSettings;
 pub use state_machine::{AppliedId, EmittedEffect, View};
 pub use type_config::NodeId;

@@ -60,7 +60,7 @@ pub fn state_hash(state: &State) -> StateHash {
 }
 
 /// Rebuilds the state from a single node's disk. Returns the state, the index of the last log entry, and the
-/// encoded membership for [`lay_down`]. Blocks on disk I/O.
+/// encoded membership for [`write_restored_state`]. Blocks on disk I/O.
 ///
 /// The whole log is applied, including entries not known to be committed, because no other node is left that
 /// could have a better log.
@@ -106,7 +106,7 @@ pub fn surviving_state(disk: &DataFolder) -> Result<(State, u64, Bytes), Storage
 ///
 /// # Errors
 /// Storage errors, and [`StorageError::Corrupt`] if `members` cannot be decoded.
-pub fn lay_down(
+pub fn write_restored_state(
     disk: &DataFolder,
     state: &State,
     index: u64,

@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 pub use board::{Failure, PeerStatus};
 pub(crate) use connection::{call_with_timeout, client};
 pub use council::CouncilError;
-pub use heartbeat::{Greeting, HeartbeatResponse};
+pub use heartbeat::{HeartbeatResponse, PeerHeartbeat};
 pub(crate) use sending::outcome_name;
 #[cfg(test)]
 pub(crate) use {
@@ -171,7 +171,7 @@ impl Handle {
 
     /// Returns the outcome of this node's heartbeats to a paired region. `None` until the first has
     /// completed.
-    pub fn greeting(&self, region: &RegionName) -> Option<Greeting> {
+    pub fn heartbeat(&self, region: &RegionName) -> Option<PeerHeartbeat> {
         self.shared.heartbeats.of(region)
     }
 
@@ -182,7 +182,7 @@ impl Handle {
 
     /// Returns a paired region's feature level, once it has responded to this node.
     pub fn feature_level(&self, region: &RegionName) -> Option<u32> {
-        self.greeting(region)?.feature_level()
+        self.heartbeat(region)?.feature_level()
     }
 
     /// Returns the last failure to ship one key. Refusals by the peer are recorded in the state instead.

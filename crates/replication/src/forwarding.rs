@@ -19,7 +19,7 @@ use crate::reseal::{life_of_peer, life_of_region};
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(4_500);
 
 /// Handles AWS requests that another region has forwarded.
-pub trait AnswerHandedOn: Send + Sync + 'static {
+pub trait ForwardedRequestHandler: Send + Sync + 'static {
     /// Handles a request as if its client had sent it here. Must not forward it again.
     fn answer(&self, request: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>>;
 }
@@ -30,7 +30,7 @@ impl Handle {
     ///
     /// # Errors
     /// If the region is not paired with this one, or does not respond.
-    pub async fn hand_on(
+    pub async fn forward(
         &self,
         region: &RegionName,
         mut request: HandOnRequest,

@@ -35,14 +35,14 @@ mod tests;
 pub use calling_region::CallingRegion;
 pub use dial::{DialError, DialRegion};
 pub use driver::{
-    Clock, CouncilError, Failure, Greeting, Handle, HeartbeatResponse, Options, PeerStatus, start,
+    Clock, CouncilError, Failure, Handle, HeartbeatResponse, Options, PeerHeartbeat, PeerStatus, start,
 };
 pub use error::ReplicationError;
-pub use forwarding::AnswerHandedOn;
+pub use forwarding::ForwardedRequestHandler;
 pub use key_ring::{KeyRing, KeyRingError};
 pub use limits::{Limits, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, RESPONSE_BYTES_MAX};
-pub use local_region::{Later, LocalRegion, Outcome};
+pub use local_region::{LocalRegion, Outcome, RegionFuture};
 pub use receiver::{Receiver, ReceiverOptions, receiver};
-pub use recovery::preview::Outlook;
+pub use recovery::preview::FailoverPreview;
 pub use reseal::{life_of_peer, life_of_region};
 pub use witness::Witness;

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::ReplicationError;
 
 /// A boxed future that a [`LocalRegion`] method returns.
-pub type Later<'a, T> = Pin<Box<dyn Future<Output = Result<T, ReplicationError>> + Send + 'a>>;
+pub type RegionFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ReplicationError>> + Send + 'a>>;
 
 /// The outcome of a proposal that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,19 +44,19 @@ pub trait LocalRegion: Send + Sync + 'static {
     fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError>;
 
     /// Saves another region's encoded log position on this node's disk, replacing the previous one.
-    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> Later<'a, ()>;
+    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()>;
 
     /// Whether this node believes that it is the leader.
     fn leads(&self) -> bool;
 
     /// Performs a linearizable read: the state contains every write acknowledged before the call.
-    fn read(&self, deadline: Instant) -> Later<'_, Arc<State>>;
+    fn read(&self, deadline: Instant) -> RegionFuture<'_, Arc<State>>;
 
     /// Waits until the local state has applied `log_index`, and returns it.
-    fn state_at(&self, log_index: u64, deadline: Instant) -> Later<'_, Arc<State>>;
+    fn state_at(&self, log_index: u64, deadline: Instant) -> RegionFuture<'_, Arc<State>>;
 
     /// Proposes through the leader. An error does not rule out that the proposal commits.
-    fn propose(&self, proposal: Proposal, deadline: Instant) -> Later<'_, Outcome>;
+    fn propose(&self, proposal: Proposal, deadline: Instant) -> RegionFuture<'_, Outcome>;
 }
 
 impl LocalRegion for Node {
@@ -81,7 +81,7 @@ impl LocalRegion for Node {
         }
     }
 
-    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> Later<'a, ()> {
+    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
         Box::pin(async move {
             let noted = self.disk().note_seen(region.as_str(), seen.into()).await;
             noted.map_err(|error| ReplicationError::Region(error.to_string()))
@@ -92,7 +92,7 @@ impl LocalRegion for Node {
         self.is_leader()
     }
 
-    fn read(&self, deadline: Instant) -> Later<'_, Arc<State>> {
+    fn read(&self, deadline: Instant) -> RegionFuture<'_, Arc<State>> {
         Box::pin(async move {
             match Self::read(self, deadline).await {
                 Ok(view) => Ok(Arc::clone(&view.state)),
@@ -101,7 +101,7 @@ impl LocalRegion for Node {
         })
     }
 
-    fn state_at(&self, log_index: u64, deadline: Instant) -> Later<'_, Arc<State>> {
+    fn state_at(&self, log_index: u64, deadline: Instant) -> RegionFuture<'_, Arc<State>> {
         Box::pin(async move {
             let mut views = self.watch_views();
             let reached = views.wait_for(|view| view.applied_index() >= Some(log_index));
@@ -115,7 +115,7 @@ impl LocalRegion for Node {
         })
     }
 
-    fn propose(&self, proposal: Proposal, deadline: Instant) -> Later<'_, Outcome> {
+    fn propose(&self, proposal: Proposal, deadline: Instant) -> RegionFuture<'_, Outcome> {
         Box::pin(async move {
             match Self::propose(self, &proposal, deadline).await {
                 Ok(applied) => Ok(Outcome {

@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 
 use crate::calling_region::{CallingRegion, pinned_region};
 use crate::driver::{Clock, Handle};
-use crate::forwarding::AnswerHandedOn;
+use crate::forwarding::ForwardedRequestHandler;
 use crate::frame::Route;
 use crate::key_ring::KeyRing;
 use crate::limits::{Limits, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
@@ -43,7 +43,7 @@ pub struct ReceiverOptions {
     /// Limits and timeouts.
     pub limits: Limits,
     /// Handles AWS requests that other regions forward. If `None`, they are rejected.
-    pub handed_on: Option<Arc<dyn AnswerHandedOn>>,
+    pub forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
     /// Supplies this region's signed audit trail heads for heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
     /// This node's driver. It is used to reject calls from regions that were rolled back.
@@ -56,7 +56,7 @@ pub struct Receiver {
     key_ring: Arc<dyn KeyRing>,
     clock: Clock,
     limits: Limits,
-    handed_on: Option<Arc<dyn AnswerHandedOn>>,
+    forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
     witness: Option<Arc<dyn Witness>>,
     driver: Option<Handle>,
     permits: Semaphore,
@@ -79,7 +79,7 @@ impl Receiver {
             key_ring,
             clock,
             limits,
-            handed_on,
+            forwarded_requests,
             witness,
             driver,
         } = options;
@@ -90,7 +90,7 @@ impl Receiver {
             key_ring,
             clock,
             limits,
-            handed_on,
+            forwarded_requests,
             witness,
             driver,
             permits,
@@ -243,10 +243,12 @@ impl ReplicationInternal for Receiver {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
         admitted.await?;
-        let handed_on = self.handed_on.as_ref();
-        let handed_on =
-            handed_on.ok_or_else(|| Status::unimplemented("this node does not serve the AWS API"))?;
-        Ok(Response::new(handed_on.answer(request.into_inner()).await))
+        let forwarded_requests = self.forwarded_requests.as_ref();
+        let forwarded_requests = forwarded_requests
+            .ok_or_else(|| Status::unimplemented("this node does not serve the AWS API"))?;
+        Ok(Response::new(
+            forwarded_requests.answer(request.into_inner()).await,
+        ))
     }
 
     async fn report_last_uses(

@@ -6,8 +6,8 @@ use kms_domain::vocabulary::RegionName;
 /// Exchanges signed audit trail heads in heartbeat responses. The server defines their encoding.
 pub trait Witness: Send + Sync {
     /// Returns this region's encoded trail heads, at most 8 KiB.
-    fn told(&self) -> Vec<u8>;
+    fn trail_heads(&self) -> Vec<u8>;
 
     /// Records the trail heads that `region` sent.
-    fn heard(&self, region: &RegionName, heads: &[u8]);
+    fn record_trail_heads(&self, region: &RegionName, heads: &[u8]);
 }

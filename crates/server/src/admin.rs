@@ -8,16 +8,16 @@ mod audit_trail;
 mod blocks;
 mod bootstrap;
 mod bulk_change;
+mod call;
+mod convert;
 mod council;
 mod create_backup;
 mod describe_replication;
-mod fold;
 mod identities;
 mod key_overrides;
 mod link_key;
 mod list_wrapping_keys;
 mod membership;
-mod operating;
 mod raft_errors;
 mod raise_feature_level;
 pub(crate) mod recovery;
@@ -26,7 +26,7 @@ mod region_pairs;
 mod region_status;
 mod trigger_snapshot;
 
-use crate::audit::{Audit, Tell, Untold};
+use crate::audit::{Audit, AuditPayload, Unaudited};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::errors::{OperationError, status};
@@ -35,14 +35,14 @@ use crate::identity::{Operator, Peer};
 use crate::keyring::Keyring;
 use crate::node::{ListenerTls, Readiness};
 use crate::service::Call;
-use crate::service::answer::answer;
+use crate::service::handler::handle_call;
+use call::{AdminCall, OperatorCall};
 use kms_authz::{Caller, Context};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
 use kms_proto::admin::v1;
 use kms_proto::admin::v1::admin_server::Admin;
 use kms_storage::DataFolder;
-use operating::{Operating, OperatorCall};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,11 +97,11 @@ impl AdminService {
         &self,
         name: &'static str,
         request: Request<Q>,
-        handler: impl FnOnce(Operating, Q) -> F,
+        handler: impl FnOnce(AdminCall, Q) -> F,
     ) -> Result<Response<R>, Status>
     where
-        Q: Tell + Sync,
-        R: Tell,
+        Q: AuditPayload + Sync,
+        R: AuditPayload,
         F: Future<Output = Result<R, OperationError>>,
     {
         let Some(operator) = request.extensions().get::<Peer<Operator>>().cloned() else {
@@ -111,11 +111,11 @@ impl AdminService {
         };
         let call = self.call(name, &operator, &request);
         let parts = Arc::clone(&self.parts);
-        let result = answer(
+        let result = handle_call(
             &self.parts.audit,
             call,
             Ok(request.into_inner()),
-            async |call, request| handler(Operating::begin(parts, call)?, request).await,
+            async |call, request| handler(AdminCall::begin(parts, call)?, request).await,
         );
         let (result, operator) = (result.await, operator.identity.name);
         match &result {
@@ -176,8 +176,8 @@ macro_rules! calls {
                 request: Request<v1::CreateBackupRequest>,
             ) -> Result<Response<Self::CreateBackupStream>, Status> {
                 let handler =
-                    async |node: Operating, request| node.create_backup(request).await.map(Untold);
-                let Untold(pieces) = self.run("CreateBackup", request, handler).await?.into_inner();
+                    async |node: AdminCall, request| node.create_backup(request).await.map(Unaudited);
+                let Unaudited(pieces) = self.run("CreateBackup", request, handler).await?.into_inner();
                 Ok(Response::new(pieces))
             }
 
@@ -186,7 +186,7 @@ macro_rules! calls {
                     &self,
                     request: Request<v1::$request>,
                 ) -> Result<Response<v1::$response>, Status> {
-                    let handler = async |node: Operating, request| node.$method(request).await;
+                    let handler = async |node: AdminCall, request| node.$method(request).await;
                     self.run(stringify!($name), request, handler).await
                 }
             )+

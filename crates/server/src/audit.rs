@@ -24,7 +24,7 @@ mod search;
 mod size;
 
 pub(crate) use decisions::reasons;
-pub(crate) use payload::{Tell, Untold};
+pub(crate) use payload::{AuditPayload, Unaudited};
 pub(crate) use peers::TrailService;
 pub(crate) use restore::begin_after_restore;
 pub(crate) use search::Position;
@@ -37,7 +37,7 @@ use crate::tls::NodeDialler;
 use checkpoints::Heads;
 use kms_raft::Node;
 use kms_storage::{DataFolder, DiskCalls, DiskSpace, KeptRoom};
-use kms_trail::{Archive, Digest, Disk, Options, Standing, Trail};
+use kms_trail::{Archive, Digest, Disk, Options, Trail, TrailStatus};
 use peers::Peers;
 use serde_json::value::RawValue;
 use std::fs::File;
@@ -134,7 +134,7 @@ impl Audit {
             clock: Arc::new(move || local.now().0),
             agreed_time: Arc::new(move || Some(agreed.region()?.0)),
             disk: Arc::new(TrailDisk(Arc::clone(&reserve))),
-            give_way: lower_thread_priority,
+            lower_priority: lower_thread_priority,
             runtime: tokio::runtime::Handle::current(),
         };
         Ok(Self {
@@ -160,7 +160,7 @@ impl Audit {
     }
 
     /// Returns the trail's size, head and current problem.
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> TrailStatus {
         self.trail.standing()
     }
 

@@ -1,7 +1,7 @@
 //! The error type of operations, and its mapping to AWS exceptions, gRPC statuses and HTTP statuses. No other
 //! part of the server chooses the status of an operation.
 
-use crate::web_identity::TokenRefused;
+use crate::web_identity::TokenError;
 use kms_crypto::{CryptoError, Fault};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{KeyArn, RegionName};
@@ -46,7 +46,7 @@ pub enum OperationError {
     SessionExpired,
     /// The web identity token was rejected.
     #[error(transparent)]
-    Token(#[from] TokenRefused),
+    Token(#[from] TokenError),
     /// A service-linked role cannot be changed in this way.
     #[error("{0}")]
     UnmodifiableEntity(String),
@@ -101,7 +101,7 @@ impl OperationError {
     }
 
     /// Whether the request must be handled by the identity's home region instead.
-    pub const fn is_of_another_home(&self) -> bool {
+    pub const fn needs_home_region(&self) -> bool {
         matches!(self, Self::Kms(KmsError::NotHomeRegion(..)))
     }
 

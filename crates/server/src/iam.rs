@@ -32,9 +32,9 @@ mod stubs;
 mod tags;
 mod users;
 
-pub(crate) use act_for_caller::{ACT_FOR_CALLER, make_service_key};
+pub(crate) use act_for_caller::{ACT_FOR_CALLER, ensure_service_key};
 pub(crate) use form::Form;
-pub(crate) use response::Answer;
+pub(crate) use response::ResponseValue;
 pub(crate) use sessions::{
     SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn, sts_operation,
 };
@@ -94,14 +94,14 @@ macro_rules! operations {
                 service: Arc<Service>,
                 call: Arc<Call<IamOperation>>,
                 form: Form,
-            ) -> Result<Answer, OperationError> {
+            ) -> Result<ResponseValue, OperationError> {
                 parameters::check(call.action.name, &form)?;
                 form.check_lists()?;
                 let parameters = form.parameters_of(call.action.name);
                 let iam = Self { service, call, form, parameters };
                 match iam.call.action.name {
                     $(stringify!($name) => Box::pin($module::$function(&iam $(, $of)?)).await,)+
-                    _ => Ok(Answer::none()),
+                    _ => Ok(ResponseValue::none()),
                 }
             }
         }

@@ -105,7 +105,7 @@ impl Keyring {
     ///
     /// # Errors
     /// If the region is not bootstrapped, the spec is unsupported, or the wrapping key cannot be unwrapped.
-    pub fn make_material(
+    pub fn generate_material(
         &self,
         state: &State,
         key: KeyName,
@@ -145,7 +145,7 @@ impl Keyring {
     /// # Errors
     /// If the material is imported and its bytes are not in this region, or if the material or its wrapping
     /// key is corrupt or was wrapped under another root key.
-    pub fn open_material(
+    pub fn unwrap_material(
         &self,
         state: &State,
         key: &Key,
@@ -266,7 +266,7 @@ impl Keyring {
     ///
     /// # Errors
     /// If the region is not bootstrapped or the key cannot be unwrapped.
-    pub fn prove(&self, state: &State) -> Result<(), OperationError> {
+    pub fn check_root_key(&self, state: &State) -> Result<(), OperationError> {
         let region = region_of(state)?;
         self.wrapping_key(state, region.wrapping_key).map(drop)
     }

@@ -15,6 +15,8 @@ mod bucket;
 pub mod clock;
 pub mod config;
 pub mod errors;
+#[cfg(feature = "faults")]
+mod faults;
 pub mod feature_level;
 pub mod grpc;
 pub mod http;
@@ -26,8 +28,6 @@ pub mod logging;
 pub mod memory;
 pub mod node;
 pub mod operations;
-#[cfg(feature = "faults")]
-mod planted;
 pub mod seal;
 pub mod service;
 pub mod tls;

@@ -1,7 +1,6 @@
 //! The shared machinery of all operations. An operation either reads a linearizable view of the state or
 //! commits a change through the Raft log.
 
-pub(crate) mod answer;
 pub mod authorization;
 pub mod cache;
 pub mod call;
@@ -9,12 +8,13 @@ mod catch_up;
 pub mod change;
 mod conditions;
 mod confirmation;
+pub(crate) mod handler;
 pub(crate) mod last_uses;
 mod late_keys;
 pub mod marker;
-pub(crate) mod measures;
 pub mod metadata;
 pub(crate) mod new_access_key;
+pub(crate) mod operation_metrics;
 pub(crate) mod page;
 pub(crate) mod policies;
 mod rates;
@@ -26,11 +26,11 @@ pub mod usage;
 pub mod validation;
 pub mod work_pool;
 
-pub use call::{Call, RequestId, Seen};
+pub use call::{Call, RequestId, TimedView};
 
-use self::authorization::{Asked, AuthorizedKey};
+use self::authorization::{AuthorizedKey, Authorizer};
 use self::cache::MaterialCache;
-use self::change::{Changed, Decided, Wanted, carry_out, request_key};
+use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key};
 pub(crate) use self::conditions::Members;
 use self::marker::Markers;
 use self::rates::Rates;
@@ -159,35 +159,35 @@ impl Service {
 
     /// Runs a read-only operation on a linearizable view of the state. If it takes longer than one second, it
     /// runs again on a new view, because the caller's permission may have been revoked in the meantime.
-    pub async fn look<A: Copy + Into<Action>, T>(
+    pub async fn read<A: Copy + Into<Action>, T>(
         &self,
         call: &Call<A>,
-        respond: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
+        respond: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
         self.read_then_run(call, respond, |response| ready(Ok(response)))
             .await
     }
 
-    /// Like [`Service::look`], but follows the authorization step with asynchronous `work` that may wait in a
+    /// Like [`Service::read`], but follows the authorization step with asynchronous `work` that may wait in a
     /// queue.
     pub(crate) async fn read_then_run<A: Copy + Into<Action>, D, T, W>(
         &self,
         call: &Call<A>,
-        decide: impl Fn(&Asked<'_, A>) -> Result<D, OperationError>,
+        decide: impl Fn(&Authorizer<'_, A>) -> Result<D, OperationError>,
         work: impl Fn(D) -> W,
     ) -> Result<T, OperationError>
     where
         W: Future<Output = Result<T, OperationError>>,
     {
         self.rates.count(call)?;
-        let mut seen = call.seen.clone();
+        let mut timed_view = call.timed_view.clone();
         loop {
-            let Seen { view, read_at } = match seen.take() {
-                Some(seen) => seen,
-                None => self.see(call.deadline).await?,
+            let TimedView { view, read_at } = match timed_view.take() {
+                Some(timed_view) => timed_view,
+                None => self.read_view(call.deadline).await?,
             };
             call.clear_rulings();
-            let decided = decide(&Asked::new(call, &view.state))?;
+            let decided = decide(&Authorizer::new(call, &view.state))?;
             drop(view);
             let result = work(decided).await?;
             if read_at.elapsed() <= DECISION_AGE_MAX {
@@ -201,24 +201,24 @@ impl Service {
         }
     }
 
-    /// Like [`Service::look`], but always reads a new view, which includes changes made since the call
+    /// Like [`Service::read`], but always reads a new view, which includes changes made since the call
     /// arrived.
     pub(crate) async fn read_latest<T>(
         &self,
         call: &Call,
-        respond: impl Fn(&Asked<'_>) -> Result<T, OperationError>,
+        respond: impl Fn(&Authorizer<'_>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
-        let seen = self.see(call.deadline).await?;
+        let timed_view = self.read_view(call.deadline).await?;
         call.clear_rulings();
-        respond(&Asked::new(call, &seen.view.state))
+        respond(&Authorizer::new(call, &timed_view.view.state))
     }
 
-    async fn see(&self, deadline: Instant) -> Result<Seen, OperationError> {
+    async fn read_view(&self, deadline: Instant) -> Result<TimedView, OperationError> {
         self.await_catch_up(deadline).await?;
         let view = self.node.read(deadline).await?;
         #[cfg(feature = "faults")]
-        let view = crate::planted::read(view);
-        Ok(Seen::now(view))
+        let view = crate::faults::read(view);
+        Ok(TimedView::now(view))
     }
 
     /// Runs a private key operation. RSA operations run on a dedicated pool, because many at once would
@@ -246,9 +246,9 @@ impl Service {
         &self,
         call: &Call,
         parameters: &impl Message,
-        authorize: impl Fn(&Asked<'_>) -> Result<T, OperationError>,
-        decide: impl Fn(&T) -> Result<Decided, OperationError>,
-    ) -> Result<Changed<T>, OperationError> {
+        authorize: impl Fn(&Authorizer<'_>) -> Result<T, OperationError>,
+        decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<T>, OperationError> {
         self.change_as(call, request_key(call, parameters), authorize, decide)
             .await
     }
@@ -258,18 +258,18 @@ impl Service {
         &self,
         call: &Call,
         request: RequestKey,
-        authorize: impl Fn(&Asked<'_>) -> Result<T, OperationError>,
-        decide: impl Fn(&T) -> Result<Decided, OperationError>,
-    ) -> Result<Changed<T>, OperationError> {
+        authorize: impl Fn(&Authorizer<'_>) -> Result<T, OperationError>,
+        decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<T>, OperationError> {
         self.rates.count(call)?;
         self.await_catch_up(call.deadline).await?;
-        let change = Wanted {
+        let change = ChangeRequest {
             call,
             request,
             deadline: call.deadline,
             now: &|| self.clock.now(),
         };
-        let changed = carry_out(&self.node, &change, authorize, |allowed| {
+        let changed = commit_change(&self.node, &change, authorize, |allowed| {
             self.check_confirmable(call, &self.node.view().state, allowed)?;
             decide(allowed)
         });
@@ -284,22 +284,22 @@ impl Service {
         &self,
         call: &Call<A>,
         parameters: &BTreeMap<String, String>,
-        authorize: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
-        decide: impl Fn(&T) -> Result<Decided, OperationError>,
-    ) -> Result<Changed<T>, OperationError> {
+        authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
+        decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<T>, OperationError> {
         self.rates.count(call)?;
         self.await_catch_up(call.deadline).await?;
         let parameters = v1::IamRequest {
             action: String::new(),
             parameters: parameters.clone(),
         };
-        let change = Wanted {
+        let change = ChangeRequest {
             call,
             request: request_key(call, &parameters),
             deadline: call.deadline,
             now: &|| self.clock.now(),
         };
-        carry_out(&self.node, &change, authorize, decide).await
+        commit_change(&self.node, &change, authorize, decide).await
     }
 
     /// Like [`Service::change`], for the common case of one command on one key. `member` is the name of the
@@ -310,7 +310,7 @@ impl Service {
         parameters: &impl Message,
         (member, key_id): (&str, &str),
         command: impl Fn(&AuthorizedKey) -> Command,
-    ) -> Result<Changed<AuthorizedKey>, OperationError> {
+    ) -> Result<AppliedChange<AuthorizedKey>, OperationError> {
         self.change(
             call,
             parameters,
@@ -320,13 +320,13 @@ impl Service {
         .await
     }
 
-    /// Like [`Service::look`], for a cryptographic operation. On success, records it as the key's last use.
+    /// Like [`Service::read`], for a cryptographic operation. On success, records it as the key's last use.
     pub(crate) async fn use_key<T>(
         &self,
         call: &Call,
-        respond: impl Fn(&Asked<'_>) -> Result<(T, KeyName), OperationError>,
+        respond: impl Fn(&Authorizer<'_>) -> Result<(T, KeyName), OperationError>,
     ) -> Result<T, OperationError> {
-        let (response, key) = self.look(call, respond).await?;
+        let (response, key) = self.read(call, respond).await?;
         self.record_key_use(call, key);
         Ok(response)
     }
@@ -339,7 +339,7 @@ impl Service {
 
     /// Generates key material. RSA keys are generated on a dedicated pool. One that is finished after the
     /// call's deadline is kept for the retry.
-    pub(crate) async fn make_material(
+    pub(crate) async fn generate_material(
         &self,
         call: &Call,
         spec: KeySpec,
@@ -362,7 +362,8 @@ impl Service {
         state: &State,
         key: &Key,
     ) -> Result<(MaterialId, WrappedMaterial), OperationError> {
-        self.keyring.make_material(state, key.name, key.spec, key.origin)
+        self.keyring
+            .generate_material(state, key.name, key.spec, key.origin)
     }
 
     /// Returns the row and the unwrapped bytes of the key's current material.
@@ -398,7 +399,7 @@ impl Service {
         }
         let unwrapped = self
             .cache
-            .get_or_unwrap(row, || self.keyring.open_material(state, key.row(), row))?;
+            .get_or_unwrap(row, || self.keyring.unwrap_material(state, key.row(), row))?;
         Ok(Some((row, unwrapped)))
     }
 }

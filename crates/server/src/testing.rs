@@ -150,7 +150,7 @@ pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
 }
 
 /// The state of a region that has just been bootstrapped.
-pub(crate) fn founded_state() -> State {
+pub(crate) fn bootstrapped_state() -> State {
     bootstrapped_state_with_keyring().0
 }
 
@@ -161,7 +161,7 @@ pub(crate) fn bootstrapped_state_with_keyring() -> (State, Keyring) {
         .unwrap();
     let region = "us-east-1".parse().unwrap();
     let now = Timestamp(1_700_000_000_000);
-    let bootstrap = keyring.found_region("local", &region, now, 1).unwrap();
+    let bootstrap = keyring.generate_bootstrap("local", &region, now, 1).unwrap();
     let proposal = Proposal {
         time: now,
         principal: None,

@@ -12,7 +12,7 @@ mod key_set;
 mod signature;
 mod token;
 
-pub use error::TokenRefused;
+pub use error::TokenError;
 pub(crate) use fetch::Fetcher;
 pub(crate) use key_set::usable_keys;
 pub(crate) use signature::UnverifiedToken;
@@ -22,7 +22,7 @@ use crate::errors::OperationError;
 use fetch_locks::{FetchGuard, FetchLocks, FetchResult};
 use key_set::read_keys;
 use kms_authz::WebIdentity;
-use kms_authz::key_policy::principal_named;
+use kms_authz::key_policy::find_principal;
 use kms_domain::iam::{IamResource, ProviderKeys};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{Command, Guard, Proposal, State};
@@ -78,13 +78,13 @@ impl WebIdentities {
         let provider = provider.filter(|row| row.name == address).ok_or_else(|| {
             let issuer: String = token.issuer().chars().take(256).collect();
             let text = format!("No OpenIDConnect provider found in your account for {issuer}");
-            TokenRefused::Invalid(text)
+            TokenError::Invalid(text)
         })?;
         let claims = self.verify(&token, &view.state, provider);
         let claims = tokio::time::timeout_at(deadline, claims).await.map_err(|_| {
-            TokenRefused::Provider(format!("Fetching the keys of https://{address} timed out"))
+            TokenError::Provider(format!("Fetching the keys of https://{address} timed out"))
         })??;
-        let trust_policy = principal_named(&view.state, role).and_then(|role| role.trust.as_deref());
+        let trust_policy = find_principal(&view.state, role).and_then(|role| role.trust.as_deref());
         Ok(token::identity(
             claims,
             provider,
@@ -100,7 +100,7 @@ impl WebIdentities {
         token: &'t UnverifiedToken,
         state: &State,
         provider: &IamResource,
-    ) -> Result<&'t Map<String, Value>, TokenRefused> {
+    ) -> Result<&'t Map<String, Value>, TokenError> {
         let given = provider.provider.as_ref().map(|given| given.key_set.as_str());
         if let Some(given) = given.filter(|given| !given.is_empty()) {
             return token.claims_signed_by(&read_keys(given)?);
@@ -147,7 +147,7 @@ impl WebIdentities {
         let result = self.fetcher.key_set(address).await;
         let result = result.map(Arc::<str>::from).map_err(|why| {
             tracing::warn!(provider = address, %why, "cannot fetch the keys of a web identity provider");
-            TokenRefused::Provider(format!("Cannot fetch the keys of https://{address}: {why}"))
+            TokenError::Provider(format!("Cannot fetch the keys of https://{address}: {why}"))
         });
         lock.record(result.clone(), Instant::now());
         if let Ok(key_set) = &result {

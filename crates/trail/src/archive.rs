@@ -7,7 +7,7 @@ use crate::opening::closed_segments;
 use crate::store::{
     ClosedSegment, Store, create_folder, raw_path, read_index, save_index, sync_folder_of, write_atomically,
 };
-use crate::{Digest, Line, Wanted, link_of};
+use crate::{Digest, Line, Query, link_of};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
@@ -113,9 +113,9 @@ impl Archive {
     ///
     /// # Errors
     /// When a segment cannot be read.
-    pub fn search(&self, node: u64, wanted: &Wanted<'_>) -> io::Result<Vec<Line>> {
+    pub fn search(&self, node: u64, query: &Query<'_>) -> io::Result<Vec<Line>> {
         match self.store(node) {
-            Some(main) => changes::search(&main, self.store(changes_of(node)).as_deref(), wanted),
+            Some(main) => changes::search(&main, self.store(changes_of(node)).as_deref(), query),
             None => Ok(Vec::new()),
         }
     }

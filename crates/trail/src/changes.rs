@@ -5,7 +5,7 @@
 
 use crate::line::{as_copy, original_of};
 use crate::store::{ClosedSegment, Store};
-use crate::{Entry, Event, Line, Note, Record, Term, Trail, Wanted, digest_of, link_of};
+use crate::{Entry, Event, Line, Note, Query, Record, Term, Trail, digest_of, link_of};
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
@@ -122,26 +122,26 @@ fn copy_of(line: &[u8]) -> Option<Entry> {
 }
 
 /// Searches a node's main trail, and then its chain of changes for older records.
-pub(crate) fn search(main: &Store, changes: Option<&Store>, wanted: &Wanted<'_>) -> io::Result<Vec<Line>> {
-    let mut found = main.search(wanted)?;
-    let Some(changes) = changes.filter(|_| found.len() < wanted.limit) else {
+pub(crate) fn search(main: &Store, changes: Option<&Store>, query: &Query<'_>) -> io::Result<Vec<Line>> {
+    let mut found = main.search(query)?;
+    let Some(changes) = changes.filter(|_| found.len() < query.limit) else {
         return Ok(found);
     };
     // A copy is dated when it was made, which is later than its original.
-    let mut copies = Wanted {
-        terms: [wanted.terms.as_slice(), &[Term::Copy]].concat(),
+    let mut copies = Query {
+        terms: [query.terms.as_slice(), &[Term::Copy]].concat(),
         to_ms: u64::MAX,
-        before: place_of(changes, found.last().map_or(wanted.before, |line| line.sequence))?,
-        ..wanted.clone()
+        before: place_of(changes, found.last().map_or(query.before, |line| line.sequence))?,
+        ..query.clone()
     };
-    while found.len() < wanted.limit {
+    while found.len() < query.limit {
         let lines = changes.search(&copies)?;
         let Some(oldest) = lines.last() else { break };
         copies.before = oldest.sequence;
         let originals = lines.iter().filter_map(original);
-        found.extend(originals.filter(|line| (wanted.from_ms..=wanted.to_ms).contains(&line.ms)));
+        found.extend(originals.filter(|line| (query.from_ms..=query.to_ms).contains(&line.ms)));
     }
-    found.truncate(wanted.limit);
+    found.truncate(query.limit);
     Ok(found)
 }
 
@@ -157,7 +157,7 @@ fn original(copy: &Line) -> Option<Line> {
 
 /// Returns the original sequence number of the newest copy before line `before` of the chain, or 0.
 fn newest_origin(changes: &Store, before: u64) -> io::Result<u64> {
-    let newest = changes.search(&Wanted {
+    let newest = changes.search(&Query {
         terms: vec![Term::Copy],
         from_ms: 0,
         to_ms: u64::MAX,

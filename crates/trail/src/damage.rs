@@ -61,7 +61,7 @@ impl Damage {
         };
         let cause = format!("{} was {verb}", path.display());
         tracing::error!(%cause, "a file of the audit trail is damaged: run `kmsctl audit verify`");
-        shared.standing().files_damaged += 1;
+        shared.status().files_damaged += 1;
         Note::LinesLost {
             from: lines.start,
             through: lines.end.saturating_sub(1),

@@ -21,7 +21,7 @@ pub fn chained(events: &[Event<'_>]) -> Vec<u8> {
 }
 
 /// Wraps a note in an event.
-pub fn noted(note: &crate::Note) -> Event<'static> {
+pub fn note_event(note: &crate::Note) -> Event<'static> {
     note.event("us-east-1")
 }
 

@@ -60,6 +60,6 @@ pub use event::{
 pub use former_nodes::ADMIN_SOURCE;
 pub use line::{Digest, Link, digest_of, link_of};
 pub use opening::TrailError;
-pub use search::{Line, Wanted};
-pub use trail::{Entry, Options, Record, Standing, Trail, Unwritten};
+pub use search::{Line, Query};
+pub use trail::{Entry, Options, Record, Trail, TrailStatus, WriteError};
 pub use verify::{Finding, NodeReport, Report, Verifier, trail_name};

@@ -42,7 +42,7 @@ impl SegmentMaintenance {
 
     /// Maintains segments until the writer stops.
     pub(crate) fn run(self, closed: &Receiver<Index>) {
-        (self.options.give_way)();
+        (self.options.lower_priority)();
         let mut missing = Vec::new();
         loop {
             match closed.recv_timeout(MAINTENANCE_INTERVAL) {
@@ -167,7 +167,7 @@ impl SegmentMaintenance {
             .shared
             .changes
             .get()
-            .and_then(|changes| changes.standing().head);
+            .and_then(|changes| changes.status().head);
         let note = Note::LinesRemoved {
             changes: changes.map(|(sequence, digest)| Head {
                 region: self.options.region.clone(),
@@ -184,7 +184,7 @@ impl SegmentMaintenance {
         tracing::info!(through = oldest.next - 1, "deleted old audit records");
         self.shared.store.change_closed().remove(&oldest.first);
         if !is_old {
-            self.shared.standing().removed_early += oldest.next - oldest.first;
+            self.shared.status().removed_early += oldest.next - oldest.first;
         }
         let paths: [PathBuf; 3] = [
             index_path(folder, oldest.first),

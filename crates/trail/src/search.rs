@@ -12,7 +12,7 @@ const ID_AFTER_MS: u64 = 200_000;
 
 /// The criteria of a search.
 #[derive(Debug, Clone)]
-pub struct Wanted<'a> {
+pub struct Query<'a> {
     /// A record must have all of these terms.
     pub terms: Vec<Term<'a>>,
     /// The earliest time, in milliseconds since the Unix epoch.
@@ -38,40 +38,40 @@ pub struct Line {
 
 impl Store {
     /// Returns the newest matching lines, up to the limit.
-    pub(crate) fn search(&self, wanted: &Wanted<'_>) -> io::Result<Vec<Line>> {
-        let by_id = wanted.terms.iter().find_map(|term| match term {
+    pub(crate) fn search(&self, query: &Query<'_>) -> io::Result<Vec<Line>> {
+        let by_id = query.terms.iter().find_map(|term| match term {
             Term::Id(id) => Some(*id),
             _ => None,
         });
         let Some(id) = by_id else {
-            return self.search_between(wanted, &wanted.terms);
+            return self.search_between(query, &query.terms);
         };
         let Some(ms) = ms_of(id) else {
             return Ok(Vec::new());
         };
-        let near = Wanted {
-            from_ms: wanted.from_ms.max(ms.saturating_sub(ID_BEFORE_MS)),
-            to_ms: wanted.to_ms.min(ms.saturating_add(ID_AFTER_MS)),
-            ..wanted.clone()
+        let near = Query {
+            from_ms: query.from_ms.max(ms.saturating_sub(ID_BEFORE_MS)),
+            to_ms: query.to_ms.min(ms.saturating_add(ID_AFTER_MS)),
+            ..query.clone()
         };
-        let indexed = wanted.terms.iter().copied();
+        let indexed = query.terms.iter().copied();
         let indexed: Vec<Term<'_>> = indexed.filter(|term| !matches!(term, Term::Id(_))).collect();
         let found = self.search_between(&near, &indexed)?;
         match found.is_empty() {
             // The record may have been written much later, for example after a restart.
-            true => self.search_between(wanted, &wanted.terms),
+            true => self.search_between(query, &query.terms),
             false => Ok(found),
         }
     }
 
     /// Searches within the query's time range. Only the `indexed` terms are looked up in the index; all terms
     /// are checked against each candidate.
-    fn search_between(&self, wanted: &Wanted<'_>, indexed: &[Term<'_>]) -> io::Result<Vec<Line>> {
+    fn search_between(&self, query: &Query<'_>, indexed: &[Term<'_>]) -> io::Result<Vec<Line>> {
         let hashes = indexed.iter().copied().chain([Term::Outcomes]).map(Term::hash);
         let hashes: Vec<u64> = hashes.collect();
         let mut search = Search {
             store: self,
-            wanted,
+            query,
             found: Vec::new(),
             read: None,
         };
@@ -82,12 +82,12 @@ impl Store {
         search.check_lines(&active, &lines)?;
         let closed: Vec<_> = self.closed().values().rev().cloned().collect();
         for segment in closed {
-            if search.found.len() >= wanted.limit {
+            if search.found.len() >= query.limit {
                 break;
             }
-            let is_within = segment.first < wanted.before
-                && segment.earliest_ms <= wanted.to_ms
-                && segment.latest_ms >= wanted.from_ms;
+            let is_within = segment.first < query.before
+                && segment.earliest_ms <= query.to_ms
+                && segment.latest_ms >= query.from_ms;
             if is_within && segment.first != active.first {
                 let index = match self.index_of(&segment) {
                     // Retention has just deleted the segment.
@@ -109,7 +109,7 @@ fn ms_of(id: &str) -> Option<u64> {
 
 struct Search<'a> {
     store: &'a Store,
-    wanted: &'a Wanted<'a>,
+    query: &'a Query<'a>,
     found: Vec<Line>,
     /// The block that was read last.
     read: Option<(u64, usize, Lines)>,
@@ -118,24 +118,23 @@ struct Search<'a> {
 impl Search<'_> {
     /// Checks these candidate lines of a segment, from the last to the first.
     fn check_lines(&mut self, index: &Index, lines: &[u32]) -> io::Result<()> {
-        let wanted = self.wanted;
+        let query = self.query;
         for line in lines.iter().rev() {
-            if self.found.len() >= wanted.limit {
+            if self.found.len() >= query.limit {
                 break;
             }
             let block = index.block_of(*line).unwrap_or(0);
             let times = index.blocks.get(block);
             let is_within = times
-                .is_some_and(|times| times.earliest_ms <= wanted.to_ms && times.latest_ms >= wanted.from_ms);
-            if index.first + u64::from(*line) >= wanted.before || !is_within {
+                .is_some_and(|times| times.earliest_ms <= query.to_ms && times.latest_ms >= query.from_ms);
+            if index.first + u64::from(*line) >= query.before || !is_within {
                 continue;
             }
             let Some((link, text)) = self.read(index, block, *line)? else {
                 continue;
             };
-            let is_within =
-                (wanted.from_ms..=wanted.to_ms).contains(&link.ms) && link.sequence < wanted.before;
-            if is_within && has_all(&text, &wanted.terms) {
+            let is_within = (query.from_ms..=query.to_ms).contains(&link.ms) && link.sequence < query.before;
+            if is_within && has_all(&text, &query.terms) {
                 self.found.push(Line {
                     sequence: link.sequence,
                     ms: link.ms,

@@ -2,8 +2,8 @@ mod auditing;
 mod retention;
 
 use crate::{
-    Checkpoint, Digest, Disk, Entry, Event, Head, Hex, INTENT, Identity, Note, Options, PlainDisk, Record,
-    Report, Resource, Term, Trail, Unwritten, Verifier, Wanted, signed_fields,
+    Checkpoint, Digest, Disk, Entry, Event, Head, Hex, INTENT, Identity, Note, Options, PlainDisk, Query,
+    Record, Report, Resource, Term, Trail, Verifier, WriteError, signed_fields,
 };
 use kms_crypto::region::RegionSigningKey;
 use rand::rand_core::UnwrapErr;
@@ -39,7 +39,7 @@ fn options(folder: &Path) -> Options {
         clock: clock(1_766_000_000_000).1,
         agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
-        give_way: || (),
+        lower_priority: || (),
         runtime: tokio::runtime::Handle::current(),
     }
 }
@@ -79,13 +79,13 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 async fn write(trail: &Trail, from: u64, through: u64) {
     for number in from..=through {
         let (user, key) = (format!("user-{}", number % 3), format!("key-{}", number % 10));
-        let entry = Entry::new(&event(&user, &key, number), Record::Look);
+        let entry = Entry::new(&event(&user, &key, number), Record::Plain);
         trail.write(entry).await.unwrap();
     }
 }
 
-fn wanted<'a>(terms: &[Term<'a>]) -> Wanted<'a> {
-    Wanted {
+fn query<'a>(terms: &[Term<'a>]) -> Query<'a> {
+    Query {
         terms: terms.to_vec(),
         from_ms: 0,
         to_ms: u64::MAX,
@@ -115,7 +115,7 @@ fn problems(report: &Report) -> Vec<String> {
 }
 
 async fn sign(trail: &Trail, node: u64, seen: Vec<Head>) -> Head {
-    let (sequence, digest) = trail.standing().head.unwrap();
+    let (sequence, digest) = trail.status().head.unwrap();
     let head = Head {
         region: REGION.into(),
         node,
@@ -140,7 +140,7 @@ async fn each_call_is_found_once_by_every_term_across_restarts() {
     for start in 0..4 {
         let trail = Trail::open(options(folder.path())).unwrap();
         write(&trail, start * 100 + 1, start * 100 + 100).await;
-        let all = trail.search(&wanted(&[Term::Account("111122223333")])).unwrap();
+        let all = trail.search(&query(&[Term::Account("111122223333")])).unwrap();
         assert_eq!(all.len() as u64, start * 100 + 100);
         assert!(all.is_sorted_by(|newer, older| newer.sequence > older.sequence));
         let key = "arn:aws:kms:us-east-1:111122223333:key/key-7";
@@ -149,30 +149,30 @@ async fn each_call_is_found_once_by_every_term_across_restarts() {
             vec![Term::Resource(key), Term::ReadOnly(true), Term::Name("Encrypt")],
         ] {
             assert_eq!(
-                trail.search(&wanted(&terms)).unwrap().len() as u64,
+                trail.search(&query(&terms)).unwrap().len() as u64,
                 start * 10 + 10
             );
         }
         assert!(
             trail
-                .search(&wanted(&[Term::Account("444455556666")]))
+                .search(&query(&[Term::Account("444455556666")]))
                 .unwrap()
                 .is_empty()
         );
         // Paging returns the same lines.
         let (mut before, mut pages) = (u64::MAX, Vec::new());
         loop {
-            let page = Wanted {
+            let page = Query {
                 before,
                 limit: 7,
-                ..wanted(&[Term::UserName("user-1")])
+                ..query(&[Term::UserName("user-1")])
             };
             let page = trail.search(&page).unwrap();
             let Some(last) = page.last() else { break };
             before = last.sequence;
             pages.extend(page);
         }
-        assert_eq!(pages, trail.search(&wanted(&[Term::UserName("user-1")])).unwrap());
+        assert_eq!(pages, trail.search(&query(&[Term::UserName("user-1")])).unwrap());
         assert_eq!(problems(&verified(&lines(&trail))), Vec::<String>::new());
     }
 }
@@ -295,24 +295,24 @@ async fn failed_write_leaves_nothing_and_writing_resumes() {
     let trail = trail.unwrap();
     write(&trail, 1, 3).await;
     disk.0.store(true, Ordering::Relaxed);
-    let refused = trail.write(Entry::new(&event("a", "b", 4), Record::Look)).await;
+    let refused = trail.write(Entry::new(&event("a", "b", 4), Record::Plain)).await;
     assert!(
-        matches!(&refused, Err(Unwritten::Disk(reason)) if reason.contains("no storage space")),
+        matches!(&refused, Err(WriteError::Disk(reason)) if reason.contains("no storage space")),
         "{refused:?}"
     );
-    assert!(trail.standing().problem.is_some());
+    assert!(trail.status().problem.is_some());
     disk.0.store(false, Ordering::Relaxed);
     let since = std::time::Instant::now();
-    while trail.standing().problem.is_some() {
+    while trail.status().problem.is_some() {
         assert!(since.elapsed().as_secs() < 10, "an idle writer did not resume");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     write(&trail, 5, 6).await;
-    let calls = trail.search(&wanted(&[Term::Account("111122223333")])).unwrap();
+    let calls = trail.search(&query(&[Term::Account("111122223333")])).unwrap();
     assert_eq!(calls.len(), 5);
     assert_eq!(
         trail
-            .search(&wanted(&[Term::Name("WritingResumed")]))
+            .search(&query(&[Term::Name("WritingResumed")]))
             .unwrap()
             .len(),
         1
@@ -367,14 +367,14 @@ async fn interrupted_change_is_recorded_once_as_unknown() {
     for _ in 0..2 {
         let trail = Trail::open(options(folder.path())).unwrap();
         write(&trail, 200, 200).await;
-        let changes = trail.search(&wanted(&[Term::Name("DisableKey")])).unwrap();
+        let changes = trail.search(&query(&[Term::Name("DisableKey")])).unwrap();
         let outcomes: Vec<bool> = changes
             .iter()
             .map(|line| line.text.contains("OutcomeUnknown"))
             .collect();
         assert_eq!(outcomes, [true, false], "{changes:?}");
         let by_id = trail
-            .search(&wanted(&[Term::Id("00000001-0000-7000-8000-000000000000")]))
+            .search(&query(&[Term::Id("00000001-0000-7000-8000-000000000000")]))
             .unwrap();
         assert_eq!(by_id.len(), 1);
         assert_eq!(problems(&verified(&lines(&trail))), Vec::<String>::new());
@@ -387,7 +387,7 @@ async fn deleted_trail_records_its_own_gap() {
     let known = {
         let trail = Trail::open(options(folder.path())).unwrap();
         write(&trail, 1, 20).await;
-        trail.standing().head
+        trail.status().head
     };
     std::fs::remove_dir_all(folder.path()).unwrap();
     let trail = Trail::open(Options {
@@ -396,7 +396,7 @@ async fn deleted_trail_records_its_own_gap() {
     });
     let trail = trail.unwrap();
     write(&trail, 21, 22).await;
-    let lost = trail.search(&wanted(&[Term::Name("LinesLost")])).unwrap();
+    let lost = trail.search(&query(&[Term::Name("LinesLost")])).unwrap();
     assert!(lost[0].text.contains("\"from\":1,\"through\":22"), "{lost:?}");
     let found = problems(&verified(&lines(&trail)));
     assert!(found[0].contains("lines 1 to 22 are missing"), "{found:?}");
@@ -426,7 +426,7 @@ async fn old_segments_are_compressed_searchable_and_expire() {
     until("nothing is compressed", || files(".jsonl") <= 5).await;
     assert!(files(".lz4") > 5);
     assert_eq!(
-        trail.search(&wanted(&[Term::Resource("key-7")])).unwrap().len(),
+        trail.search(&query(&[Term::Resource("key-7")])).unwrap().len(),
         40
     );
     assert_eq!(problems(&verified(&lines(&trail))), Vec::<String>::new());
@@ -438,13 +438,13 @@ async fn old_segments_are_compressed_searchable_and_expire() {
         }
     }
     assert_eq!(
-        trail.search(&wanted(&[Term::Resource("key-7")])).unwrap().len(),
+        trail.search(&query(&[Term::Resource("key-7")])).unwrap().len(),
         40
     );
     now.fetch_add(91 * DAY_MS, Ordering::Relaxed);
     write(&trail, 401, 401).await;
     until("nothing is removed", || {
-        trail.search(&wanted(&[Term::Resource("key-7")])).unwrap().len() <= 20
+        trail.search(&query(&[Term::Resource("key-7")])).unwrap().len() <= 20
     })
     .await;
     let report = verified(&lines(&trail));
@@ -509,7 +509,7 @@ async fn chain_continues_after_crash_between_segments() {
         let trail = Trail::open(options(folder.path())).unwrap();
         write(&trail, 11, 50).await;
         assert_eq!(problems(&verified(&lines(&trail))), Vec::<String>::new());
-        assert_eq!(trail.search(&wanted(&[Term::Name("Encrypt")])).unwrap().len(), 50);
+        assert_eq!(trail.search(&query(&[Term::Name("Encrypt")])).unwrap().len(), 50);
     }
 }
 
@@ -544,16 +544,16 @@ fn late_maintenance_compresses_before_it_deletes() {
     let _inside = runtime.enter();
     let held = MAINTENANCE_GATE.write().unwrap();
     let trail = Trail::open(Options {
-        give_way: || drop(MAINTENANCE_GATE.read()),
+        lower_priority: || drop(MAINTENANCE_GATE.read()),
         bytes_max: 600_000,
         ..options(folder.path())
     })
     .unwrap();
     runtime.block_on(write(&trail, 1, 1_200));
-    assert!(trail.standing().bytes > 650_000, "{:?}", trail.standing());
+    assert!(trail.status().bytes > 650_000, "{:?}", trail.status());
     drop(held);
     runtime.block_on(until("the trail did not shrink", || {
-        trail.standing().bytes <= 600_000
+        trail.status().bytes <= 600_000
     }));
     drop(trail);
     assert!(crate::store::compressed_path(folder.path(), 1).exists());
@@ -576,7 +576,7 @@ async fn frames_of_any_size_are_searched_and_read_when_their_index_is_lost() {
     };
     let trail = Trail::open(options.clone()).unwrap();
     write(&trail, 1, 600).await;
-    let of_key = wanted(&[Term::Resource("key-3")]);
+    let of_key = query(&[Term::Resource("key-3")]);
     let (all, found) = (lines(&trail), trail.search(&of_key).unwrap());
     assert_eq!(found.len(), 60);
     drop(trail);

@@ -7,7 +7,7 @@ use crate::opening::{Opened, open};
 use crate::store::Store;
 use crate::waking::Completion;
 use crate::writer::{Job, Message, Writer};
-use crate::{Digest, Disk, Event, Line, TrailError, Wanted};
+use crate::{Digest, Disk, Event, Line, Query, TrailError};
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -46,7 +46,7 @@ pub struct Options {
     /// Writes the active segment.
     pub disk: Arc<dyn Disk>,
     /// Lowers the priority of the calling thread. The maintenance thread calls it once.
-    pub give_way: fn(),
+    pub lower_priority: fn(),
     /// The runtime of the tasks that wait for their records.
     pub runtime: tokio::runtime::Handle,
 }
@@ -67,7 +67,7 @@ pub enum Record {
     /// The change with this `eventID` has ended. This closes its intent.
     Outcome(String),
     /// A line without an intent that needs a signature, such as a read-only call.
-    Look,
+    Plain,
     /// A copy in the chain of changes.
     Copy,
     /// A note that needs no signature.
@@ -91,7 +91,7 @@ impl Entry {
 
 /// The reason why a record was not written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unwritten {
+pub enum WriteError {
     /// The write or sync failed.
     #[error("the audit trail cannot be written: {0}")]
     Disk(String),
@@ -105,7 +105,7 @@ pub enum Unwritten {
 
 /// The health and size of a trail.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct TrailStatus {
     /// The cause of the failure, while the trail cannot be written.
     pub problem: Option<String>,
     /// The last line that needs a signature.
@@ -123,7 +123,7 @@ pub struct Standing {
 /// The state that the writer shares with readers.
 pub(crate) struct Shared {
     pub(crate) store: Store,
-    pub(crate) standing: Mutex<Standing>,
+    pub(crate) status: Mutex<TrailStatus>,
     pub(crate) waiting: AtomicUsize,
     /// Whether evicted changes move to a second chain. False in that chain itself.
     pub(crate) keeps_changes: bool,
@@ -132,8 +132,8 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn status(&self) -> MutexGuard<'_, TrailStatus> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the chain of changes, which is opened or created at the first call.
@@ -159,7 +159,7 @@ pub(crate) fn write_blocking(
     shared: &Shared,
     messages: &Sender<Message>,
     entries: Vec<Entry>,
-) -> Result<(), Unwritten> {
+) -> Result<(), WriteError> {
     let (done, written) = oneshot::channel();
     let mut done = Some(done);
     let jobs = entries.into_iter().map(|entry| Job {
@@ -171,8 +171,8 @@ pub(crate) fn write_blocking(
     drop(done);
     messages
         .send(Message::Write(jobs))
-        .map_err(|_| Unwritten::Closed)?;
-    written.blocking_recv().unwrap_or(Err(Unwritten::Closed))
+        .map_err(|_| WriteError::Closed)?;
+    written.blocking_recv().unwrap_or(Err(WriteError::Closed))
 }
 
 /// An open trail. Dropping it writes all waiting records.
@@ -196,7 +196,7 @@ impl Trail {
     /// `OutcomeUnknown`.
     ///
     /// # Errors
-    /// Fails if the folder cannot be read. If it cannot be written, [`Trail::standing`] reports that instead.
+    /// Fails if the folder cannot be read. If it cannot be written, [`Trail::status`] reports that instead.
     pub fn open(options: Options) -> Result<Self, TrailError> {
         Self::open_chain(options, true)
     }
@@ -206,10 +206,10 @@ impl Trail {
         let head = tail.head;
         let shared = Arc::new(Shared {
             store,
-            standing: Mutex::new(Standing {
+            status: Mutex::new(TrailStatus {
                 head,
                 files_damaged: u64::from(tail.is_damaged),
-                ..Standing::default()
+                ..TrailStatus::default()
             }),
             waiting: AtomicUsize::new(0),
             keeps_changes,
@@ -246,14 +246,14 @@ impl Trail {
     /// # Errors
     /// Fails if the event was not written. After a disk error, the outcome of a change is written later, when
     /// the disk recovers. Any other event is discarded.
-    pub async fn write(&self, entry: Entry) -> Result<(), Unwritten> {
+    pub async fn write(&self, entry: Entry) -> Result<(), WriteError> {
         let (done, written) = oneshot::channel();
         self.send(entry, Some(done))?;
-        written.await.unwrap_or(Err(Unwritten::Closed))
+        written.await.unwrap_or(Err(WriteError::Closed))
     }
 
     /// Queues an event without waiting until it is durable.
-    pub fn write_unheard(&self, entry: Entry) {
+    pub fn write_detached(&self, entry: Entry) {
         if let Err(error) = self.send(entry, None) {
             tracing::error!(%error, "cannot queue an audit record, so it is lost");
         }
@@ -263,7 +263,7 @@ impl Trail {
     ///
     /// # Errors
     /// As [`Trail::write`].
-    pub async fn note(&self, note: &Note) -> Result<(), Unwritten> {
+    pub async fn note(&self, note: &Note) -> Result<(), WriteError> {
         self.write(Entry::note(note, &self.region)).await
     }
 
@@ -271,12 +271,12 @@ impl Trail {
     ///
     /// # Errors
     /// As [`Trail::write`].
-    pub async fn note_to_sign(&self, note: &Note) -> Result<(), Unwritten> {
-        self.write(Entry::new(&note.event(&self.region), Record::Look))
+    pub async fn note_to_sign(&self, note: &Note) -> Result<(), WriteError> {
+        self.write(Entry::new(&note.event(&self.region), Record::Plain))
             .await
     }
 
-    pub(crate) fn write_blocking(&self, entries: Vec<Entry>) -> Result<(), Unwritten> {
+    pub(crate) fn write_blocking(&self, entries: Vec<Entry>) -> Result<(), WriteError> {
         write_blocking(&self.shared, &self.messages, entries)
     }
 
@@ -289,18 +289,18 @@ impl Trail {
         self.shared.changes.get()
     }
 
-    fn send(&self, entry: Entry, done: Option<Completion>) -> Result<(), Unwritten> {
+    fn send(&self, entry: Entry, done: Option<Completion>) -> Result<(), WriteError> {
         if self.shared.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
-            return Err(Unwritten::Overloaded);
+            return Err(WriteError::Overloaded);
         }
         let message = Message::Write(vec![Job { entry, done }]);
-        self.messages.send(message).map_err(|_| Unwritten::Closed)
+        self.messages.send(message).map_err(|_| WriteError::Closed)
     }
 
     /// Returns the cause of the failure, while the trail cannot be written.
     pub fn problem(&self) -> Option<String> {
-        self.shared.standing().problem.clone()
+        self.shared.status().problem.clone()
     }
 
     /// The number of the last line; 0 if there is none.
@@ -309,27 +309,27 @@ impl Trail {
     }
 
     /// Returns the trail's health and size, including its chain of changes.
-    pub fn standing(&self) -> Standing {
-        let mut standing = self.shared.standing().clone();
-        standing.bytes = self.shared.store.disk_bytes();
-        if let Some(changes) = self.changes().map(Self::standing) {
-            standing.bytes += changes.bytes;
-            standing.removed_early += changes.removed_early;
-            standing.files_damaged += changes.files_damaged;
+    pub fn status(&self) -> TrailStatus {
+        let mut status = self.shared.status().clone();
+        status.bytes = self.shared.store.disk_bytes();
+        if let Some(changes) = self.changes().map(Self::status) {
+            status.bytes += changes.bytes;
+            status.removed_early += changes.removed_early;
+            status.files_damaged += changes.files_damaged;
         }
         let active = self.shared.store.active();
         let closed = self.shared.store.closed();
         let first = active.blocks.first().map(|block| block.earliest_ms);
-        standing.oldest_ms = closed.values().next().map(|oldest| oldest.earliest_ms).or(first);
-        standing
+        status.oldest_ms = closed.values().next().map(|oldest| oldest.earliest_ms).or(first);
+        status
     }
 
     /// Returns the newest matching lines, up to the limit. Blocks on the disk.
     ///
     /// # Errors
     /// Fails if a segment cannot be read.
-    pub fn search(&self, wanted: &Wanted<'_>) -> io::Result<Vec<Line>> {
-        changes::search(self.store(), self.changes().map(Self::store), wanted)
+    pub fn search(&self, query: &Query<'_>) -> io::Result<Vec<Line>> {
+        changes::search(self.store(), self.changes().map(Self::store), query)
     }
 
     /// Returns a batch of complete lines, starting at `from` or at the oldest remaining line, and the

@@ -208,7 +208,7 @@ impl Verifier {
 
     /// Adds the heads of `region`'s trails that `witness` found in another region's trails. Lines that are
     /// read afterwards are checked against them. Returns whether there are any.
-    pub fn hear(&mut self, witness: &Self, region: &str) -> bool {
+    pub fn add_witness(&mut self, witness: &Self, region: &str) -> bool {
         for (trail, heads) in witness.seen.iter().filter(|((of, _), _)| of == region) {
             self.seen.entry(trail.clone()).or_default().extend(heads.clone());
         }

@@ -1,7 +1,7 @@
 //! Wakes the calls whose records are durable. On a busy node, syncs and wake-ups cost more than the records
 //! themselves, so both are batched.
 
-use crate::Unwritten;
+use crate::WriteError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const BUSY_US: u32 = 300;
 const GATHER_US_MAX: u32 = 2_000;
 
 /// The channel of a call that waits for its record.
-pub(crate) type Completion = Sender<Result<(), Unwritten>>;
+pub(crate) type Completion = Sender<Result<(), WriteError>>;
 
 /// Wakes groups of calls, and measures how long they wait for a processor afterwards.
 pub(crate) struct Waker {
@@ -40,7 +40,7 @@ impl Waker {
 
     /// Wakes all calls from one task, where a wake-up needs no system call. That task cannot be one of the
     /// calls, because a call may be cancelled.
-    pub(crate) fn wake_all(&self, group: Vec<Completion>, outcome: Result<(), Unwritten>) {
+    pub(crate) fn wake_all(&self, group: Vec<Completion>, outcome: Result<(), WriteError>) {
         let (since, usual_us) = (Instant::now(), Arc::clone(&self.waited_us));
         self.runtime.spawn(async move {
             for call in group {
@@ -67,9 +67,9 @@ mod tests {
                 (0..4).map(|_| tokio::sync::oneshot::channel()).unzip();
             let one = waiting.remove(runs);
             waiting.remove(0);
-            Waker::new(Handle::current()).wake_all(group, Err(Unwritten::Overloaded));
+            Waker::new(Handle::current()).wake_all(group, Err(WriteError::Overloaded));
             let told = tokio::time::timeout(Duration::from_secs(30), one).await;
-            assert_eq!(told, Ok(Ok(Err(Unwritten::Overloaded))));
+            assert_eq!(told, Ok(Ok(Err(WriteError::Overloaded))));
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::opening::Tail;
 use crate::store::{ClosedSegment, create_folder, raw_path, read_index, sync_folder_of};
 use crate::trail::Shared;
 use crate::waking::{Completion, Waker};
-use crate::{Digest, Entry, Link, Note, Options, Record, Unwritten};
+use crate::{Digest, Entry, Link, Note, Options, Record, WriteError};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -148,7 +148,7 @@ impl Writer {
         let outcome = outcome.map_err(|error| {
             let reason = format!("{}: {error}", self.options.folder.display());
             self.record_failure(&reason);
-            Unwritten::Disk(reason)
+            WriteError::Disk(reason)
         });
         let mut calls = Vec::with_capacity(jobs.len());
         for Job { entry, done } in jobs {
@@ -181,7 +181,7 @@ impl Writer {
         };
         let mut expected = FileId::of(&own);
         // A failed write may have left bytes that could not be cut off.
-        if expected.bytes < self.written || self.shared.standing().problem.is_none() {
+        if expected.bytes < self.written || self.shared.status().problem.is_none() {
             expected.bytes = self.written;
         }
         let Some(damage) = expected.damage(found) else {
@@ -200,15 +200,15 @@ impl Writer {
 
     /// Logs a write failure once, and queues a note that records it when writing resumes.
     fn record_failure(&mut self, reason: &str) {
-        let mut standing = self.shared.standing();
-        if standing.problem.is_none() {
+        let mut status = self.shared.status();
+        if status.problem.is_none() {
             tracing::error!(%reason, "the audit trail cannot be written: this node rejects all calls until it can");
             let note = Note::WritingResumed {
                 reason: reason.to_owned(),
             };
             self.first.push(Entry::note(&note, &self.options.region));
         }
-        standing.problem = Some(reason.to_owned());
+        status.problem = Some(reason.to_owned());
     }
 
     /// Appends the entries in `first` and then the jobs, all or nothing.
@@ -255,7 +255,7 @@ impl Writer {
             match &entry.record {
                 Record::Intent(id) => drop(self.open.insert(id.clone(), placed.link.sequence)),
                 Record::Outcome(id) => drop(self.open.remove(id)),
-                Record::Look | Record::Copy => {}
+                Record::Plain | Record::Copy => {}
                 Record::Note => continue,
             }
             head = Some((placed.link.sequence, placed.digest));
@@ -263,10 +263,10 @@ impl Writer {
         drop(active);
         self.first.clear();
         self.buffer = buffer;
-        let mut standing = self.shared.standing();
+        let mut status = self.shared.status();
         // An idle node signs too, because its checkpoints record the heads of other nodes.
-        standing.head = head.or(standing.head).or(Some((sequence - 1, previous)));
-        if standing.problem.take().is_some() {
+        status.head = head.or(status.head).or(Some((sequence - 1, previous)));
+        if status.problem.take().is_some() {
             tracing::info!("the audit trail can be written again");
         }
         Ok(())
@@ -322,7 +322,7 @@ impl Writer {
         self.first.insert(0, Entry::note(&begun, &self.options.region));
         let before = self.close_segment();
         // From now on, sign a line of the new segment, which retention deletes last.
-        self.shared.standing().head = None;
+        self.shared.status().head = None;
         self.file = Some(file);
         self.written = 0;
         if before.next() > before.first && self.closed.send(before).is_err() {

@@ -165,7 +165,7 @@ async fn write_month(
         clock: Arc::new(move || clock.load(Ordering::Relaxed)),
         agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
-        give_way: || (),
+        lower_priority: || (),
         runtime: tokio::runtime::Handle::current(),
     })?;
     for record in 1..=records {
@@ -178,7 +178,7 @@ async fn write_month(
         resource.arn = format!("arn:aws:kms:{}:{ACCOUNT}:key/{key}", node.region).into();
         event.event_id = Uuid::from_u128(rand::random()).to_string().into();
         event.request_id = Some(Uuid::from_u128(rand::random()).to_string().into());
-        let entry = Entry::new(&event, Record::Look);
+        let entry = Entry::new(&event, Record::Plain);
         match record % 4_096 {
             0 => trail.write(entry).await?,
             _ => trail.write_unheard(entry),

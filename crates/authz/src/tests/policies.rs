@@ -6,7 +6,7 @@ mod every_operation;
 mod stale_guards;
 
 use super::{Identities, access_key_id, account, request, signer};
-use crate::key_policy::{default_policy, policy_kept, policy_shown, principals_shown, read_policy};
+use crate::key_policy::{default_policy, display_policy, display_principals, read_policy, stored_policy};
 use crate::{Action, Caller, Context, Federated, Reason, Resource, Session, Verdict, authorize, evaluate};
 use kms_domain::command::{CreateKey, EndGrant, NewMaterial, PutKeyPolicy, RaiseFeatureLevel};
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
@@ -87,7 +87,7 @@ impl Account {
     fn put_key_policy(&mut self, statements: &str) {
         let text = format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#);
         let document = read_policy(&text, Kind::Key).expect("a policy");
-        let policy = policy_kept(self.state(), &text, &document, true).expect("known principals");
+        let policy = stored_policy(self.state(), &text, &document, true).expect("known principals");
         let key = self.key;
         self.identities
             .run(Command::PutKeyPolicy(PutKeyPolicy { key, policy }));
@@ -276,12 +276,12 @@ fn key_policy_does_not_apply_to_recreated_user() {
         .to_string();
     let old = account.user();
     assert!(stored.contains(old.id.as_str()) && !stored.contains(arn));
-    assert!(principals_shown(account.state(), &stored).contains(arn));
+    assert!(display_principals(account.state(), &stored).contains(arn));
     account.identities.run(Command::DeleteAccessKey(access_key_id()));
     account.put(old.ended());
-    assert!(principals_shown(account.state(), &stored).contains(old.id.as_str()));
-    let document = read_policy(&principals_shown(account.state(), &stored), Kind::Key).expect("a policy");
-    let refused = policy_kept(account.state(), &stored, &document, true).expect_err("the user was deleted");
+    assert!(display_principals(account.state(), &stored).contains(old.id.as_str()));
+    let document = read_policy(&display_principals(account.state(), &stored), Kind::Key).expect("a policy");
+    let refused = stored_policy(account.state(), &stored, &document, true).expect_err("the user was deleted");
     assert_eq!(
         refused.to_string(),
         "Policy contains a statement with one or more invalid principals."
@@ -296,12 +296,12 @@ fn session_of(role: &IamResource, name: &str) -> Session {
         name: name.into(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
-        lasting: Default::default(),
+        inherited: Default::default(),
         tags: BTreeMap::new(),
         federated: None,
         via: None,
-        begun: Timestamp(1),
-        ends: Timestamp(2),
+        issued_at: Timestamp(1),
+        expires_at: Timestamp(2),
     }
 }
 
@@ -333,7 +333,7 @@ fn session_principal_does_not_match_recreated_role() {
         format!(r#"{{"Effect":"Allow","Principal":{{"AWS":"{arn}"}},"Action":"kms:*","Resource":"*"}}"#);
     account.put_key_policy(&statement);
     let shown = |account: &Account| {
-        principals_shown(
+        display_principals(
             account.state(),
             &account.state().key(&account.key).expect("a key").policy,
         )
@@ -347,9 +347,9 @@ fn session_principal_does_not_match_recreated_role() {
     account.put(old.ended());
     let text = format!(r#"{{"Statement":{statement}}}"#);
     let document = read_policy(&text, Kind::Key).expect("a policy");
-    policy_kept(account.state(), &text, &document, true).expect_err("there is no such role");
+    stored_policy(account.state(), &text, &document, true).expect_err("there is no such role");
     assert_eq!(
-        policy_kept(account.state(), &text, &document, false),
+        stored_policy(account.state(), &text, &document, false),
         Ok(text),
         "for older regions"
     );
@@ -474,7 +474,7 @@ fn grant_allows_its_operations_until_it_is_removed() {
 
 #[test]
 fn legacy_spellings_of_default_policy_still_allow_the_account() {
-    let shown = policy_shown(&State::default(), "", account("111122223333"));
+    let shown = display_policy(&State::default(), "", account("111122223333"));
     assert_eq!(shown, default_policy(account("111122223333")));
     let one = |statement: &str| format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#);
     let root = "arn:aws:iam::111122223333:root";

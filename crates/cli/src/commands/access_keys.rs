@@ -153,7 +153,7 @@ impl Create {
 fn show_with_secret(session: &Session, access_key: AccessKey, secret: &str) -> Result<(), Failure> {
     match session.format() {
         Format::Table => {
-            output::tell(&format!("access key {}", access_key.access_key_id));
+            output::print_stderr(&format!("access key {}", access_key.access_key_id));
             payload::write(None, Zeroizing::new(format!("{secret}\n")).as_bytes())
         }
         Format::Json => {

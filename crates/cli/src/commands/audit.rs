@@ -206,7 +206,7 @@ async fn page(
     };
     let response = connection.call(Repeat::Reads, request, send).await?;
     for node in &response.unsearched {
-        output::tell(&format!(
+        output::print_stderr(&format!(
             "events of node {} are missing: {}",
             node.node_id, node.problem
         ));
@@ -234,7 +234,7 @@ async fn search(
         on_page(response.events)?;
         marker = response.next_marker;
         if marker.is_some() && remaining == 0 {
-            output::tell("there may be older events: raise --limit to see them");
+            output::print_stderr("there may be older events: raise --limit to see them");
         }
         if marker.is_none() || remaining == 0 {
             return Ok(());

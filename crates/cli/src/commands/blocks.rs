@@ -57,7 +57,7 @@ impl BlocksCommand {
                 let send = async |channel, request| AdminClient::new(channel).block_identity(request).await;
                 let response = connection.call(Repeat::Safe, request, send).await?;
                 if !response.peers_without_copy.is_empty() {
-                    output::tell(&format!(
+                    output::print_stderr(&format!(
                         "note: no copy of this block is stored yet in {}. It survives a restore of this \
                          region once a peer has one; copying is retried automatically.",
                         response.peers_without_copy.join(", ")

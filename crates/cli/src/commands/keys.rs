@@ -259,7 +259,7 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
             let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
             let connection = session.kms()?.step(region);
             if let Err(failure) = connection.call(Repeat::Safe, request, send).await {
-                output::tell(&format!(
+                output::print_stderr(&format!(
                     "key {} was created, but replicating it to {region} failed: {failure}",
                     created.key_id
                 ));

@@ -11,7 +11,7 @@ use crate::state_machine::{View, encode_meta};
 
 impl Node {
     /// Returns a linearizable view of the state, and the encoded membership, including removed nodes, for
-    /// [`crate::lay_down`].
+    /// [`crate::write_restored_state`].
     ///
     /// # Errors
     /// As [`Node::read`].

@@ -63,7 +63,7 @@ impl Node {
     ///
     /// Call this at least once per lease, because the leader's evidence is only sampled here. Performs no
     /// I/O.
-    pub fn hears_quorum(&self) -> bool {
+    pub fn has_quorum(&self) -> bool {
         let core = &self.inner.core;
         let lease = self.lease();
         if self.is_leader() {

@@ -95,21 +95,21 @@ async fn node_detects_loss_and_return_of_quorum() {
             (rest, leader)
         };
         let node = region.node(stays);
-        assert!(node.hears_quorum());
+        assert!(node.has_quorum());
         // With one node down, the quorum must hold for longer than the detection timeout.
         region.kill(third).await;
         let longer_than_detection = Duration::from_millis(region.settings.election_ms_max) * 6;
         let until_then = Instant::now() + longer_than_detection;
         while Instant::now() < until_then {
-            assert!(node.hears_quorum());
+            assert!(node.has_quorum());
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         region.kill(goes).await;
         until("the loss of quorum is detected", || {
-            (!node.hears_quorum()).then_some(())
+            (!node.has_quorum()).then_some(())
         })
         .await;
         region.start(goes).await;
-        until("the quorum is back", || node.hears_quorum().then_some(())).await;
+        until("the quorum is back", || node.has_quorum().then_some(())).await;
     }
 }

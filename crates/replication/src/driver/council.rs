@@ -105,7 +105,11 @@ impl Handle {
     ///
     /// # Errors
     /// See [`CouncilError`].
-    pub async fn give_way_to(&self, keep: &RegionName, deadline: Instant) -> Result<(), CouncilError> {
+    pub async fn adopt_resolutions_of(
+        &self,
+        keep: &RegionName,
+        deadline: Instant,
+    ) -> Result<(), CouncilError> {
         let shared = &self.shared;
         let state = shared.region.read(deadline).await.map_err(too_few)?;
         let all = chain_of(shared, &state, keep)
@@ -122,7 +126,7 @@ impl Handle {
 
     /// Sends the newest resolution to the members that it does not exclude, so that they need not wait for a
     /// heartbeat to learn of it.
-    pub async fn spread_newest_resolution(&self) {
+    pub async fn broadcast_newest_resolution(&self) {
         let state = self.shared.region.state();
         let Some(newest) = state.newest_resolution() else {
             return;

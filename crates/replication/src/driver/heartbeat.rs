@@ -31,9 +31,9 @@ const SILENT_AFTER: Duration = Duration::from_secs(10);
 
 /// The outcome of this node's heartbeats to one paired region.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Greeting {
+pub struct PeerHeartbeat {
     /// When the region last responded, by this node's clock.
-    pub heard_at: Option<Timestamp>,
+    pub last_response_at: Option<Timestamp>,
     /// Time since the last response, or since the first heartbeat if there was no response.
     pub silent_for: Duration,
     /// Why the last heartbeat failed, or what was wrong with its response.
@@ -42,10 +42,10 @@ pub struct Greeting {
     pub answer: Option<HeartbeatResponse>,
 }
 
-impl Greeting {
+impl PeerHeartbeat {
     /// The region's feature level, if known. A version that predates heartbeats is at level 1.
     pub(super) fn feature_level(&self) -> Option<u32> {
-        let predates_heartbeats = self.heard_at.is_some() && self.problem.is_none();
+        let predates_heartbeats = self.last_response_at.is_some() && self.problem.is_none();
         self.answer
             .map(|answer| answer.feature_level)
             .or(predates_heartbeats.then_some(1))
@@ -87,7 +87,7 @@ impl HeartbeatResponse {
 struct Contact {
     /// The time of the last response, or of the first heartbeat.
     since: Instant,
-    heard_at: Option<Timestamp>,
+    last_response_at: Option<Timestamp>,
     problem: Option<String>,
     response: Option<HeartbeatResponse>,
     /// Whether the region has been logged as unreachable.
@@ -107,10 +107,10 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    pub(crate) fn of(&self, region: &RegionName) -> Option<Greeting> {
+    pub(crate) fn of(&self, region: &RegionName) -> Option<PeerHeartbeat> {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
-        regions.get(region).map(|known| Greeting {
-            heard_at: known.heard_at,
+        regions.get(region).map(|known| PeerHeartbeat {
+            last_response_at: known.last_response_at,
             silent_for: known.since.elapsed(),
             problem: known.problem.clone(),
             answer: known.response,
@@ -181,7 +181,7 @@ impl HeartbeatTask {
     fn new(shared: Arc<Shared>, region: RegionName) -> Self {
         let known = Contact {
             since: Instant::now(),
-            heard_at: None,
+            last_response_at: None,
             problem: None,
             response: None,
             silent: false,
@@ -275,7 +275,7 @@ impl HeartbeatTask {
             Ok(answer) => {
                 let silent_s = self.known.since.elapsed().as_secs();
                 self.known.since = Instant::now();
-                self.known.heard_at = Some(now);
+                self.known.last_response_at = Some(now);
                 let problem = answer.as_ref().and_then(|answer| problem_with(answer, own, peer));
                 let rollback = match answer.as_ref().filter(|_| problem.is_none()) {
                     Some(answer) => self
@@ -290,7 +290,7 @@ impl HeartbeatTask {
                 if let (Some(witness), Some(answer)) = (&self.shared.witness, &answer)
                     && !answer.trail_heads.is_empty()
                 {
-                    witness.heard(&peer.name, &answer.trail_heads);
+                    witness.record_trail_heads(&peer.name, &answer.trail_heads);
                 }
                 if self.known.problem.is_none() {
                     self.known.response = answer.map(|answer| decode_response(&answer, now));

@@ -23,7 +23,7 @@ impl Handle {
     ///
     /// Returns `false` immediately if the last heartbeat to one of them failed. Also returns `false` after
     /// `wait_max` or the heartbeat timeout, whichever is shorter.
-    pub async fn all_lack(
+    pub async fn all_lack_material(
         &self,
         regions: &[RegionName],
         key: &KeyName,

@@ -68,7 +68,7 @@ impl Receiver {
             trail_heads: self
                 .witness
                 .as_ref()
-                .map(|witness| witness.told())
+                .map(|witness| witness.trail_heads())
                 .unwrap_or_default(),
         })
     }

@@ -49,7 +49,7 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
 
 impl Handle {
     /// Returns the peers that this restored region is still waiting for before it lifts its fence.
-    pub fn silent_about_the_past(&self) -> Vec<RegionName> {
+    pub fn awaited_peers(&self) -> Vec<RegionName> {
         unfinished_peers(&self.shared, &self.shared.region.state())
     }
 }

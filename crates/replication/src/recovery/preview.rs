@@ -18,14 +18,14 @@ use crate::key_name::{decode_key_name, encode_key_name};
 
 /// The surviving copies of each key whose primary is in a lost region.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct FailoverPreview {
     /// For each key, the regions that have a copy, and whether that copy is eligible to become the primary.
     pub copies: BTreeMap<KeyName, BTreeMap<RegionName, bool>>,
     /// Council members that did not respond.
     pub silent: Vec<RegionName>,
 }
 
-impl Outlook {
+impl FailoverPreview {
     /// Returns the region that would become the key's primary: the first in the failover `order` with an
     /// eligible copy.
     pub fn successor<'a>(&self, key: &KeyName, order: &'a [RegionName]) -> Option<&'a RegionName> {
@@ -40,11 +40,15 @@ impl Handle {
     ///
     /// # Errors
     /// If this region's own state cannot be read.
-    pub async fn outlook(&self, lost: &[RegionName], deadline: Instant) -> Result<Outlook, CouncilError> {
+    pub async fn preview_failover(
+        &self,
+        lost: &[RegionName],
+        deadline: Instant,
+    ) -> Result<FailoverPreview, CouncilError> {
         let state = self.shared.region.read(deadline).await;
         let state = state.map_err(|error| CouncilError::TooFewVotes(error.to_string()))?;
         let own = state.region().map(|region| region.name.clone());
-        let mut outlook = Outlook::default();
+        let mut outlook = FailoverPreview::default();
         let mut calls = JoinSet::new();
         let is_up =
             |member: &&CouncilMember| !lost.contains(&member.region) && !state.is_away(&member.region);

@@ -27,8 +27,8 @@ use tonic::transport::{Channel, Endpoint, Server};
 
 use crate::frame::Route;
 use crate::{
-    CallingRegion, Clock, DialError, DialRegion, KeyRing, KeyRingError, Later, Limits, LocalRegion, Outcome,
-    ReceiverOptions, ReplicationError, receiver,
+    CallingRegion, Clock, DialError, DialRegion, KeyRing, KeyRingError, Limits, LocalRegion, Outcome,
+    ReceiverOptions, RegionFuture, ReplicationError, receiver,
 };
 
 pub(super) const CLUSTER: &str = "concord-test";
@@ -378,7 +378,7 @@ impl TestRegion {
 
     pub(super) fn receiver_options(self: &Arc<Self>) -> ReceiverOptions {
         ReceiverOptions {
-            handed_on: None,
+            forwarded_requests: None,
             driver: None,
             witness: None,
             region: Arc::clone(self) as Arc<dyn LocalRegion>,
@@ -421,7 +421,7 @@ impl LocalRegion for TestRegion {
         Ok(self.seen.lock().unwrap().get(region).cloned())
     }
 
-    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> Later<'a, ()> {
+    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
         self.seen.lock().unwrap().insert(region.clone(), seen);
         Box::pin(async { Ok(()) })
     }
@@ -430,16 +430,16 @@ impl LocalRegion for TestRegion {
         self.leads.load(Ordering::Relaxed)
     }
 
-    fn read(&self, _: Instant) -> Later<'_, Arc<State>> {
+    fn read(&self, _: Instant) -> RegionFuture<'_, Arc<State>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         Box::pin(async { Ok(self.state()) })
     }
 
-    fn state_at(&self, _: u64, _: Instant) -> Later<'_, Arc<State>> {
+    fn state_at(&self, _: u64, _: Instant) -> RegionFuture<'_, Arc<State>> {
         Box::pin(async { Ok(self.state()) })
     }
 
-    fn propose(&self, proposal: Proposal, _: Instant) -> Later<'_, Outcome> {
+    fn propose(&self, proposal: Proposal, _: Instant) -> RegionFuture<'_, Outcome> {
         Box::pin(async move { Ok::<_, ReplicationError>(self.apply_proposal(&proposal)) })
     }
 }

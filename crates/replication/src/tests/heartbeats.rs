@@ -10,7 +10,7 @@ use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
 
 use super::fixture::{TestDial, TestRegion, clock, eventually};
-use crate::{DialRegion, Greeting, Handle, Limits, LocalRegion, Options, start};
+use crate::{DialRegion, Handle, Limits, LocalRegion, Options, PeerHeartbeat, start};
 
 const LIVE: &str = "https://live";
 
@@ -33,17 +33,19 @@ fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
 async fn wait_for_heartbeat(
     handle: &Handle,
     peer: &TestRegion,
-    expected: impl Fn(&Greeting) -> bool,
-) -> Greeting {
+    expected: impl Fn(&PeerHeartbeat) -> bool,
+) -> PeerHeartbeat {
     let name = peer.row().name.clone();
     eventually("a heartbeat has the expected outcome", || {
-        handle.greeting(&name).is_some_and(|greeting| expected(&greeting))
+        handle
+            .heartbeat(&name)
+            .is_some_and(|greeting| expected(&greeting))
     })
     .await;
-    handle.greeting(&name).unwrap()
+    handle.heartbeat(&name).unwrap()
 }
 
-fn has_problem(greeting: &Greeting, text: &str) -> bool {
+fn has_problem(greeting: &PeerHeartbeat, text: &str) -> bool {
     greeting
         .problem
         .as_ref()
@@ -59,7 +61,7 @@ async fn follower_tracks_whether_a_peer_region_responds() {
     let dial = Arc::new(TestDial::default());
     let handle = start_driver(&source, &dial);
     let silent = wait_for_heartbeat(&handle, &peer, |greeting| greeting.problem.is_some()).await;
-    assert_eq!(silent.heard_at, None);
+    assert_eq!(silent.last_response_at, None);
 
     // The heartbeat finds the one working endpoint of the two.
     dial.set(LIVE, peer.serve(&source).await);

@@ -1,9 +1,9 @@
 //! CreateAccessKey, ListAccessKeys, SetAccessKeyStatus, DeleteAccessKey.
 
+use super::call::AdminCall;
 use super::identities::{Page, access_key, describe_access_key, parse_field};
-use super::operating::Operating;
 use crate::errors::OperationError;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use crate::service::new_access_key::NewAccessKey;
 use kms_authz::Authorized;
 use kms_domain::Command;
@@ -12,7 +12,7 @@ use kms_domain::vocabulary::{AccessKeyId, AccountId, Principal};
 use kms_proto::admin::v1;
 use prost::Message;
 
-impl Operating {
+impl AdminCall {
     /// Creates an access key for the named user. A user that does not exist yet is created as an
     /// administrator of the account.
     pub(super) async fn create_access_key(
@@ -30,12 +30,12 @@ impl Operating {
                 secret,
                 user: None,
             };
-            let decided = Decided::new(allowed, Command::CreateAccessKey(Box::new(command)));
+            let decided = AuthorizedChange::new(allowed, Command::CreateAccessKey(Box::new(command)));
             Ok(decided.wrapped_under(wrapping_key))
         };
         let changed = self.change(&request, decide).await?;
         let id = new_key.id;
-        let secret = new_key.shown_once(&changed.reply)?;
+        let secret = new_key.into_secret(&changed.reply)?;
         Ok(v1::CreateAccessKeyResponse {
             access_key: Some(describe_access_key(changed.state(), id)?),
             secret_access_key: secret,
@@ -43,7 +43,7 @@ impl Operating {
     }
 }
 
-impl Operating {
+impl AdminCall {
     /// Lists access keys, whatever their home region.
     pub(super) async fn list_access_keys(
         &self,

@@ -1,7 +1,7 @@
 //! CreateAccount, ListAccounts, SetAccountStatus, DeleteAccount.
 
+use super::call::AdminCall;
 use super::identities::{Page, account, describe_account, parse_field};
-use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::Command;
 use kms_domain::command::{CreateAccount, SetAccountStatus};
@@ -9,7 +9,7 @@ use kms_domain::vocabulary::AccountId;
 use kms_proto::admin::v1;
 use prost::Message;
 
-impl Operating {
+impl AdminCall {
     /// Creates an account with this region as its home.
     pub(super) async fn create_account(
         &self,

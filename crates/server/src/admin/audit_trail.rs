@@ -1,6 +1,6 @@
 //! Admin calls that search, read and copy the audit trails of the region's nodes.
 
-use super::operating::Operating;
+use super::call::AdminCall;
 use crate::audit::Position;
 use crate::errors::OperationError;
 use kms_domain::KmsError;
@@ -17,7 +17,7 @@ const EVENTS_MAX: u32 = 1_000;
 /// The maximum length of the reason for acknowledging a lost trail.
 const REASON_BYTES_MAX: usize = 1_024;
 
-impl Operating {
+impl AdminCall {
     /// Starts or polls the copying of a node's trails to another member.
     pub(super) async fn copy_audit_trail(
         &self,
@@ -63,12 +63,12 @@ impl Operating {
         let position = match &request.marker {
             None => Position::now(self.clock.now()),
             Some(marker) => {
-                let text = markers.open(LISTING, AccountId::FIRST, marker)?;
+                let text = markers.verify(LISTING, AccountId::FIRST, marker)?;
                 Position::from_text(&text).ok_or(KmsError::InvalidMarker)?
             }
         };
         let filter = request.filter.unwrap_or_default();
-        let page = self.audit.look_up(&filter, &position, limit).await;
+        let page = self.audit.search_region(&filter, &position, limit).await;
         let events = page.events.into_iter().map(|(node_id, line)| v1::AuditEvent {
             node_id,
             record: line.text,
@@ -76,7 +76,7 @@ impl Operating {
         let unsearched = page.silent.into_iter();
         let next = page
             .next
-            .map(|next| markers.seal(LISTING, AccountId::FIRST, &next.to_text()));
+            .map(|next| markers.sign(LISTING, AccountId::FIRST, &next.to_text()));
         Ok(v1::SearchAuditTrailResponse {
             events: events.collect(),
             next_marker: next,

@@ -1,12 +1,12 @@
 //! BlockIdentity, UnblockIdentity, ListBlocks: the region's deny list. A block takes effect in this region
 //! immediately, whatever the identity's home region says.
 
-use super::fold::time;
-use super::operating::Operating;
+use super::call::AdminCall;
+use super::convert::time;
 use crate::errors::OperationError;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use kms_authz::Authorized;
-use kms_authz::key_policy::principal_named;
+use kms_authz::key_policy::find_principal;
 use kms_domain::identity::{Block, IdentityId};
 use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// How long a response waits for peer regions to update their copy. The change is in force before that.
 const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Operating {
+impl AdminCall {
     /// Blocks an account, access key, user or role in this region.
     pub(super) async fn block_identity(
         &self,
@@ -36,7 +36,10 @@ impl Operating {
                 operator: operator.to_owned(),
                 since,
             };
-            Ok(Decided::new(allowed, Command::BlockIdentity(Box::new(block))))
+            Ok(AuthorizedChange::new(
+                allowed,
+                Command::BlockIdentity(Box::new(block)),
+            ))
         };
         self.change(&request, decide).await?;
         tracing::warn!(
@@ -58,7 +61,7 @@ impl Operating {
     ) -> Result<v1::UnblockIdentityResponse, OperationError> {
         let decide = |allowed: &Authorized| {
             let of = resolve_identity(allowed.state(), &request.who)?;
-            Ok(Decided::new(allowed, Command::UnblockIdentity(of)))
+            Ok(AuthorizedChange::new(allowed, Command::UnblockIdentity(of)))
         };
         self.change(&request, decide).await?;
         tracing::warn!(
@@ -90,7 +93,7 @@ impl Operating {
 /// Resolves an account id, an access key id, or the ARN or unique id of a user or role.
 fn resolve_identity(state: &State, who: &str) -> Result<IdentityId, OperationError> {
     let user_or_role = || {
-        principal_named(state, who)
+        find_principal(state, who)
             .map(|row| row.id)
             .or_else(|| who.parse().ok())
     };

@@ -1,8 +1,8 @@
 //! Bootstrap: creates a region from nodes that do not belong to one yet.
 
 use super::TRANSFER_TIMEOUT;
+use super::call::AdminCall;
 use super::membership::new_node;
-use super::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::{Command, Guard, KmsError, Proposal};
 use kms_proto::admin::v1;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// The maximum number of voters in a new region.
 const MEMBERS_MAX: usize = 7;
 
-impl Operating {
+impl AdminCall {
     /// Forms a Raft group from the listed nodes and generates the region's keys. An interrupted bootstrap can
     /// be repeated.
     pub(super) async fn bootstrap(
@@ -37,7 +37,7 @@ impl Operating {
         let now = self.clock.now();
         let first =
             self.keyring
-                .found_region(&self.config.cluster, region, now, self.raft.feature_level())?;
+                .generate_bootstrap(&self.config.cluster, region, now, self.raft.feature_level())?;
         let (incarnation, wrapping_key) = (first.incarnation, first.wrapping_key.id);
         let proposal = Proposal {
             time: now,

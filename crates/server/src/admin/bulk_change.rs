@@ -1,9 +1,9 @@
 //! Applies an operator's change to many keys in batches, and reports why each skipped key was ineligible.
 
+use super::call::AdminCall;
 use super::identities::parse_field;
-use super::operating::Operating;
 use crate::errors::OperationError;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use kms_domain::key::{Key, KeyName};
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::{Command, KmsError, State};
@@ -41,7 +41,7 @@ impl<'s> KeySelection<'s> {
     }
 }
 
-impl Operating {
+impl AdminCall {
     /// Proposes `command` for the keys that pass `check`, in batches. Returns the number of those keys, and
     /// the reasons why the others failed. If the request named one key, a failed check is an error.
     pub(super) async fn change_many<R: Display>(
@@ -66,7 +66,7 @@ impl Operating {
         }
         for keys in passed.chunks(KEYS_PER_SETTLEMENT_MAX) {
             let command = command(keys.to_vec());
-            self.step(|allowed| Ok(Decided::new(allowed, command.clone())))
+            self.step(|allowed| Ok(AuthorizedChange::new(allowed, command.clone())))
                 .await?;
         }
         Ok((passed.len() as u64, refused))

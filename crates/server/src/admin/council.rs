@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::fold::time;
-use super::operating::Operating;
+use super::call::AdminCall;
+use super::convert::time;
 use super::recovery::break_glass::BreakGlass;
 use crate::errors::OperationError;
 use kms_domain::council::{CouncilMember, Motion, ended};
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 /// The timeout for collecting the votes of other regions.
 pub(super) const VOTING_TIMEOUT: Duration = Duration::from_secs(15);
 
-impl Operating {
+impl AdminCall {
     /// Forms the council from this region and all paired regions. Does nothing if the council already has
     /// exactly these members.
     pub(super) async fn form_council(
@@ -186,7 +186,7 @@ impl Operating {
             .replication
             .resolve(build_motion, Instant::now() + VOTING_TIMEOUT);
         decided.await.map_err(council_error)?;
-        self.replication.spread_newest_resolution().await;
+        self.replication.broadcast_newest_resolution().await;
         Ok(())
     }
 
@@ -228,7 +228,7 @@ impl Operating {
 
     fn describe_member(&self, state: &State, member: &CouncilMember) -> v1::CouncilMember {
         let own = state.region().is_some_and(|region| region.name == member.region);
-        let greeting = self.replication.greeting(&member.region);
+        let greeting = self.replication.heartbeat(&member.region);
         let current = self::member(state, &member.region).ok();
         let problem = match current {
             None => Some("it is not paired with this region".to_owned()),

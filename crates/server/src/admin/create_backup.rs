@@ -1,6 +1,6 @@
 //! CreateBackup: streams a backup file to the operator, at the pace at which the client reads it.
 
-use super::operating::{Operating, QUORUM_TIMEOUT};
+use super::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::backup::BackupCreator;
 use crate::errors::OperationError;
 use futures_util::{Stream, stream};
@@ -12,7 +12,7 @@ use tonic::Status;
 /// The response stream.
 pub(super) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::BackupPiece, Status>> + Send>>;
 
-impl Operating {
+impl AdminCall {
     /// Starts a backup that contains every acknowledged change.
     pub(super) async fn create_backup(&self, _: v1::CreateBackupRequest) -> Result<Pieces, OperationError> {
         let creator = BackupCreator::new(&self.raft, &self.keyring, &self.clock);

@@ -1,7 +1,7 @@
 //! DescribeReplication: the replication status of multi-Region keys for each peer region.
 
-use super::fold::{epoch, time};
-use super::operating::Operating;
+use super::call::AdminCall;
+use super::convert::{epoch, time};
 use crate::errors::OperationError;
 use kms_domain::key::KeyName;
 use kms_domain::multi_region::{self, KeyReplication, PeerReplication, ReplicaPhase, Role};
@@ -15,7 +15,7 @@ use std::str::FromStr;
 const PAGE_DEFAULT: i32 = 100;
 const PAGE_MAX: i32 = 1_000;
 
-impl Operating {
+impl AdminCall {
     /// Describes one key, or a page of all multi-Region keys in order of account and key id.
     pub(super) async fn describe_replication(
         &self,

@@ -1,6 +1,6 @@
 //! Helpers for the calls on accounts and access keys: field parsing, conversion to protobuf, and pagination.
 
-use super::fold::time;
+use super::convert::time;
 use crate::errors::OperationError;
 use kms_domain::identity::IdentityId;
 use kms_domain::rows::{AccessKey, AccessKeyStatus, Account, AccountStatus};

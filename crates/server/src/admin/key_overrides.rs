@@ -1,10 +1,10 @@
 //! Admin calls that change a key without its owner's permission. Each requires a reason, which is written to
 //! the audit trail.
 
+use super::call::AdminCall;
 use super::identities::parse_field;
-use super::operating::Operating;
 use crate::errors::OperationError;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use kms_authz::Authorized;
 use kms_domain::command::PutKeyPolicy;
 use kms_domain::key::KeyName;
@@ -14,7 +14,7 @@ use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
 use prost::Message;
 
-impl Operating {
+impl AdminCall {
     /// Resets a key to the default policy, which delegates to the account's IAM policies. This recovers a key
     /// whose policy locks everyone out. The key's grants are kept.
     pub(super) async fn reset_key_policy(
@@ -82,7 +82,7 @@ impl Operating {
                 let text = "the key is managed by a service and cannot be changed";
                 return Err(KmsError::UnsupportedOperation(text.into()).into());
             }
-            Ok(Decided::new(allowed, command(key)))
+            Ok(AuthorizedChange::new(allowed, command(key)))
         };
         self.change(request, decide).await.map(drop)
     }

@@ -1,17 +1,17 @@
 //! LinkKey: sets whether this region's copy of a multi-Region key follows the primary's aliases, policy, tags
 //! and enabled state.
 
+use super::call::AdminCall;
 use super::identities::parse_field;
-use super::operating::Operating;
 use crate::errors::OperationError;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use kms_authz::Authorized;
 use kms_domain::Command;
 use kms_domain::command::LinkKey;
 use kms_domain::key::KeyName;
 use kms_proto::admin::v1;
 
-impl Operating {
+impl AdminCall {
     /// Links or unlinks the copy.
     pub(super) async fn link_key(
         &self,
@@ -19,8 +19,12 @@ impl Operating {
     ) -> Result<v1::LinkKeyResponse, OperationError> {
         let key: KeyName = parse_field("key", &request.key)?;
         let links = !request.unlink;
-        let decide =
-            |allowed: &Authorized| Ok(Decided::new(allowed, Command::LinkKey(LinkKey { key, links })));
+        let decide = |allowed: &Authorized| {
+            Ok(AuthorizedChange::new(
+                allowed,
+                Command::LinkKey(LinkKey { key, links }),
+            ))
+        };
         self.change(&request, decide).await?;
         Ok(v1::LinkKeyResponse {})
     }

@@ -1,13 +1,13 @@
 //! ListWrappingKeys: metadata of the keys that wrap key material at rest.
 
-use super::operating::Operating;
+use super::call::AdminCall;
 use crate::errors::OperationError;
 use kms_domain::State;
 use kms_domain::vocabulary::WrappingKeyId;
 use kms_proto::admin::v1;
 use std::collections::BTreeMap;
 
-impl Operating {
+impl AdminCall {
     /// Lists the region's wrapping keys, with the number of secrets that each one wraps.
     pub(super) async fn list_wrapping_keys(
         &self,

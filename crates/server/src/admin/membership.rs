@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::fold::members;
-use super::operating::{Operating, QUORUM_TIMEOUT};
+use super::call::{AdminCall, QUORUM_TIMEOUT};
+use super::convert::members;
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_proto::admin::v1;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// that shows a new node's progress.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
 
-impl Operating {
+impl AdminCall {
     /// Adds a node, and returns once it is a voter and has applied that membership change.
     pub(super) async fn add_node(
         &self,
@@ -55,7 +55,7 @@ pub(super) fn new_node(node: &v1::NodeAddress) -> Result<NewNode, OperationError
     })
 }
 
-impl Operating {
+impl AdminCall {
     /// Removes a node permanently. If it is the leader, it first transfers leadership, and the operator must
     /// repeat the call.
     pub(super) async fn remove_node(

@@ -1,6 +1,6 @@
 //! RaiseFeatureLevel: lets the region write data that earlier versions cannot read.
 
-use super::operating::Operating;
+use super::call::AdminCall;
 use crate::errors::OperationError;
 use kms_domain::command::RaiseFeatureLevel;
 use kms_domain::{Command, KmsError};
@@ -8,7 +8,7 @@ use kms_proto::admin::v1;
 use kms_raft::{MemberLevel, NodeId};
 use std::collections::BTreeMap;
 
-impl Operating {
+impl AdminCall {
     /// Raises the region's feature level to one that every member supports.
     pub(super) async fn raise_feature_level(
         &self,

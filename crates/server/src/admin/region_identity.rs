@@ -1,7 +1,7 @@
 //! GetRegionIdentity: the public identity that other regions pin when they pair with this one.
 
-use super::fold::time;
-use super::operating::Operating;
+use super::call::AdminCall;
+use super::convert::time;
 use crate::errors::OperationError;
 use crate::tls::ReloadingTls;
 use kms_crypto::region::SignedHpkeKey;
@@ -20,7 +20,7 @@ pub(super) struct SealingKeyParts<'a> {
     pub(super) signature: &'a [u8],
 }
 
-impl Operating {
+impl AdminCall {
     /// Returns this region's identity and replication endpoints.
     pub(super) async fn get_region_identity(
         &self,

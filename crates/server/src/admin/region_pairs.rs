@@ -3,8 +3,8 @@
 //! An operator supplies each pinned identity. Only its HPKE key is renewed over the network, and only with a
 //! key that the pinned signing key has signed.
 
-use super::fold::{time, timestamp};
-use super::operating::Operating;
+use super::call::AdminCall;
+use super::convert::{time, timestamp};
 use super::region_identity::{SealingKeyParts, is_known_suite, sealing_key};
 use crate::errors::OperationError;
 use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
@@ -12,12 +12,12 @@ use kms_domain::rows::PeerRegion;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
-use kms_replication::{Greeting, Handle};
+use kms_replication::{Handle, PeerHeartbeat};
 
 /// The maximum number of replication endpoints in a request.
 const ENDPOINTS_MAX: usize = 16;
 
-impl Operating {
+impl AdminCall {
     /// Pins another region's identity, or replaces the pinned one.
     pub(super) async fn pair_region(
         &self,
@@ -167,14 +167,14 @@ fn pair(cluster: &str, replication: &Handle, peer: &PeerRegion) -> v1::RegionPai
     v1::RegionPair {
         identity: Some(identity),
         endpoints: peer.endpoints.iter().map(without_scheme).collect(),
-        greeting: replication.greeting(&peer.name).map(greeting),
+        greeting: replication.heartbeat(&peer.name).map(greeting),
     }
 }
 
-fn greeting(greeting: Greeting) -> v1::RegionGreeting {
+fn greeting(greeting: PeerHeartbeat) -> v1::RegionGreeting {
     let answer = greeting.answer.as_ref();
     v1::RegionGreeting {
-        last_heard_at: greeting.heard_at.map(time),
+        last_heard_at: greeting.last_response_at.map(time),
         last_heard_ms: u64::try_from(greeting.silent_for.as_millis()).unwrap_or(u64::MAX),
         feature_level: answer.map_or(0, |answer| answer.feature_level),
         log_index: answer.map_or(0, |answer| answer.log_index),

@@ -2,8 +2,8 @@
 
 mod health;
 
-use super::fold::{members, time};
-use super::operating::Operating;
+use super::call::AdminCall;
+use super::convert::{members, time};
 use crate::errors::OperationError;
 use crate::node::ReadinessStatus;
 use kms_domain::vocabulary::Timestamp;
@@ -11,7 +11,7 @@ use kms_proto::admin::v1;
 use kms_storage::{DATA_FORMAT_VERSION, DataFolder};
 use std::path::{Path, PathBuf};
 
-impl Operating {
+impl AdminCall {
     /// The node's own account. Reads memory, and the sizes of its files.
     pub(super) async fn region_status(
         &self,
@@ -52,7 +52,7 @@ impl Operating {
             clock_offset_ms: self.clock.offset_ms(),
             newest_feature_level: self.raft.feature_level(),
             fenced_reason: region.filter(|region| region.fenced).map(|_| {
-                let waits_for = self.waits_for(&view.state);
+                let waits_for = self.fence_reason(&view.state);
                 waits_for.unwrap_or_else(|| "it is about to serve again".to_owned())
             }),
             health: Some(self.health(&view).await),

@@ -1,12 +1,12 @@
 //! TriggerSnapshot: writes a Raft snapshot on the node that receives the call.
 
 use super::TRANSFER_TIMEOUT;
-use super::operating::Operating;
+use super::call::AdminCall;
 use crate::errors::OperationError;
 use kms_proto::admin::v1;
 use tokio::time::Instant;
 
-impl Operating {
+impl AdminCall {
     /// Writes a snapshot, and returns its log index and size.
     pub(super) async fn trigger_snapshot(
         &self,

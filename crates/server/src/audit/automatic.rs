@@ -7,7 +7,7 @@ use super::Audit;
 use super::recording::{KMS_SOURCE, key_resource};
 use kms_domain::key::RotationKind;
 use kms_domain::key_event::{KeyEvent, KeyEventKind};
-use kms_trail::{Entry, Event, Identity, NOTE, Record, Term, Wanted, digest_of};
+use kms_trail::{Entry, Event, Identity, NOTE, Query, Record, Term, digest_of};
 use serde_json::json;
 use serde_json::value::to_raw_value;
 use uuid::Builder;
@@ -76,12 +76,12 @@ impl Audit {
             ..Event::new()
         };
         self.trail
-            .write_unheard(Entry::new(&event, Record::Outcome(id.clone())));
+            .write_detached(Entry::new(&event, Record::Outcome(id.clone())));
     }
 
     /// A node that restarts applies some entries again. Searches hide a repetition that this check misses.
     fn has_recorded(&self, id: &str, arn: &str, time_ms: u64) -> bool {
-        let wanted = Wanted {
+        let wanted = Query {
             terms: vec![Term::Id(id), Term::Resource(arn), Term::ReadOnly(false)],
             from_ms: time_ms.saturating_sub(CLOCK_SKEW_MS),
             to_ms: u64::MAX,

@@ -167,7 +167,7 @@ impl Audit {
 }
 
 impl Witness for Audit {
-    fn told(&self) -> Vec<u8> {
+    fn trail_heads(&self) -> Vec<u8> {
         let heads = self.heads();
         let others = heads.known.values().filter(|head| head.region == self.region);
         let mut report: Vec<&Head> = heads.own.iter().chain(others).collect();
@@ -179,7 +179,7 @@ impl Witness for Audit {
         }
     }
 
-    fn heard(&self, region: &RegionName, heads: &[u8]) {
+    fn record_trail_heads(&self, region: &RegionName, heads: &[u8]) {
         let heads: Vec<Head> = serde_json::from_slice(heads).unwrap_or_default();
         let mut known = self.heads();
         for head in heads {

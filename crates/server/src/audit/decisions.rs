@@ -33,15 +33,17 @@ fn describe(reason: &Reason) -> String {
         Reason::PolicyMissing => "refused: a policy is not here or cannot be read".into(),
         Reason::OtherAccount => "refused: the account that owns it does not let the caller in".into(),
         Reason::AccessKeyEnded => "refused: the access key has ended or changed".into(),
-        Reason::SessionOfUser => "refused: a user's session does not manage users".into(),
-        Reason::ServiceActs => "refused: a service that acts for somebody uses keys, and nothing else".into(),
+        Reason::UserSessionCallsIam => "refused: a user's session does not manage users".into(),
+        Reason::NotAllowedForService => {
+            "refused: a service that acts for somebody uses keys, and nothing else".into()
+        }
         Reason::Blocked => "refused: blocked in this region".into(),
         Reason::AccountNotActive => "refused: the account is disabled or deleted".into(),
         Reason::OperatesRegion => "operators run the region".into(),
         Reason::Operator => "refused: operators have no rights on keys".into(),
-        Reason::NoOperator => "refused: the region is for operators".into(),
-        Reason::Itself => "everybody may know who it is".into(),
-        Reason::NothingNamed => "refused: nothing is named".into(),
+        Reason::NotAnOperator => "refused: the region is for operators".into(),
+        Reason::OwnIdentity => "everybody may know who it is".into(),
+        Reason::NoResource => "refused: nothing is named".into(),
     }
 }
 

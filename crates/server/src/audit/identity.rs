@@ -67,7 +67,7 @@ pub(super) fn identity_of<'a>(caller: &'a Caller, state: &State) -> Identity<'a>
 
 fn context_of(session: &Session, state: &State) -> SessionContext {
     let row = state.iam_resource(&session.of);
-    let begun = i64::try_from(session.begun.0 / 1_000).unwrap_or(i64::MAX);
+    let issued_at = i64::try_from(session.issued_at.0 / 1_000).unwrap_or(i64::MAX);
     SessionContext {
         session_issuer: SessionIssuer {
             kind: match session.of.kind() {
@@ -80,9 +80,9 @@ fn context_of(session: &Session, state: &State) -> SessionContext {
             account_id: session.principal.account().to_string(),
             user_name: row.map(|row| row.name.clone()).unwrap_or_default(),
         },
-        source_identity: session.lasting.source_identity.clone(),
+        source_identity: session.inherited.source_identity.clone(),
         attributes: SessionAttributes {
-            creation_date: Timestamp::from_second(begun).unwrap_or_default().to_string(),
+            creation_date: Timestamp::from_second(issued_at).unwrap_or_default().to_string(),
             mfa_authenticated: "false".to_owned(),
         },
     }

@@ -1,6 +1,6 @@
 //! Converts requests and responses to the JSON in audit records, omitting secrets, binary data and tokens.
 
-use crate::iam::{Answer, Form};
+use crate::iam::{Form, ResponseValue};
 use crate::operations::caller_identity::CallerIdentity;
 use prost::Message;
 use serde::{Serialize, Serializer};
@@ -30,34 +30,34 @@ const NOT_TEXT: [&str; 6] = [
 ];
 
 /// A request or response that can be written to an audit record with its secrets removed.
-pub(crate) trait Tell {
+pub(crate) trait AuditPayload {
     /// Returns the JSON without secrets, or `None` if nothing is left.
     fn audit_json(&self) -> Option<Box<RawValue>>;
 }
 
 /// The generated `Serialize` implementations of protobuf messages already omit the secret fields.
-impl<M: Message + Serialize> Tell for M {
+impl<M: Message + Serialize> AuditPayload for M {
     fn audit_json(&self) -> Option<Box<RawValue>> {
         non_empty_json(self)
     }
 }
 
 /// Wraps a value that is left out of the audit record.
-pub(crate) struct Untold<T>(pub(crate) T);
+pub(crate) struct Unaudited<T>(pub(crate) T);
 
-impl<T> Tell for Untold<T> {
+impl<T> AuditPayload for Unaudited<T> {
     fn audit_json(&self) -> Option<Box<RawValue>> {
         None
     }
 }
 
-impl Tell for CallerIdentity {
+impl AuditPayload for CallerIdentity {
     fn audit_json(&self) -> Option<Box<RawValue>> {
         None
     }
 }
 
-impl Tell for Form {
+impl AuditPayload for Form {
     fn audit_json(&self) -> Option<Box<RawValue>> {
         let mut tree = FormValue::Members(BTreeMap::new());
         for (name, value) in self.known_parameters() {
@@ -76,7 +76,7 @@ impl Tell for Form {
     }
 }
 
-impl Tell for Answer {
+impl AuditPayload for ResponseValue {
     fn audit_json(&self) -> Option<Box<RawValue>> {
         non_empty_json(&renamed(self))
     }
@@ -117,16 +117,16 @@ pub(super) fn with_defaults(operation: &str, parameters: Option<Box<RawValue>>) 
 
 /// Converts a response to CloudTrail's member names and removes its secrets. Policy documents are
 /// percent-encoded.
-fn renamed(answer: &Answer) -> Value {
+fn renamed(answer: &ResponseValue) -> Value {
     match answer {
-        Answer::Members(members) => {
+        ResponseValue::Members(members) => {
             let shown = members.iter().filter(|(name, _)| !SECRET.contains(name));
             shown
                 .map(|(name, value)| (lower_first(name), renamed(value)))
                 .collect()
         }
-        Answer::List(values) => values.iter().map(renamed).collect(),
-        Answer::Document(text) => crate::http::percent_encoded(text).into(),
+        ResponseValue::List(values) => values.iter().map(renamed).collect(),
+        ResponseValue::Document(text) => crate::http::percent_encoded(text).into(),
         plain => plain.to_json(),
     }
 }
@@ -209,10 +209,10 @@ mod tests {
 
     #[test]
     fn credentials_are_recorded_without_secrets() {
-        let credentials = Answer::one("AccessKeyId", "ASIA")
+        let credentials = ResponseValue::one("AccessKeyId", "ASIA")
             .with("SecretAccessKey", "secret")
             .with("SessionToken", "secret");
-        let answer = Answer::one("Credentials", credentials).with("PackedPolicySize", 0_usize);
+        let answer = ResponseValue::one("Credentials", credentials).with("PackedPolicySize", 0_usize);
         let expected = r#"{"credentials":{"accessKeyId":"ASIA"},"packedPolicySize":0}"#;
         assert_eq!(answer.audit_json().unwrap().get(), expected);
     }

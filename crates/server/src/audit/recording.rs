@@ -2,7 +2,7 @@
 //! response is sent.
 
 use super::identity::identity_of;
-use super::payload::{Tell, with_defaults};
+use super::payload::{AuditPayload, with_defaults};
 use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
 use super::{Audit, decisions};
 use crate::errors::OperationError;
@@ -13,7 +13,7 @@ use kms_domain::State;
 use kms_domain::key::KeyName;
 use kms_domain::vocabulary::KeyArn;
 use kms_trail::{
-    ADMIN_SOURCE, Additional, CALL, Entry, Event, INTENT, INTERRUPTED, Record, STS_SOURCE, Unwritten,
+    ADMIN_SOURCE, Additional, CALL, Entry, Event, INTENT, INTERRUPTED, Record, STS_SOURCE, WriteError,
 };
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -50,7 +50,7 @@ impl Audit {
     pub(crate) async fn begin<'a, A: Copy + Into<Action>>(
         &'a self,
         call: &'a Call<A>,
-        request: Option<&(dyn Tell + Sync)>,
+        request: Option<&(dyn AuditPayload + Sync)>,
     ) -> Result<Option<Recording<'a, A>>, OperationError> {
         let action: Action = call.action.into();
         let id = call.request_id.as_ref().map(RequestId::as_str);
@@ -91,7 +91,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     /// response.
     pub(crate) fn end(
         mut self,
-        outcome: Result<&dyn Tell, &OperationError>,
+        outcome: Result<&dyn AuditPayload, &OperationError>,
     ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
         let is_change = std::mem::take(&mut self.awaits_outcome);
         let has_changed = is_change && outcome.is_ok();
@@ -111,7 +111,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             event.response_elements = self.audit.shortened(response.as_deref(), AUTHORIZED_BYTES_MAX);
             let record = match is_change {
                 true => Record::Outcome(self.event_id.clone()),
-                false => Record::Look,
+                false => Record::Plain,
             };
             outcome_entry(event, record)
         };
@@ -119,8 +119,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         async move {
             let written = trail.write(entry).await;
             written.map_err(|error| match (error, has_changed) {
-                (Unwritten::Overloaded, false) => {
-                    OperationError::Throttled(Unwritten::Overloaded.to_string())
+                (WriteError::Overloaded, false) => {
+                    OperationError::Throttled(WriteError::Overloaded.to_string())
                 }
                 (error, false) => OperationError::Unavailable(error.to_string()),
                 (error, true) => OperationError::Unknown(format!("the change was made, but {error}")),
@@ -164,7 +164,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     fn event(&self, state: &State, error: Option<(String, String)>) -> Event<'a> {
         let call = self.call;
         let context = &call.context;
-        let decided = call.decided();
+        let decided = call.rulings();
         let reasons = decided
             .iter()
             .flat_map(|ruling| decisions::reasons(&ruling.decision, &context.caller, state));
@@ -193,7 +193,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             error_message: message.map(|message| clip(&message).to_owned().into()),
             additional_event_data: (!decided_by.is_empty()).then_some(Additional { decided_by }),
             request_id: call
-                .answer_id
+                .response_id
                 .as_deref()
                 .or(call.request_id.as_ref().map(RequestId::as_str))
                 .map(Cow::Borrowed),
@@ -222,7 +222,7 @@ impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
             let error = Some((INTERRUPTED.to_owned(), message.to_owned()));
             let event = self.event(&self.audit.node.view().state, error);
             let entry = outcome_entry(event, Record::Outcome(self.event_id.clone()));
-            self.audit.trail.write_unheard(entry);
+            self.audit.trail.write_detached(entry);
         }
     }
 }
@@ -262,7 +262,7 @@ const fn source_of(action: Action) -> &'static str {
 fn code_of(action: Action, error: &OperationError) -> String {
     let code = match action {
         Action::Iam(_) | Action::Sts(_) | Action::GetCallerIdentity => {
-            http::Refusal::from(error.clone()).in_xml().code
+            http::Refusal::from(error.clone()).to_query_error().code
         }
         _ => error.exception(),
     };

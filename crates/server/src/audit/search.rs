@@ -6,7 +6,7 @@ use super::automatic::SERVICE;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1::AuditFilter;
 use kms_proto::internal::trail::v1::{SearchRequest, SearchResponse, TrailLine};
-use kms_trail::{Event, Term, Wanted, node_of};
+use kms_trail::{Event, Query, Term, node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -147,7 +147,7 @@ fn newest_first(lines: Vec<(u64, TrailLine)>) -> Vec<(u64, TrailLine)> {
 
 impl Audit {
     /// Returns the page of at most `limit` events that starts at `position`.
-    pub(crate) async fn look_up(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
+    pub(crate) async fn search_region(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
         let mut page = self.next_lines(filter, position, limit).await;
         for _ in 1..ROUNDS_MAX {
             let remaining = limit.saturating_sub(u32::try_from(page.events.len()).unwrap_or(limit));
@@ -311,7 +311,7 @@ impl Audit {
     /// Searches this node's trail, or its copy of a former node's trail. Blocks on file reads.
     pub(super) fn search(&self, request: &SearchRequest) -> io::Result<SearchResponse> {
         let filter = request.filter.clone().unwrap_or_default();
-        let wanted = Wanted {
+        let wanted = Query {
             terms: terms_of(&filter),
             from_ms: ms_of(filter.from.as_ref()).unwrap_or(0),
             to_ms: ms_of(filter.to.as_ref()).unwrap_or(u64::MAX),

@@ -151,13 +151,13 @@ pub(super) fn verify_secrets(state: &State, keyring: &Keyring) -> Result<(), Con
         for material in state.materials_of(key.name, 0) {
             let what = || wrapped(format!("material {} of key {}", material.material_id, key.name));
             if material.wrapped.is_some() {
-                keyring.open_material(state, key, material).map_err(what())?;
+                keyring.unwrap_material(state, key, material).map_err(what())?;
             }
-            keyring.open_commitment(state, key, material).map_err(what())?;
+            keyring.unwrap_commitment(state, key, material).map_err(what())?;
         }
     }
     for access_key in state.access_keys().filter(|row| row.secret.is_some()) {
-        let opened = keyring.open_access_key_secret(state, access_key);
+        let opened = keyring.unwrap_access_key_secret(state, access_key);
         opened.map_err(wrapped(format!("access key {}", access_key.id)))?;
     }
     Ok(())

@@ -10,7 +10,7 @@ use crate::node::open_disk_to_restore;
 use crate::seal;
 use kms_domain::State;
 use kms_domain::vocabulary::Timestamp;
-use kms_raft::{NodeId, first_free_node_id, lay_down, member_ids};
+use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
 use std::path::PathBuf;
 
 /// The source of the state to restore.
@@ -71,7 +71,7 @@ pub async fn restore(
     let former_key = keyring.signing_key(&state);
     let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
     let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
-    let incarnation = keyring.new_life(&state, now)?;
+    let incarnation = keyring.generate_incarnation(&state, now)?;
     let state = state
         .in_new_life(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
@@ -92,7 +92,7 @@ pub async fn restore(
     };
     let address = address.to_owned();
     let writing = tokio::task::spawn_blocking(move || {
-        lay_down(&disk, &state, log_index, &members, &address)?;
+        write_restored_state(&disk, &state, log_index, &members, &address)?;
         disk.end_restore()
     });
     writing

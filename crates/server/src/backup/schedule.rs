@@ -118,7 +118,7 @@ fn write_all(path: &Path, pieces: &mut Pieces) -> io::Result<()> {
         .truncate(true)
         .mode(0o600)
         .open(path)?;
-    let mut steady = kms_backup::Steady::new(&file);
+    let mut steady = kms_backup::PeriodicSyncWriter::new(&file);
     while let Some(piece) = pieces.blocking_recv() {
         steady.write_all(&piece.map_err(io::Error::other)?)?;
     }

@@ -22,7 +22,7 @@ pub struct Findings {
 impl Config {
     /// Checks the certificates, the root key, and the backup and data folders. To test the root key, it opens
     /// the data folder as start-up does. The process's memory must already be protected.
-    pub fn look_at_files(&self) -> Findings {
+    pub fn check_files(&self) -> Findings {
         let mut found = Findings::default();
         let http = self.http.as_ref().and_then(HttpListener::tls_files);
         let listeners: [(_, Option<TlsFiles>); 5] = [

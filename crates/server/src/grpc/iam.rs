@@ -4,8 +4,8 @@
 use super::kms::{peer_of, request_id, timeout_of, user_agent};
 use crate::errors::{OperationError, status};
 use crate::iam::{Form, Iam, IamOperation};
-use crate::service::answer::answer;
 use crate::service::call::deadline;
+use crate::service::handler::handle_call;
 use crate::service::{Call, Service};
 use kms_authz::Caller;
 use kms_domain::KmsError;
@@ -55,7 +55,7 @@ impl IamCalls for IamService {
         let form = Form::new(request.into_inner().parameters);
         let form = form.check_names().map(|()| form);
         let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
-        let output = answer(&self.service.audit, call, form, execute).await;
+        let output = handle_call(&self.service.audit, call, form, execute).await;
         let output = output.map_err(|error| status(&error))?;
         let json = output.to_json().to_string();
         Ok(Response::new(v1::IamResponse { json }))

@@ -2,9 +2,9 @@
 
 use crate::errors::{OperationError, status};
 use crate::identity::Peer;
-use crate::service::answer::answer;
 use crate::service::call::{REQUEST_ID_HEADER, deadline};
-use crate::service::measures::Measures;
+use crate::service::handler::handle_call;
+use crate::service::operation_metrics::OperationMetrics;
 use crate::service::{Call, RequestId, Service};
 use kms_authz::Caller;
 use kms_domain::vocabulary::Principal;
@@ -93,12 +93,12 @@ macro_rules! operations {
                     &self,
                     request: Request<v1::$request>,
                 ) -> Result<Response<v1::$response>, Status> {
-                    static MEASURES: LazyLock<Measures> = LazyLock::new(|| Measures::of(Operation::$name.as_str()));
+                    static MEASURES: LazyLock<OperationMetrics> = LazyLock::new(|| OperationMetrics::of(Operation::$name.as_str()));
                     let call = call(&self.service, Operation::$name, &request);
-                    let call = call.map(|call| call.asking(request.get_ref()));
+                    let call = call.map(|call| call.with_request(request.get_ref()));
                     let execute = async |call: Arc<Call>, request| self.service.$method(&call, request).await;
                     MEASURES
-                        .count(answer(&self.service.audit, call, Ok(request.into_inner()), execute))
+                        .count(handle_call(&self.service.audit, call, Ok(request.into_inner()), execute))
                         .await
                         .map(Response::new)
                         .map_err(|error| status(&error))

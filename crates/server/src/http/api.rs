@@ -8,7 +8,7 @@ use super::authenticate::{Authenticated, Authenticator, UnverifiedKey};
 use super::body::{BodyLimits, ReadBody};
 use super::connection::{HandledRequest, RequestHandler};
 use super::failed_tokens::FailedTokens;
-use super::forwarding::{OtherRegions, PeerRegion};
+use super::forwarding::{PeerRegion, RegionForwarder};
 use super::refusal::Refusal;
 use super::sigv4::{self, AuthHeaders, AwsService, ReplayGuard, Signed};
 use super::{json, kms, query, request, sts};
@@ -17,9 +17,9 @@ use crate::iam::{
     Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, sts_operation,
 };
 use crate::operations::caller_identity::GetCallerIdentity;
-use crate::service::answer::answer;
 use crate::service::call::{CALL_DURATION_MAX, REQUEST_ID_HEADER};
-use crate::service::{Call, RequestId, Seen, Service};
+use crate::service::handler::handle_call;
+use crate::service::{Call, RequestId, Service, TimedView};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
@@ -52,7 +52,7 @@ pub(crate) struct AwsApi {
     replays: ReplayGuard,
     bodies: BodyLimits,
     unauthenticated_bodies: BodyLimits,
-    forwarder: Option<OtherRegions>,
+    forwarder: Option<RegionForwarder>,
     failed_tokens: FailedTokens,
     is_secure: bool,
 }
@@ -76,7 +76,7 @@ impl AwsApi {
         service: Arc<Service>,
         authenticator: Authenticator,
         bodies: BodyLimits,
-        forwarder: Option<OtherRegions>,
+        forwarder: Option<RegionForwarder>,
         is_secure: bool,
     ) -> Self {
         Self {
@@ -206,7 +206,11 @@ impl AwsApi {
                 .await;
             return output.map(Outcome::Forwarded);
         }
-        let Authenticated { caller, signed, seen } = authenticated;
+        let Authenticated {
+            caller,
+            signed,
+            timed_view,
+        } = authenticated;
         self.service.record_use_by(&caller, protocol.as_str());
         let incoming = AuthenticatedRequest {
             context: self
@@ -214,7 +218,7 @@ impl AwsApi {
                 .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
             request_id,
             deadline,
-            seen,
+            timed_view,
         };
         match protocol {
             AwsService::Kms => {
@@ -235,7 +239,7 @@ impl AwsApi {
                     let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
                         begin_session(&self.service, &call, &request.form).await
                     };
-                    let session = answer(&self.service.audit, call, Ok(request), begin).await?;
+                    let session = handle_call(&self.service.audit, call, Ok(request), begin).await?;
                     let xml = query::response(protocol, &parsed.action, &session, request_id);
                     return Ok(Outcome::Local(Bytes::from_owner(Zeroizing::new(
                         xml.into_bytes(),
@@ -244,7 +248,7 @@ impl AwsApi {
                 let call = Ok(incoming.call(GetCallerIdentity, None));
                 let execute = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
                 let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
-                let caller = answer(&self.service.audit, call, checked, execute).await?;
+                let caller = handle_call(&self.service.audit, call, checked, execute).await?;
                 let identity = sts::caller_identity(&caller);
                 let identity = query::response(protocol, &parsed.action, &identity, request_id);
                 Ok(Outcome::Local(identity.into()))
@@ -306,7 +310,7 @@ impl AwsApi {
         let invocation = RequestId::from_header(invocation.map(HeaderValue::as_bytes));
         let invocation = invocation.map_err(OperationError::from)?;
         if operation.is_change {
-            incoming.seen = None;
+            incoming.timed_view = None;
             let account = incoming.context.caller.principal().account();
             let now = self.authenticator.clock().now();
             self.replays
@@ -314,7 +318,7 @@ impl AwsApi {
         }
         let call = Ok(incoming.call(operation, invocation));
         let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
-        let output = answer(
+        let output = handle_call(
             &self.service.audit,
             call,
             Ok(Form::new(parsed.parameters)),
@@ -339,7 +343,7 @@ impl AwsApi {
         if is_change {
             // The view used for authentication dates from the request's arrival. A change must be decided on
             // the newest state.
-            incoming.seen = None;
+            incoming.timed_view = None;
         }
         let call = RequestId::from_header(invocation.map(HeaderValue::as_bytes))
             .map_err(OperationError::from)
@@ -362,14 +366,14 @@ pub(super) struct AuthenticatedRequest<'a> {
     /// The id that the response will carry.
     request_id: &'a str,
     deadline: Instant,
-    seen: Option<Seen>,
+    timed_view: Option<TimedView>,
 }
 
 impl AuthenticatedRequest<'_> {
     pub(super) fn call<A: Copy + Into<Action>>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
         let mut call = Call::new(action, self.context, request_id, self.deadline);
-        call.seen = self.seen;
-        call.answer_id = Some(self.request_id.to_owned());
+        call.timed_view = self.timed_view;
+        call.response_id = Some(self.request_id.to_owned());
         call
     }
 }
@@ -437,12 +441,12 @@ fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> 
     }
     let (error, body) = match protocol {
         AwsService::Kms | AwsService::CloudTrail => {
-            let error = refusal.in_json();
+            let error = refusal.to_json_error();
             let body = json::error(error.code, error.message.as_deref());
             (error, body)
         }
         AwsService::Sts | AwsService::Iam => {
-            let error = refusal.in_xml();
+            let error = refusal.to_query_error();
             let body = query::error(protocol, &error, request_id).into_bytes();
             (error, body)
         }

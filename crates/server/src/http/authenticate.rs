@@ -8,7 +8,7 @@ use super::sigv4::{self, AuthHeaders, KeyScope, MalformedSecret, Signed, Signing
 use crate::clock::Clock;
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
-use crate::service::{Seen, sessions};
+use crate::service::{TimedView, sessions};
 use bytes::Bytes;
 use http::request::Parts;
 use kms_authz::Caller;
@@ -34,13 +34,13 @@ pub(crate) struct Authenticator {
 pub(crate) struct UnverifiedKey {
     signing_key: KSigningKey,
     caller: Caller,
-    seen: Option<Seen>,
+    timed_view: Option<TimedView>,
 }
 
 impl UnverifiedKey {
     /// Drops the state view in which the key was found.
     pub(crate) fn release_view(&mut self) {
-        self.seen = None;
+        self.timed_view = None;
     }
 }
 
@@ -48,7 +48,7 @@ impl UnverifiedKey {
 pub(crate) struct Authenticated {
     pub(crate) caller: Caller,
     pub(crate) signed: Signed,
-    pub(crate) seen: Option<Seen>,
+    pub(crate) timed_view: Option<TimedView>,
 }
 
 impl Authenticator {
@@ -94,19 +94,20 @@ impl Authenticator {
         auth: &AuthHeaders,
         deadline: Instant,
     ) -> Result<UnverifiedKey, Refusal> {
-        let seen = Seen::now(self.node.read(deadline).await.map_err(OperationError::from)?);
-        let state = &seen.view.state;
+        let timed_view = TimedView::now(self.node.read(deadline).await.map_err(OperationError::from)?);
+        let state = &timed_view.view.state;
         if let Some(token) = &auth.session_token {
             let now = self.clock.now();
-            let (session, secret) = sessions::open(&self.keyring, state, (auth.access_key, token), now)?;
+            let (session, secret) =
+                sessions::verify_token(&self.keyring, state, (auth.access_key, token), now)?;
             return Ok(UnverifiedKey {
                 signing_key: self.signing_key(auth, 0, || Ok(secret))?,
                 caller: Caller::Session(Arc::new(session)),
-                seen: Some(seen),
+                timed_view: Some(timed_view),
             });
         }
         let access_key = active_access_key(state, auth).ok_or(Refusal::UnknownClient)?;
-        let open = || self.keyring.open_access_key_secret(state, access_key);
+        let open = || self.keyring.unwrap_access_key_secret(state, access_key);
         Ok(UnverifiedKey {
             signing_key: self.signing_key(auth, access_key.revision, open)?,
             caller: Caller::AccessKey {
@@ -114,7 +115,7 @@ impl Authenticator {
                 id: access_key.id,
                 revision: access_key.revision,
             },
-            seen: Some(seen),
+            timed_view: Some(timed_view),
         })
     }
 
@@ -123,7 +124,7 @@ impl Authenticator {
     pub(super) fn find_deactivated_key(&self, auth: &AuthHeaders) -> Option<UnverifiedKey> {
         let state = &self.node.view().state;
         let access_key = state.access_key(&auth.access_key)?;
-        let open = || self.keyring.open_access_key_secret(state, access_key);
+        let open = || self.keyring.unwrap_access_key_secret(state, access_key);
         Some(UnverifiedKey {
             signing_key: self.signing_key(auth, access_key.revision, open).ok()?,
             caller: Caller::AccessKey {
@@ -131,7 +132,7 @@ impl Authenticator {
                 id: access_key.id,
                 revision: access_key.revision,
             },
-            seen: None,
+            timed_view: None,
         })
     }
 
@@ -151,7 +152,7 @@ impl Authenticator {
         Ok(Authenticated {
             caller: key.caller,
             signed,
-            seen: key.seen,
+            timed_view: key.timed_view,
         })
     }
 

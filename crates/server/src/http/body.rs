@@ -243,7 +243,7 @@ mod tests {
         let body = || Full::new(Bytes::from_static(b"x"));
         let first = limits.read(&HeaderMap::new(), body()).await.ok().unwrap();
         let refused = limits.read(&HeaderMap::new(), body()).await.err().unwrap();
-        assert_eq!(refused.in_json().code, "ThrottlingException");
+        assert_eq!(refused.to_json_error().code, "ThrottlingException");
         drop(first);
         assert!(limits.read(&HeaderMap::new(), body()).await.is_ok());
     }

@@ -5,10 +5,10 @@ use super::api::{AuthenticatedRequest, AwsApi};
 use super::refusal::Refusal;
 use super::request;
 use super::sigv4::Signed;
-use crate::audit::{Position, Untold};
+use crate::audit::{Position, Unaudited};
 use crate::errors::OperationError;
 use crate::service::Call;
-use crate::service::answer::answer;
+use crate::service::handler::handle_call;
 use bytes::Bytes;
 use kms_authz::Action;
 use kms_domain::KmsError;
@@ -98,9 +98,10 @@ impl AwsApi {
         let lookup: LookupRequest = serde_json::from_slice(&signed.body).map_err(|_| {
             Refusal::Serialization("The request body is not a valid LookupEvents request.".to_owned())
         })?;
-        let execute = async |call: Arc<Call<LookupEvents>>, ()| self.events(&call, lookup).await.map(Untold);
+        let execute =
+            async |call: Arc<Call<LookupEvents>>, ()| self.events(&call, lookup).await.map(Unaudited);
         let call = Ok(incoming.call(LookupEvents, None));
-        let Untold(found) = answer(&self.service.audit, call, Ok(()), execute).await?;
+        let Unaudited(found) = handle_call(&self.service.audit, call, Ok(()), execute).await?;
         Ok(serde_json::to_vec(&found).unwrap_or_default().into())
     }
 
@@ -115,7 +116,7 @@ impl AwsApi {
         let position = match &lookup.next_token {
             None => Position::now(service.clock.now()),
             Some(token) => {
-                let position = service.markers.open(LISTING, account, token).ok();
+                let position = service.markers.verify(LISTING, account, token).ok();
                 let position = position.and_then(|text| Position::from_text(&text));
                 position.ok_or_else(|| {
                     cloudtrail_error("InvalidNextTokenException", "The NextToken is not valid.")
@@ -123,12 +124,12 @@ impl AwsApi {
             }
         };
         service
-            .look(call, |authorizer| authorizer.account().map(drop))
+            .read(call, |authorizer| authorizer.account().map(drop))
             .await?;
         // Search after the authorization and outside its closure. The records are on the nodes' disks, not in
         // the state, so the search need not be repeated if the authorization is.
         let limit = lookup.max_results.unwrap_or(EVENTS_MAX);
-        let page = service.audit.look_up(&filter, &position, limit).await;
+        let page = service.audit.search_region(&filter, &position, limit).await;
         let silent = page
             .silent
             .iter()
@@ -141,7 +142,7 @@ impl AwsApi {
             events: silent.chain(events).collect(),
             next_token: page
                 .next
-                .map(|next| service.markers.seal(LISTING, account, &next.to_text())),
+                .map(|next| service.markers.sign(LISTING, account, &next.to_text())),
         })
     }
 }

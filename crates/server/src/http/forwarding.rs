@@ -17,7 +17,7 @@ use http_body_util::{BodyExt, Full};
 use kms_domain::Operation;
 use kms_domain::vocabulary::RegionName;
 use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse, HttpHeader};
-use kms_replication::AnswerHandedOn;
+use kms_replication::ForwardedRequestHandler;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -31,7 +31,7 @@ const IN_FLIGHT_MAX: usize = 16;
 const HEADERS_PASSED: [&str; 2] = ["content-type", "x-amzn-requestid"];
 
 /// Forwards requests to paired regions.
-pub(crate) struct OtherRegions {
+pub(crate) struct RegionForwarder {
     replication: kms_replication::Handle,
     /// Holds at most one entry for each paired region.
     regions: Mutex<BTreeMap<RegionName, Arc<PeerRegion>>>,
@@ -44,7 +44,7 @@ pub(super) struct PeerRegion {
     permits: Semaphore,
 }
 
-impl OtherRegions {
+impl RegionForwarder {
     pub(crate) fn new(replication: kms_replication::Handle) -> Self {
         Self {
             replication,
@@ -107,7 +107,7 @@ impl OtherRegions {
         };
         // A change with a request id is applied once, however often it is sent.
         let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !kms::is_change(operation);
-        let reply = self.replication.hand_on(region, request, repeatable).await;
+        let reply = self.replication.forward(region, request, repeatable).await;
         let reply = reply.map_err(|error| {
             OperationError::Timeout(format!(
                 "the request is signed for {region}, which did not respond: {error}"
@@ -142,7 +142,7 @@ fn header_map(headers: Vec<HttpHeader>) -> HeaderMap {
     headers
 }
 
-impl AnswerHandedOn for AwsApi {
+impl ForwardedRequestHandler for AwsApi {
     fn answer(&self, forwarded: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>> {
         Box::pin(async move {
             let headers = header_map(forwarded.headers);

@@ -2,10 +2,10 @@
 
 use super::json::{self, ReadError, Shape};
 use super::refusal::Refusal;
-use crate::audit::{Audit, Tell};
+use crate::audit::{Audit, AuditPayload};
 use crate::errors::OperationError;
-use crate::service::answer::answer;
-use crate::service::measures::Measures;
+use crate::service::handler::handle_call;
+use crate::service::operation_metrics::OperationMetrics;
 use crate::service::{Call, Members, Service};
 use kms_domain::{KmsError, Operation};
 use kms_proto::kms::v1;
@@ -15,14 +15,14 @@ use zeroize::Zeroizing;
 
 /// Decodes a request, runs `operation` and encodes its response, which may contain plaintext.
 async fn execute_typed<Q, R, F>(
-    (measures, audit): (&Measures, &Audit),
+    (measures, audit): (&OperationMetrics, &Audit),
     call: Result<Call, OperationError>,
     body: &[u8],
     operation: impl FnOnce(Arc<Call>, Q) -> F,
 ) -> Result<Zeroizing<Vec<u8>>, Refusal>
 where
-    Q: Shape + Members + Tell + Sync,
-    R: Shape + Tell,
+    Q: Shape + Members + AuditPayload + Sync,
+    R: Shape + AuditPayload,
     F: Future<Output = Result<R, OperationError>>,
 {
     let request = match json::read(body) {
@@ -31,10 +31,12 @@ where
         Err(ReadError::Serialization(text)) => return Err(Refusal::Serialization(text)),
     };
     let call = match &request {
-        Ok(request) => call.map(|call| call.asking(request)),
+        Ok(request) => call.map(|call| call.with_request(request)),
         Err(_) => call,
     };
-    let answer = measures.count(answer(audit, call, request, operation)).await?;
+    let answer = measures
+        .count(handle_call(audit, call, request, operation))
+        .await?;
     Ok(json::write(&answer))
 }
 
@@ -57,7 +59,7 @@ macro_rules! operations {
         ) -> Result<Zeroizing<Vec<u8>>, Refusal> {
             match operation {
                 $(Operation::$name => {
-                    static MEASURES: LazyLock<Measures> = LazyLock::new(|| Measures::of(Operation::$name.as_str()));
+                    static MEASURES: LazyLock<OperationMetrics> = LazyLock::new(|| OperationMetrics::of(Operation::$name.as_str()));
                     let handler = async |call: Arc<Call>, request: v1::$request| service.$method(&call, request).await;
                     // Boxed, or every call's future would be as large as that of the largest operation.
                     Box::pin(execute_typed((&MEASURES, &service.audit), call, body, handler)).await
@@ -105,7 +107,7 @@ mod tests {
                 "DisconnectCustomKeyStore",
             ]
         );
-        let error = unsupported(Operation::CreateCustomKeyStore).in_json();
+        let error = unsupported(Operation::CreateCustomKeyStore).to_json_error();
         assert_eq!(
             (error.code, error.status.as_u16()),
             ("UnsupportedOperationException", 400)

@@ -19,7 +19,7 @@ const NAME: &str = "http";
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The listener for AWS clients, with the settings that its connections share.
-pub(crate) struct Listening<A> {
+pub(crate) struct AwsListener<A> {
     api: Arc<A>,
     tls: Option<Arc<ReloadingTls>>,
     protocols: Protocols,
@@ -27,7 +27,7 @@ pub(crate) struct Listening<A> {
     handshake_time: Duration,
 }
 
-impl<A: RequestHandler> Listening<A> {
+impl<A: RequestHandler> AwsListener<A> {
     /// Creates a listener for `api`. It serves plain HTTP if `tls` is `None`.
     pub(crate) fn new(api: A, tls: Option<Arc<ReloadingTls>>, limits: &Limits) -> Self {
         Self {

@@ -9,7 +9,7 @@ use kms_proto::kms::v1;
 
 /// Decodes a body as the request of `operation`, encodes it and decodes it again. Returns whether the result
 /// is unchanged, or `None` if the body is invalid or the operation is not supported.
-pub fn comes_back(operation: Operation, body: &[u8]) -> Option<bool> {
+pub fn round_trips(operation: Operation, body: &[u8]) -> Option<bool> {
     fn of<S: Shape + PartialEq>(body: &[u8]) -> Option<bool> {
         let request: S = json::read(body).ok()?;
         let written = json::write(&request);
@@ -34,7 +34,7 @@ pub fn claimed_key(headers: &HeaderMap, region: &RegionName, now: Timestamp) -> 
 }
 
 /// Whether a form is a GetCallerIdentity request.
-pub fn asks_for_identity(form: &[u8]) -> bool {
+pub fn is_get_caller_identity(form: &[u8]) -> bool {
     let parsed = query::read(sigv4::AwsService::Sts, form);
     parsed.is_ok_and(|parsed| parsed.action == sts::GET_CALLER_IDENTITY)
 }

@@ -3,7 +3,7 @@
 
 use super::refusal::{Refusal, WireError};
 use super::sigv4::AwsService;
-use crate::iam::Answer;
+use crate::iam::ResponseValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -77,10 +77,15 @@ fn decode(text: &str) -> Option<Cow<'_, str>> {
 const HAS_EMPTY_RESULT: &str = "UpdateRole";
 
 /// Encodes a successful response. An empty result is omitted.
-pub(crate) fn response(service: AwsService, action: &str, result: &Answer, request_id: &str) -> String {
+pub(crate) fn response(
+    service: AwsService,
+    action: &str,
+    result: &ResponseValue,
+    request_id: &str,
+) -> String {
     let (_, namespace) = versions(service);
     let mut xml = format!("<{action}Response xmlns=\"{namespace}\">");
-    if *result != Answer::none() || action == HAS_EMPTY_RESULT {
+    if *result != ResponseValue::none() || action == HAS_EMPTY_RESULT {
         element(&mut xml, &format!("{action}Result"), result);
     }
     let id = escape(request_id);
@@ -89,15 +94,15 @@ pub(crate) fn response(service: AwsService, action: &str, result: &Answer, reque
 }
 
 /// Writes an element and its content. The service model bounds the depth of the recursion.
-fn element(xml: &mut String, name: &str, value: &Answer) {
+fn element(xml: &mut String, name: &str, value: &ResponseValue) {
     // Writing to a String does not fail.
     let _ = write!(xml, "<{name}>");
     match value {
-        Answer::Text(text) | Answer::Plain(text) => xml.push_str(&escape(text)),
-        Answer::Document(text) => xml.push_str(&percent_encoded(text)),
-        Answer::List(values) => values.iter().for_each(|value| element(xml, "member", value)),
-        Answer::Members(members) => members.iter().for_each(|(name, value)| element(xml, name, value)),
-        Answer::Entries(entries) => {
+        ResponseValue::Text(text) | ResponseValue::Plain(text) => xml.push_str(&escape(text)),
+        ResponseValue::Document(text) => xml.push_str(&percent_encoded(text)),
+        ResponseValue::List(values) => values.iter().for_each(|value| element(xml, "member", value)),
+        ResponseValue::Members(members) => members.iter().for_each(|(name, value)| element(xml, name, value)),
+        ResponseValue::Entries(entries) => {
             for (key, value) in entries {
                 let _ = write!(xml, "<entry><key>{key}</key><value>{value}</value></entry>");
             }
@@ -214,16 +219,21 @@ mod tests {
 
     #[test]
     fn response_has_its_result_and_request_id() {
-        let user = Answer::one("UserName", "<a>").with("Tags", vec![Answer::one("Key", "k")]);
-        let xml = response(AwsService::Iam, "GetUser", &Answer::one("User", user), "r-1");
+        let user = ResponseValue::one("UserName", "<a>").with("Tags", vec![ResponseValue::one("Key", "k")]);
+        let xml = response(
+            AwsService::Iam,
+            "GetUser",
+            &ResponseValue::one("User", user),
+            "r-1",
+        );
         assert_eq!(
             xml,
             "<GetUserResponse xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\"><GetUserResult><User><UserName>&lt;a&gt;</UserName>\
              <Tags><member><Key>k</Key></member></Tags></User></GetUserResult><ResponseMetadata><RequestId>r-1</RequestId>\
              </ResponseMetadata></GetUserResponse>"
         );
-        assert!(!response(AwsService::Iam, "DeleteUser", &Answer::none(), "").contains("Result"));
-        let empty = response(AwsService::Iam, "UpdateRole", &Answer::none(), "");
+        assert!(!response(AwsService::Iam, "DeleteUser", &ResponseValue::none(), "").contains("Result"));
+        let empty = response(AwsService::Iam, "UpdateRole", &ResponseValue::none(), "");
         assert!(empty.contains("<UpdateRoleResult></UpdateRoleResult>"), "{empty}");
     }
 

@@ -58,7 +58,7 @@ impl From<OperationError> for Refusal {
 
 impl Refusal {
     /// Returns the error for AWS JSON, with KMS's exception names.
-    pub(crate) fn in_json(&self) -> WireError {
+    pub(crate) fn to_json_error(&self) -> WireError {
         let (code, status) = match self {
             Self::WrongEndpoint(_) => ("UnknownOperationException", StatusCode::NOT_FOUND),
             Self::UnknownOperation | Self::UnknownAction(..) | Self::NoOperation => {
@@ -77,7 +77,7 @@ impl Refusal {
     }
 
     /// Returns the error for the query protocol, with the codes of STS and IAM.
-    pub(crate) fn in_xml(&self) -> WireError {
+    pub(crate) fn to_query_error(&self) -> WireError {
         let (code, status) = match self {
             Self::WrongEndpoint(_) => ("InvalidAction", StatusCode::NOT_FOUND),
             Self::UnknownOperation | Self::UnknownAction(..) => ("InvalidAction", StatusCode::BAD_REQUEST),
@@ -101,7 +101,7 @@ impl Refusal {
                 // The following codes are IAM's.
                 "NotFoundException" => ("NoSuchEntity", StatusCode::NOT_FOUND),
                 "AlreadyExistsException" => ("EntityAlreadyExists", StatusCode::CONFLICT),
-                "ConflictException" if error.is_of_another_home() => {
+                "ConflictException" if error.needs_home_region() => {
                     ("UnmodifiableEntity", StatusCode::BAD_REQUEST)
                 }
                 "UnmodifiableEntity" => ("UnmodifiableEntity", StatusCode::BAD_REQUEST),
@@ -253,10 +253,18 @@ mod tests {
         ];
         let documented = include_str!("../../../../docs/reference/http.md");
         for (refusal, json, xml) in rows {
-            let (in_json, in_xml) = (refusal.in_json(), refusal.in_xml());
-            assert_eq!((in_json.code, in_json.status.as_u16()), json, "{refusal:?}");
-            assert_eq!((in_xml.code, in_xml.status.as_u16()), xml, "{refusal:?}");
-            assert_eq!(in_json.message, in_xml.message);
+            let (to_json_error, to_query_error) = (refusal.to_json_error(), refusal.to_query_error());
+            assert_eq!(
+                (to_json_error.code, to_json_error.status.as_u16()),
+                json,
+                "{refusal:?}"
+            );
+            assert_eq!(
+                (to_query_error.code, to_query_error.status.as_u16()),
+                xml,
+                "{refusal:?}"
+            );
+            assert_eq!(to_json_error.message, to_query_error.message);
             let row = format!("| {} {} | {} {} |", json.0, json.1, xml.0, xml.1);
             assert!(documented.contains(&row), "docs/reference/http.md lacks {row}");
         }
@@ -265,7 +273,7 @@ mod tests {
     #[test]
     fn deactivated_and_unknown_keys_get_the_same_error() {
         let ended = Refusal::from(OperationError::from(KmsError::AccessKeyEnded));
-        assert_eq!(ended.in_json(), Refusal::UnknownClient.in_json());
-        assert_eq!(ended.in_xml(), Refusal::UnknownClient.in_xml());
+        assert_eq!(ended.to_json_error(), Refusal::UnknownClient.to_json_error());
+        assert_eq!(ended.to_query_error(), Refusal::UnknownClient.to_query_error());
     }
 }

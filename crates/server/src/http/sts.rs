@@ -1,7 +1,7 @@
 //! STS GetCallerIdentity, which many tools call first. The operations that start sessions are in
 //! `iam/sessions.rs`.
 
-use crate::iam::Answer;
+use crate::iam::ResponseValue;
 use crate::operations::caller_identity::CallerIdentity;
 use sha2::{Digest, Sha256};
 
@@ -9,10 +9,10 @@ use sha2::{Digest, Sha256};
 pub(crate) const GET_CALLER_IDENTITY: &str = "GetCallerIdentity";
 
 /// Builds the response to GetCallerIdentity.
-pub(crate) fn caller_identity(caller: &CallerIdentity) -> Answer {
+pub(crate) fn caller_identity(caller: &CallerIdentity) -> ResponseValue {
     let principal = &caller.principal;
     let id = caller.id.clone();
-    Answer::one("Arn", principal.to_string())
+    ResponseValue::one("Arn", principal.to_string())
         .with("UserId", id.unwrap_or_else(|| derived_id(principal.arn())))
         .with("Account", principal.account().to_string())
 }

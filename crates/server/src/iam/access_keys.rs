@@ -1,10 +1,10 @@
 //! The access keys of users. Operators can also manage them, through `admin/access_keys.rs`.
 
 use super::editing::{AuthorizedTarget, no_such_entity};
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
-use crate::service::change::Decided;
+use crate::service::authorization::Authorizer;
+use crate::service::change::AuthorizedChange;
 use crate::service::new_access_key::NewAccessKey;
 use kms_domain::command::{CreateAccessKey, SetAccessKeyStatus};
 use kms_domain::iam::IamResource;
@@ -15,18 +15,18 @@ use kms_domain::vocabulary::AccessKeyId;
 use kms_domain::{Command, KmsError, State};
 use std::sync::Arc;
 
-fn render(user: &IamResource, key: &AccessKey) -> Answer {
+fn render(user: &IamResource, key: &AccessKey) -> ResponseValue {
     let status = match key.status {
         AccessKeyStatus::Active => "Active",
         AccessKeyStatus::Inactive | AccessKeyStatus::Deleted => "Inactive",
     };
-    Answer::one("UserName", user.name.as_str())
+    ResponseValue::one("UserName", user.name.as_str())
         .with("AccessKeyId", key.id.to_string())
         .with("Status", status)
 }
 
 /// Creates an access key. Only this response ever contains its secret.
-pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.user_or_caller()?;
     let new_key = NewAccessKey::new(&iam.service.keyring);
     let decide = |found: &AuthorizedTarget| {
@@ -48,16 +48,16 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
             secret,
             user: Some(user.id),
         };
-        let decided = Decided::new(&found.allowed, Command::CreateAccessKey(Box::new(command)));
+        let decided = AuthorizedChange::new(&found.allowed, Command::CreateAccessKey(Box::new(command)));
         Ok(decided.wrapped_under(wrapping_key))
     };
-    let find = |authorizer: &Asked<'_, IamOperation>| iam.authorize_target(authorizer, target);
+    let find = |authorizer: &Authorizer<'_, IamOperation>| iam.authorize_target(authorizer, target);
     let changed = iam
         .service
         .change_iam(&iam.call, iam.form.parameters(), find, decide)
         .await?;
     let id = new_key.id;
-    let secret = new_key.shown_once(&changed.reply)?;
+    let secret = new_key.into_secret(&changed.reply)?;
     let key = changed.state().access_key(&id).cloned();
     let (user, key) = changed
         .allowed
@@ -68,10 +68,10 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let answer = render(user, &key)
         .with("SecretAccessKey", secret)
         .with("CreateDate", key.creation_date);
-    Ok(Answer::one("AccessKey", answer))
+    Ok(ResponseValue::one("AccessKey", answer))
 }
 
-pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.read_resource(iam.user_or_caller()?, |state, user| {
         let keys = state.access_keys_of_user(user.id);
         let entry = |key: &Arc<AccessKey>| render(user, key).with("CreateDate", key.creation_date);
@@ -80,7 +80,7 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
     .await
 }
 
-pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let enabled = match iam.form.required("Status")? {
         "Active" => true,
         "Inactive" => false,
@@ -90,14 +90,14 @@ pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
         .await
 }
 
-pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.change_key(Command::DeleteAccessKey).await
 }
 
 /// As in AWS, a key that is unknown, deleted or in another account is AccessDenied.
-pub(super) async fn last_used(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn last_used(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let (account, id) = (iam.account(), iam.key_id()?);
-    let read = |authorizer: &Asked<'_, IamOperation>| {
+    let read = |authorizer: &Authorizer<'_, IamOperation>| {
         let owner = |state: &State| {
             let key = state.access_key(&id)?;
             let is_own = key.principal.account() == account && key.status != AccessKeyStatus::Deleted;
@@ -112,14 +112,14 @@ pub(super) async fn last_used(iam: &Iam) -> Result<Answer, OperationError> {
             ))
         })?;
         let used = match iam.service.last_use(IdentityId::AccessKey(id)) {
-            Some(used) => Answer::one("LastUsedDate", used.at)
+            Some(used) => ResponseValue::one("LastUsedDate", used.at)
                 .with("ServiceName", used.service)
                 .with("Region", used.region.as_str()),
-            None => Answer::one("ServiceName", "N/A").with("Region", "N/A"),
+            None => ResponseValue::one("ServiceName", "N/A").with("Region", "N/A"),
         };
-        Ok(Answer::one("UserName", user.name.as_str()).with("AccessKeyLastUsed", used))
+        Ok(ResponseValue::one("UserName", user.name.as_str()).with("AccessKeyLastUsed", used))
     };
-    iam.service.look(&iam.call, read).await
+    iam.service.read(&iam.call, read).await
 }
 
 fn no_key(id: &AccessKeyId) -> OperationError {
@@ -134,7 +134,10 @@ impl Iam {
     }
 
     /// Applies `command` to an access key of the user that the request names, or else of the caller.
-    async fn change_key(&self, command: impl Fn(AccessKeyId) -> Command) -> Result<Answer, OperationError> {
+    async fn change_key(
+        &self,
+        command: impl Fn(AccessKeyId) -> Command,
+    ) -> Result<ResponseValue, OperationError> {
         let (target, id) = (self.user_or_caller()?, self.key_id()?);
         let decide = |found: &AuthorizedTarget| {
             let user = found.row.as_ref().ok_or_else(|| no_such_entity(target))?;
@@ -142,14 +145,14 @@ impl Iam {
             let is_theirs =
                 key.is_some_and(|key| key.user == Some(user.id) && key.status != AccessKeyStatus::Deleted);
             match is_theirs {
-                true => Ok(Decided::new(&found.allowed, command(id))),
+                true => Ok(AuthorizedChange::new(&found.allowed, command(id))),
                 false => Err(no_key(&id)),
             }
         };
-        let find = |authorizer: &Asked<'_, IamOperation>| self.authorize_target(authorizer, target);
+        let find = |authorizer: &Authorizer<'_, IamOperation>| self.authorize_target(authorizer, target);
         self.service
             .change_iam(&self.call, self.form.parameters(), find, decide)
             .await?;
-        Ok(Answer::none())
+        Ok(ResponseValue::none())
     }
 }

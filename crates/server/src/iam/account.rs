@@ -1,9 +1,9 @@
 //! GetAccountSummary: an account's resource counts and quotas.
 
 use super::documents::{MANAGED_POLICY_CHARS_MAX, TRUST_POLICY_CHARS_MAX, inline_policy_chars_max};
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use kms_domain::iam::BUILT_IN_POLICIES;
 use kms_domain::limits::{
     ACCESS_KEYS_PER_PRINCIPAL_MAX, ATTACHED_POLICIES_MAX, GROUPS_PER_ACCOUNT_MAX, GROUPS_PER_USER_MAX,
@@ -28,9 +28,9 @@ const NOT_OFFERED: [&str; 11] = [
     "SigningCertificatesPerUserQuota",
 ];
 
-pub(super) async fn summary(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn summary(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let account = iam.account();
-    let summary = |authorizer: &Asked<'_, IamOperation>| {
+    let summary = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let count = |kind| state.iam_of(account, kind).count();
@@ -71,7 +71,7 @@ pub(super) async fn summary(iam: &Iam) -> Result<Answer, OperationError> {
             ("GlobalEndpointTokenVersion", 1),
         ];
         entries.extend(NOT_OFFERED.map(|name| (name, 0)));
-        Ok(Answer::one("SummaryMap", Answer::Entries(entries)))
+        Ok(ResponseValue::one("SummaryMap", ResponseValue::Entries(entries)))
     };
-    iam.service.look(&iam.call, summary).await
+    iam.service.read(&iam.call, summary).await
 }

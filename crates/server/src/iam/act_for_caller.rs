@@ -4,13 +4,13 @@
 //! expire 15 minutes after the request was signed.
 
 use super::sessions::issue;
-use super::{Answer, Form};
+use super::{Form, ResponseValue};
 use crate::errors::OperationError;
 use crate::http::PresentedRequest;
-use crate::service::authorization::Asked;
-use crate::service::change::Decided;
+use crate::service::authorization::Authorizer;
+use crate::service::change::AuthorizedChange;
 use crate::service::{Call, Service, sessions};
-use kms_authz::{Action, Authorized, Caller, Context, Lasting, Session, Via};
+use kms_authz::{Action, Authorized, Caller, Context, InheritedAttributes, Session, Via};
 use kms_crypto::{KeyMaterial, SecretBytes};
 use kms_domain::command::{CreateKey, CreateServiceKey, NewMaterial};
 use kms_domain::identity::IdentityId;
@@ -40,7 +40,7 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     service: &Service,
     call: &Call<A>,
     form: &Form,
-) -> Result<Answer, OperationError> {
+) -> Result<ResponseValue, OperationError> {
     let request = form.required("SignedRequest")?;
     let request = PresentedRequest::read(request).ok_or_else(invalid_signed_request)?;
     let source_arn = form.get("SourceArn").map(str::to_owned);
@@ -54,7 +54,7 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     if source_account.is_some_and(|account| account.parse::<AccountId>().is_err()) {
         return Err(KmsError::Validation("SourceAccount must have 12 digits".into()).into());
     }
-    let begin = |authorizer: &Asked<'_, A>| {
+    let begin = |authorizer: &Authorizer<'_, A>| {
         let allowed = authorizer.caller()?;
         let state = allowed.state();
         let name = service_name_of(service, &call.context.caller, state)?;
@@ -77,18 +77,18 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         let mut session = Session {
             id: AccessKeyId::temporary(service.keyring.random_bytes()),
             via: Some(via),
-            ends: caller.ends.min(Timestamp(until)),
+            expires_at: caller.expires_at.min(Timestamp(until)),
             ..caller
         };
         // Blocking the service also ends the session.
-        session.lasting.add_origin(state, &call.context.caller);
+        session.inherited.add_origin(state, &call.context.caller);
         // Issue no credentials for a caller that is blocked or deleted.
         let as_caller = Context {
             caller: Caller::Session(session.clone().into()),
             ..call.context.clone()
         };
         authorizer
-            .under(&as_caller)
+            .with_call_context(&as_caller)
             .caller()
             .map_err(|_| invalid_signed_request())?;
         let used = match request.token {
@@ -103,9 +103,9 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
             .with("CallerAccount", account.to_string());
         Ok((answer, name, account))
     };
-    let (answer, name, account) = service.look(call, begin).await?;
+    let (answer, name, account) = service.read(call, begin).await?;
     if form.flag("WithKey")? {
-        make_service_key(service, call, &name, account).await?;
+        ensure_service_key(service, call, &name, account).await?;
     }
     Ok(answer)
 }
@@ -147,7 +147,7 @@ fn claimed_signer(
 ) -> Result<(Session, SecretBytes), OperationError> {
     let id = request.access_key;
     if let Some(token) = request.token {
-        let (session, secret) = sessions::open(&service.keyring, state, (id, token), now)
+        let (session, secret) = sessions::verify_token(&service.keyring, state, (id, token), now)
             .map_err(|_| invalid_signed_request())?;
         // Credentials that a service obtained with ActForCaller cannot be delegated again.
         return match session.via {
@@ -159,7 +159,7 @@ fn claimed_signer(
         .access_key(&id)
         .filter(|row| row.status == AccessKeyStatus::Active);
     let row = row.ok_or_else(invalid_signed_request)?;
-    let secret = service.keyring.open_access_key_secret(state, row)?;
+    let secret = service.keyring.unwrap_access_key_secret(state, row)?;
     let session = Session {
         id,
         principal: state.principal_of(row),
@@ -167,21 +167,21 @@ fn claimed_signer(
         name: String::new(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
-        lasting: Lasting {
+        inherited: InheritedAttributes {
             origins: vec![IdentityId::AccessKey(id)],
-            ..Lasting::default()
+            ..InheritedAttributes::default()
         },
         tags: Default::default(),
         federated: None,
         via: None,
-        begun: now,
-        ends: Timestamp(u64::MAX),
+        issued_at: now,
+        expires_at: Timestamp(u64::MAX),
     };
     Ok((session, secret))
 }
 
 /// Creates a service's key and its alias `alias/aws/SERVICE`, unless the account already has that alias.
-pub(crate) async fn make_service_key<A: Copy + Into<Action>>(
+pub(crate) async fn ensure_service_key<A: Copy + Into<Action>>(
     service: &Service,
     call: &Call<A>,
     name: &str,
@@ -191,8 +191,8 @@ pub(crate) async fn make_service_key<A: Copy + Into<Action>>(
         .parse()
         .map_err(|_| KmsError::Internal("cannot build an alias from the service's name".into()))?;
     let exists =
-        |authorizer: &Asked<'_, A>| Ok(authorizer.caller()?.state().alias(account, &alias).is_some());
-    if service.look(call, exists).await? {
+        |authorizer: &Authorizer<'_, A>| Ok(authorizer.caller()?.state().alias(account, &alias).is_some());
+    if service.read(call, exists).await? {
         return Ok(());
     }
     let spec = KeySpec::SymmetricDefault;
@@ -222,7 +222,10 @@ pub(crate) async fn make_service_key<A: Copy + Into<Action>>(
             },
             alias: alias.clone(),
         };
-        Ok(Decided::new(allowed, Command::CreateServiceKey(Box::new(command))).wrapped_under(wrapping_key))
+        Ok(
+            AuthorizedChange::new(allowed, Command::CreateServiceKey(Box::new(command)))
+                .wrapped_under(wrapping_key),
+        )
     };
     let parameters = [
         ("Alias".to_owned(), alias.to_string()),

@@ -3,7 +3,7 @@
 use super::editing::{is_policy_arn, no_policy};
 use super::form::invalid_input;
 use super::service_linked_roles::PATH_PREFIX;
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::iam::BuiltInPolicy;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
@@ -43,7 +43,7 @@ pub(super) fn name_and_arn(state: &State, id: &IamId) -> Option<(String, String)
     Some((row.name.clone(), row.arn()))
 }
 
-pub(super) async fn attach(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn attach(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let arn = iam.form.required("PolicyArn")?;
     iam.edit(iam.target(kind)?, |state, row| {
         let policy = attachable(state, row.account, arn)?;
@@ -51,10 +51,10 @@ pub(super) async fn attach(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
         Ok(())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn detach(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn detach(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let arn = iam.form.required("PolicyArn")?;
     iam.edit(iam.target(kind)?, |state, row| {
         let policy = policy_with_arn(state, row.account, arn);
@@ -65,10 +65,10 @@ pub(super) async fn detach(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
         }
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let prefix = iam.form.path_prefix()?;
     let is_under = |(name, arn): &(String, String)| {
         let path = arn
@@ -84,7 +84,8 @@ pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationEr
             .filter(is_under)
             .collect();
         attached.sort();
-        let entry = |(name, arn): (String, String)| Answer::one("PolicyName", name).with("PolicyArn", arn);
+        let entry =
+            |(name, arn): (String, String)| ResponseValue::one("PolicyName", name).with("PolicyArn", arn);
         iam.page(
             "AttachedPolicies",
             attached.into_iter(),

@@ -6,9 +6,9 @@ use super::form::violation;
 use super::managed_policies::{render as render_policy, render_built_in, render_version};
 use super::pages::sort_key;
 use super::tags::render_tags;
-use super::{Answer, Iam, IamOperation, groups, roles, users};
+use super::{Iam, IamOperation, ResponseValue, groups, roles, users};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use kms_domain::State;
 use kms_domain::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::IamKind;
@@ -29,14 +29,14 @@ enum Row<'s> {
     BuiltIn(&'static BuiltInPolicy),
 }
 
-pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let account = iam.account();
     let requested = iam.form.list("Filter");
     let names = KINDS.map(|(name, _)| name);
     if !requested.iter().all(|filter| names.contains(filter)) {
         return Err(violation("filter", &format!("be one of {}", names.join(", "))));
     }
-    let details = |authorizer: &Asked<'_, IamOperation>| {
+    let details = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let of = |number: usize, kind: IamKind| {
@@ -77,13 +77,15 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
         }
         let answer = lists
             .into_iter()
-            .fold(Answer::none(), |answer, (name, list)| answer.with(name, list));
+            .fold(ResponseValue::none(), |answer, (name, list)| {
+                answer.with(name, list)
+            });
         Ok(answer.with_marker(marker))
     };
-    iam.service.look(&iam.call, details).await
+    iam.service.read(&iam.call, details).await
 }
 
-fn render(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
+fn render(iam: &Iam, state: &State, row: &Row<'_>) -> ResponseValue {
     let row = match row {
         Row::Own(row) => row,
         Row::BuiltIn(policy) => {
@@ -98,7 +100,7 @@ fn render(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
             let groups = groups.map(|group| group.name.as_str().into());
             policies_of(state, row, "UserPolicyList", users::render(state, row, false))
                 .with("Tags", render_tags(row))
-                .with("GroupList", groups.collect::<Vec<Answer>>())
+                .with("GroupList", groups.collect::<Vec<ResponseValue>>())
         }
         IamKind::Group => policies_of(state, row, "GroupPolicyList", groups::render(row)),
         IamKind::Role => policies_of(state, row, "RolePolicyList", roles::render(state, row, true))
@@ -113,20 +115,25 @@ fn render(iam: &Iam, state: &State, row: &Row<'_>) -> Answer {
             render_policy(state, row).with("PolicyVersionList", versions.collect::<Vec<_>>())
         }
         // This operation does not list providers.
-        IamKind::Provider => Answer::none(),
+        IamKind::Provider => ResponseValue::none(),
     }
 }
 
 /// Adds a resource's inline policies, under the member `inline`, and its attached policies.
-fn policies_of(state: &State, row: &IamResource, inline: &'static str, answer: Answer) -> Answer {
+fn policies_of(
+    state: &State,
+    row: &IamResource,
+    inline: &'static str,
+    answer: ResponseValue,
+) -> ResponseValue {
     let own = row.inline_policies.iter().map(|(name, document)| {
-        Answer::one("PolicyName", name.as_str()).with("PolicyDocument", render_document(document))
+        ResponseValue::one("PolicyName", name.as_str()).with("PolicyDocument", render_document(document))
     });
     let attached = row
         .attached_policies
         .iter()
         .filter_map(|id| name_and_arn(state, id));
-    let attached = attached.map(|(name, arn)| Answer::one("PolicyName", name).with("PolicyArn", arn));
+    let attached = attached.map(|(name, arn)| ResponseValue::one("PolicyName", name).with("PolicyArn", arn));
     answer
         .with(inline, own.collect::<Vec<_>>())
         .with("AttachedManagedPolicies", attached.collect::<Vec<_>>())

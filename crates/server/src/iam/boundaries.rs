@@ -1,16 +1,16 @@
 //! Permissions boundaries of users and roles.
 
 use super::attached_policies::{attachable, name_and_arn};
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 
 /// Renders the `PermissionsBoundary` member of a user or role.
-pub(super) fn render_boundary(state: &State, row: &IamResource) -> Option<Answer> {
+pub(super) fn render_boundary(state: &State, row: &IamResource) -> Option<ResponseValue> {
     let (_, arn) = name_and_arn(state, &row.boundary?)?;
-    let kind = Answer::one("PermissionsBoundaryType", "Policy");
+    let kind = ResponseValue::one("PermissionsBoundaryType", "Policy");
     Some(kind.with("PermissionsBoundaryArn", arn))
 }
 
@@ -24,15 +24,15 @@ impl Iam {
     }
 }
 
-pub(super) async fn put(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn put(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     iam.form.required("PermissionsBoundary")?;
     let target = iam.target(kind)?;
     iam.edit(target, |state, row| iam.apply_boundary(state, row))
         .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     iam.edit(iam.target(kind)?, |_, row| match row.boundary.take() {
         Some(_) => Ok(()),
         None => {
@@ -42,5 +42,5 @@ pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
         }
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }

@@ -2,9 +2,9 @@
 //!
 //! The report is computed from the current state whenever it is fetched, so it is never missing or stale.
 
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kms_domain::State;
@@ -28,14 +28,14 @@ const NO_PASSWORD: &str = "false,N/A,N/A,N/A,false";
 const NO_ACCESS_KEY: &str = "false,N/A,N/A,N/A,N/A";
 const NO_CERTIFICATES: &str = "false,N/A,false,N/A";
 
-pub(super) async fn generate(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn generate(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.authorize_on_account().await?;
-    Ok(Answer::one("State", "COMPLETE"))
+    Ok(ResponseValue::one("State", "COMPLETE"))
 }
 
-pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let account = iam.account();
-    let report = |authorizer: &Asked<'_, IamOperation>| {
+    let report = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         // There is no root user, but tools expect its line to come first.
@@ -48,11 +48,11 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
         let mut lines = vec![HEADER.to_owned(), root];
         let users = state.iam_of(account, IamKind::User);
         lines.extend(users.map(|user| user_line(iam, state, user)));
-        Ok(Answer::one("Content", STANDARD.encode(lines.join("\n")))
+        Ok(ResponseValue::one("Content", STANDARD.encode(lines.join("\n")))
             .with("ReportFormat", "text/csv")
             .with("GeneratedTime", iam.call.context.time))
     };
-    iam.service.look(&iam.call, report).await
+    iam.service.read(&iam.call, report).await
 }
 
 fn user_line(iam: &Iam, state: &State, user: &IamResource) -> String {

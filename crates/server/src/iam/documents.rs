@@ -1,8 +1,8 @@
 //! Validates and renders policy documents. As in AWS, the size limits do not count white space.
 
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
-use kms_authz::key_policy::{policy_kept, principals_shown, read_policy};
+use kms_authz::key_policy::{display_principals, read_policy, stored_policy};
 use kms_domain::policy_text::PolicyText;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
@@ -46,7 +46,7 @@ impl Iam {
             .into());
         }
         let stored =
-            policy_kept(state, text, &document, self.service.keeps_sessions_by_id()).map_err(|_| {
+            stored_policy(state, text, &document, self.service.stores_sessions_by_id()).map_err(|_| {
                 KmsError::MalformedPolicyDocument(
                     "Invalid principal in policy: it names a user or role that does not exist".into(),
                 )
@@ -65,10 +65,10 @@ pub(super) fn check_length(chars: usize, chars_max: usize) -> Result<(), Operati
 }
 
 /// Renders a stored trust policy, with unique ids converted back to ARNs.
-pub(super) fn render_trust_policy(state: &State, stored: &str) -> Answer {
-    Answer::Document(principals_shown(state, stored))
+pub(super) fn render_trust_policy(state: &State, stored: &str) -> ResponseValue {
+    ResponseValue::Document(display_principals(state, stored))
 }
 
-pub(super) fn render_document(text: &str) -> Answer {
-    Answer::Document(text.to_owned())
+pub(super) fn render_document(text: &str) -> ResponseValue {
+    ResponseValue::Document(text.to_owned())
 }

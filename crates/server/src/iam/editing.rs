@@ -4,10 +4,10 @@
 use super::form::invalid_input;
 use super::row_size::check_growth;
 use super::tags::has_case_sensitive_tags;
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
-use crate::service::change::{Changed, Decided};
+use crate::service::authorization::Authorizer;
+use crate::service::change::{AppliedChange, AuthorizedChange};
 use kms_authz::{Action, Authorized, Parameter, Parameters};
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::tags::Tags;
@@ -95,8 +95,8 @@ impl Iam {
     pub(super) async fn authorize_on_account(&self) -> Result<(), OperationError> {
         let account = self.account();
         let authorize =
-            |authorizer: &Asked<'_, IamOperation>| authorizer.iam(account, |_| "*".to_owned()).map(drop);
-        self.service.look(&self.call, authorize).await
+            |authorizer: &Authorizer<'_, IamOperation>| authorizer.iam(account, |_| "*".to_owned()).map(drop);
+        self.service.read(&self.call, authorize).await
     }
 
     /// Reads `OpenIDConnectProviderArn`, which must name a provider of the caller's account.
@@ -111,7 +111,7 @@ impl Iam {
     /// Authorizes the call for `target`, whether or not that resource exists, and looks it up.
     pub(super) fn authorize_target(
         &self,
-        authorizer: &Asked<'_, IamOperation>,
+        authorizer: &Authorizer<'_, IamOperation>,
         target: Target<'_>,
     ) -> Result<AuthorizedTarget, OperationError> {
         let Target { kind, name, path } = target;
@@ -194,7 +194,7 @@ impl Iam {
     /// Like [`Self::authorize_target`], but fails if the resource does not exist.
     pub(super) fn authorize_existing(
         &self,
-        authorizer: &Asked<'_, IamOperation>,
+        authorizer: &Authorizer<'_, IamOperation>,
         target: Target<'_>,
     ) -> Result<(Authorized, Arc<IamResource>), OperationError> {
         let AuthorizedTarget { allowed, row } = self.authorize_target(authorizer, target)?;
@@ -207,11 +207,11 @@ impl Iam {
         target: Target<'_>,
         answer: impl Fn(&State, &IamResource) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
-        let answer = |authorizer: &Asked<'_, IamOperation>| {
+        let answer = |authorizer: &Authorizer<'_, IamOperation>| {
             let (allowed, row) = self.authorize_existing(authorizer, target)?;
             answer(allowed.state(), &row)
         };
-        self.service.look(&self.call, answer).await
+        self.service.read(&self.call, answer).await
     }
 
     /// Authorizes the call and stores the row that `decide` computes from the current row, if any. `tags` are
@@ -221,7 +221,7 @@ impl Iam {
         target: Target<'_>,
         tags: &Tags,
         decide: impl Fn(&State, Option<&IamResource>) -> Result<IamResource, OperationError>,
-    ) -> Result<Changed<AuthorizedTarget>, OperationError> {
+    ) -> Result<AppliedChange<AuthorizedTarget>, OperationError> {
         self.service
             .change_iam(
                 &self.call,
@@ -229,7 +229,7 @@ impl Iam {
                 |authorizer| {
                     let authorizer = authorizer.with_tags(tags);
                     if let Some(tagging_action) = self.tagging_action(target.kind, tags) {
-                        self.authorize_target(&authorizer.to(tagging_action), target)?;
+                        self.authorize_target(&authorizer.for_action(tagging_action), target)?;
                     }
                     self.authorize_target(&authorizer, target)
                 },
@@ -239,7 +239,7 @@ impl Iam {
                     }
                     let row = decide(found.allowed.state(), found.row.as_deref())?;
                     check_growth(found.row.as_deref(), &row)?;
-                    Ok(Decided::new(
+                    Ok(AuthorizedChange::new(
                         &found.allowed,
                         Command::PutIamResource(Box::new(row)),
                     ))
@@ -253,7 +253,7 @@ impl Iam {
         &self,
         target: Target<'_>,
         edit: impl Fn(&State, &mut IamResource) -> Result<(), OperationError>,
-    ) -> Result<Changed<AuthorizedTarget>, OperationError> {
+    ) -> Result<AppliedChange<AuthorizedTarget>, OperationError> {
         self.put(target, &Tags::new(), |state, row| {
             let mut row = row.ok_or_else(|| self.not_found(target))?.clone();
             edit(state, &mut row)?;
@@ -281,7 +281,7 @@ impl Iam {
 
 /// Returns the resource's row after a change.
 pub(super) fn changed_row(
-    changed: &Changed<AuthorizedTarget>,
+    changed: &AppliedChange<AuthorizedTarget>,
     target: Target<'_>,
 ) -> Result<Arc<IamResource>, OperationError> {
     let account = changed.allowed.allowed.ruling().caller.principal().account();
@@ -290,7 +290,7 @@ pub(super) fn changed_row(
 }
 
 /// Deletes a resource, unless it still has policies or group memberships.
-pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let target = iam.target(kind)?;
     iam.edit(target, |_, row| {
         let conflict = if !row.attached_policies.is_empty() {
@@ -309,7 +309,7 @@ pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, Operation
         Ok(())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
 /// The error for a missing resource, in AWS's wording.

@@ -198,12 +198,12 @@ impl Account<'_> {
                 name: "s".to_owned(),
                 policies: self.session.to_vec(),
                 managed_policies: Vec::new(),
-                lasting: Default::default(),
+                inherited: Default::default(),
                 tags: BTreeMap::new(),
                 federated: None,
                 via: None,
-                begun: Timestamp(1),
-                ends: Timestamp(u64::MAX),
+                issued_at: Timestamp(1),
+                expires_at: Timestamp(u64::MAX),
             })),
         };
         let context = Context {

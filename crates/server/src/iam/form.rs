@@ -1,7 +1,7 @@
 //! The parameters of a request, with the query protocol's flat names such as `Tags.member.1.Key`.
 
 use crate::errors::OperationError;
-use kms_authz::{Parameter, Parameters, read_of_iam};
+use kms_authz::{Parameter, Parameters, iam_condition_parameter};
 use kms_domain::KmsError;
 use kms_domain::commands::rules::tags_from_list;
 use kms_domain::limits::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_PER_REQUEST_MAX};
@@ -188,7 +188,7 @@ impl Form {
     /// Returns the condition keys that `operation` derives from its parameters.
     pub(super) fn parameters_of(&self, operation: &str) -> Parameters {
         let mut parameters = Parameters::default();
-        if let Some((key, name)) = read_of_iam(operation) {
+        if let Some((key, name)) = iam_condition_parameter(operation) {
             let many: Vec<String> = self.list(name).into_iter().map(str::to_owned).collect();
             // Read the parameter exactly as the operation does. A request could carry both a scalar and a
             // list of this name, with different values.

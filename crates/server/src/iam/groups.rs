@@ -3,27 +3,27 @@
 use super::editing::{Target, no_such_entity};
 use super::pages::sort_key;
 use super::users::render_member;
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 
-pub(super) fn render(group: &IamResource) -> Answer {
-    Answer::one("Path", group.path.as_str())
+pub(super) fn render(group: &IamResource) -> ResponseValue {
+    ResponseValue::one("Path", group.path.as_str())
         .with("GroupName", group.name.as_str())
         .with("GroupId", group.id.to_string())
         .with("Arn", group.arn())
         .with("CreateDate", group.creation_date)
 }
 
-pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.new_target(IamKind::Group, "GroupName")?;
     let group = iam.create(target, Tags::new(), |_, _| Ok(()), |_, row| render(row));
-    Ok(Answer::one("Group", group.await?))
+    Ok(ResponseValue::one("Group", group.await?))
 }
 
-pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.read_resource(iam.target(IamKind::Group)?, |state, group| {
         // Every row that refers to a group is a member. The index is ordered by id, so sort by name.
         let mut members: Vec<_> = state.iam_referring_to(group.id).collect();
@@ -36,17 +36,17 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     .await
 }
 
-pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.list_all(IamKind::Group, "Groups", |_, row| render(row)).await
 }
 
-pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.rename(IamKind::Group, "NewGroupName").await
 }
 
 /// Adds a user to a group, or removes it. The call is authorized for the group, but the membership is stored
 /// in the user's row.
-pub(super) async fn set_member(iam: &Iam, is_member: bool) -> Result<Answer, OperationError> {
+pub(super) async fn set_member(iam: &Iam, is_member: bool) -> Result<ResponseValue, OperationError> {
     let (group, user) = (iam.target(IamKind::Group)?, iam.target(IamKind::User)?);
     iam.change_other(group, user, |group, row| {
         match is_member {
@@ -55,10 +55,10 @@ pub(super) async fn set_member(iam: &Iam, is_member: bool) -> Result<Answer, Ope
         };
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn list_for_user(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list_for_user(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.read_resource(iam.target(IamKind::User)?, |state, user| {
         let mut groups: Vec<_> = user
             .groups

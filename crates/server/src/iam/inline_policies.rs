@@ -1,7 +1,7 @@
 //! The inline policies of users, groups and roles.
 
 use super::documents::{check_length, inline_policy_chars_max, render_document};
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_domain::commands::check_name;
@@ -21,7 +21,7 @@ const fn name_of(kind: IamKind) -> &'static str {
     }
 }
 
-pub(super) async fn put(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn put(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let name = iam.form.required("PolicyName")?;
     check_name(IamKind::Policy, name)?;
     let chars_max = inline_policy_chars_max(kind);
@@ -36,24 +36,24 @@ pub(super) async fn put(iam: &Iam, kind: IamKind) -> Result<Answer, OperationErr
         check_length(chars, chars_max)
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn get(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let name = iam.form.required("PolicyName")?;
     iam.read_resource(iam.target(kind)?, |_, row| {
         let document = row
             .inline_policies
             .get(name)
             .ok_or_else(|| not_found(name, kind))?;
-        Ok(Answer::one(name_of(kind), row.name.as_str())
+        Ok(ResponseValue::one(name_of(kind), row.name.as_str())
             .with("PolicyName", name)
             .with("PolicyDocument", render_document(document)))
     })
     .await
 }
 
-pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     iam.read_resource(iam.target(kind)?, |_, row| {
         let names = row.inline_policies.keys();
         iam.page(
@@ -66,12 +66,12 @@ pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationEr
     .await
 }
 
-pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn delete(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let name = iam.form.required("PolicyName")?;
     iam.edit(iam.target(kind)?, |_, row| {
         let removed = row.inline_policies.remove(name);
         removed.map(drop).ok_or_else(|| not_found(name, kind))
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }

@@ -6,9 +6,9 @@ use super::editing::{changed_row, no_policy, no_policy_version};
 use super::form::violation;
 use super::pages::{ALL_ITEMS, sort_key};
 use super::tags::render_tags;
-use super::{Answer, Form, Iam, IamOperation};
+use super::{Form, Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use kms_domain::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource, PolicyVersion};
 use kms_domain::limits::POLICY_VERSIONS_MAX;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, Timestamp};
@@ -17,13 +17,13 @@ use kms_domain::{KmsError, State};
 /// The creation and update date of the AWS managed policies, which have no real one.
 pub(super) const BUILT_IN_DATE: Timestamp = Timestamp(0);
 
-pub(super) fn render(state: &State, policy: &IamResource) -> Answer {
+pub(super) fn render(state: &State, policy: &IamResource) -> ResponseValue {
     let newest = policy
         .versions
         .values()
         .map(|version| version.creation_date)
         .max();
-    let answer = Answer::one("PolicyName", policy.name.as_str())
+    let answer = ResponseValue::one("PolicyName", policy.name.as_str())
         .with("PolicyId", policy.id.to_string())
         .with("Arn", policy.arn())
         .with("Path", policy.path.as_str())
@@ -38,9 +38,9 @@ pub(super) fn render(state: &State, policy: &IamResource) -> Answer {
         .with("Tags", render_tags(policy))
 }
 
-pub(super) fn render_built_in(state: &State, account: AccountId, policy: &BuiltInPolicy) -> Answer {
+pub(super) fn render_built_in(state: &State, account: AccountId, policy: &BuiltInPolicy) -> ResponseValue {
     let id = policy.id();
-    let answer = Answer::one("PolicyName", policy.name)
+    let answer = ResponseValue::one("PolicyName", policy.name)
         .with_some("PolicyId", id.map(|id| id.to_string()))
         .with("Arn", policy.arn())
         .with("Path", policy.path)
@@ -57,7 +57,11 @@ pub(super) fn render_built_in(state: &State, account: AccountId, policy: &BuiltI
 }
 
 /// Adds how often the account uses the policy as an attachment and as a permissions boundary.
-fn with_usage_counts(answer: Answer, state: &State, (account, id): (AccountId, IamId)) -> Answer {
+fn with_usage_counts(
+    answer: ResponseValue,
+    state: &State,
+    (account, id): (AccountId, IamId),
+) -> ResponseValue {
     let count = |usage: Usage| {
         let referring = state.iam_referring_to(id);
         referring
@@ -101,8 +105,8 @@ impl Usage {
     }
 }
 
-pub(super) fn render_version(number: u32, default: u32, date: Timestamp) -> Answer {
-    Answer::one("VersionId", format!("v{number}"))
+pub(super) fn render_version(number: u32, default: u32, date: Timestamp) -> ResponseValue {
+    ResponseValue::one("VersionId", format!("v{number}"))
         .with("IsDefaultVersion", number == default)
         .with("CreateDate", date)
 }
@@ -116,23 +120,23 @@ impl Iam {
         };
         let account = self.account();
         let authorize =
-            |authorizer: &Asked<'_, IamOperation>| authorizer.iam(account, |_| arn.to_owned()).map(drop);
-        self.service.look(&self.call, authorize).await?;
+            |authorizer: &Authorizer<'_, IamOperation>| authorizer.iam(account, |_| arn.to_owned()).map(drop);
+        self.service.read(&self.call, authorize).await?;
         Ok(Some(policy))
     }
 
     /// Authorizes the call for an AWS managed policy, and builds a response from the state.
     async fn show_built_in(
         &self,
-        answer: impl Fn(&State) -> Result<Answer, OperationError>,
-    ) -> Result<Answer, OperationError> {
+        answer: impl Fn(&State) -> Result<ResponseValue, OperationError>,
+    ) -> Result<ResponseValue, OperationError> {
         let account = self.account();
         let arn = self.form.required("PolicyArn")?;
-        let read = |authorizer: &Asked<'_, IamOperation>| {
+        let read = |authorizer: &Authorizer<'_, IamOperation>| {
             let allowed = authorizer.iam(account, |_| arn.to_owned())?;
             answer(allowed.state())
         };
-        self.service.look(&self.call, read).await
+        self.service.read(&self.call, read).await
     }
 
     fn version(&self) -> Result<u32, OperationError> {
@@ -151,7 +155,7 @@ impl Iam {
     }
 }
 
-pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.new_target(IamKind::Policy, "PolicyName")?;
     let document = iam.policy_document(MANAGED_POLICY_CHARS_MAX)?;
     let fill = |_: &State, row: &mut IamResource| {
@@ -168,14 +172,14 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         Ok(())
     };
     let policy = iam.create(target, iam.form.case_sensitive_tags()?, fill, render);
-    Ok(Answer::one("Policy", policy.await?))
+    Ok(ResponseValue::one("Policy", policy.await?))
 }
 
-pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     if let Some(built_in) = iam.built_in().await? {
         return iam
             .show_built_in(|state| {
-                Ok(Answer::one(
+                Ok(ResponseValue::one(
                     "Policy",
                     render_built_in(state, iam.account(), built_in),
                 ))
@@ -183,16 +187,16 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
             .await;
     }
     let policy = iam.read_resource(iam.target(IamKind::Policy)?, |state, row| Ok(render(state, row)));
-    Ok(Answer::one("Policy", policy.await?))
+    Ok(ResponseValue::one("Policy", policy.await?))
 }
 
 /// Lists customer managed and AWS managed policies, or only one kind if `Scope` selects it.
-pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let (account, usage) = (iam.account(), Usage::requested(&iam.form)?);
     let scope = iam.form.one_of("Scope", &["All", "AWS", "Local"])?;
     let prefix = iam.form.path_prefix()?;
     let only_attached = iam.form.flag("OnlyAttached")?;
-    let list = |authorizer: &Asked<'_, IamOperation>| {
+    let list = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:policy{prefix}"))?;
         let state = allowed.state();
         let own = state
@@ -227,11 +231,11 @@ pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
             |(.., answer)| answer,
         )
     };
-    iam.service.look(&iam.call, list).await
+    iam.service.read(&iam.call, list).await
 }
 
 /// Deletes a policy. It must be unattached and have no version other than the default.
-pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.edit(iam.target(IamKind::Policy)?, |_, row| {
         if row.versions.len() > 1 {
             let text = "This policy has more than one version. Before you delete a policy, you must delete the policy's versions. \
@@ -242,10 +246,10 @@ pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
         Ok(())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn create_version(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create_version(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.target(IamKind::Policy)?;
     let document = iam.policy_document(MANAGED_POLICY_CHARS_MAX)?;
     let is_default = iam.form.flag("SetAsDefault")?;
@@ -271,10 +275,10 @@ pub(super) async fn create_version(iam: &Iam) -> Result<Answer, OperationError> 
     let changed = iam.edit(target, edit).await?;
     let row = changed_row(&changed, target)?;
     let version = render_version(row.last_version, row.default_version, iam.call.context.time);
-    Ok(Answer::one("PolicyVersion", version))
+    Ok(ResponseValue::one("PolicyVersion", version))
 }
 
-pub(super) async fn get_version(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get_version(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let number = iam.version()?;
     if let Some(built_in) = iam.built_in().await? {
         if number != 1 {
@@ -282,18 +286,21 @@ pub(super) async fn get_version(iam: &Iam) -> Result<Answer, OperationError> {
         }
         let version =
             render_version(1, 1, BUILT_IN_DATE).with("Document", render_document(built_in.document));
-        return Ok(Answer::one("PolicyVersion", version));
+        return Ok(ResponseValue::one("PolicyVersion", version));
     }
     iam.read_resource(iam.target(IamKind::Policy)?, |_, row| {
         let version = row.versions.get(&number).ok_or_else(|| iam.no_version())?;
         let metadata = render_version(number, row.default_version, version.creation_date);
         let document = render_document(&version.document);
-        Ok(Answer::one("PolicyVersion", metadata.with("Document", document)))
+        Ok(ResponseValue::one(
+            "PolicyVersion",
+            metadata.with("Document", document),
+        ))
     })
     .await
 }
 
-pub(super) async fn list_versions(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list_versions(iam: &Iam) -> Result<ResponseValue, OperationError> {
     if iam.built_in().await?.is_some() {
         let version = render_version(1, 1, BUILT_IN_DATE);
         return iam.page_in_order("Versions", vec![version]);
@@ -310,7 +317,7 @@ pub(super) async fn list_versions(iam: &Iam) -> Result<Answer, OperationError> {
     .await
 }
 
-pub(super) async fn set_default_version(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn set_default_version(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let number = iam.version()?;
     iam.edit(iam.target(IamKind::Policy)?, |_, row| {
         if !row.versions.contains_key(&number) {
@@ -320,10 +327,10 @@ pub(super) async fn set_default_version(iam: &Iam) -> Result<Answer, OperationEr
         Ok(())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn delete_version(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn delete_version(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let number = iam.version()?;
     iam.edit(iam.target(IamKind::Policy)?, |_, row| {
         if row.default_version == number {
@@ -334,18 +341,18 @@ pub(super) async fn delete_version(iam: &Iam) -> Result<Answer, OperationError> 
         removed.map(drop).ok_or_else(|| iam.no_version())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
 /// Lists the users, groups and roles that use a policy.
-pub(super) async fn list_entities(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list_entities(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let (account, arn) = (iam.account(), iam.form.required("PolicyArn")?);
     let (usage, prefix) = (Usage::requested(&iam.form)?, iam.form.path_prefix()?);
     let requested = iam.form.one_of(
         "EntityFilter",
         &["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"],
     )?;
-    let list = |authorizer: &Asked<'_, IamOperation>| {
+    let list = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| arn.to_owned())?;
         let state = allowed.state();
         let policy =
@@ -359,17 +366,17 @@ pub(super) async fn list_entities(iam: &Iam) -> Result<Answer, OperationError> {
             });
         let (entities, marker) =
             iam.paginate_with_default(ALL_ITEMS, entities, |row| row.id.to_string(), |row| row)?;
-        let of = |kind: IamKind, name: &'static str, id: &'static str| -> Vec<Answer> {
+        let of = |kind: IamKind, name: &'static str, id: &'static str| -> Vec<ResponseValue> {
             let rows = entities.iter().filter(|row| row.kind() == kind);
-            rows.map(|row| Answer::one(name, row.name.as_str()).with(id, row.id.to_string()))
+            rows.map(|row| ResponseValue::one(name, row.name.as_str()).with(id, row.id.to_string()))
                 .collect()
         };
         Ok(
-            Answer::one("PolicyGroups", of(IamKind::Group, "GroupName", "GroupId"))
+            ResponseValue::one("PolicyGroups", of(IamKind::Group, "GroupName", "GroupId"))
                 .with("PolicyUsers", of(IamKind::User, "UserName", "UserId"))
                 .with("PolicyRoles", of(IamKind::Role, "RoleName", "RoleId"))
                 .with_marker(marker),
         )
     };
-    iam.service.look(&iam.call, list).await
+    iam.service.read(&iam.call, list).await
 }

@@ -2,9 +2,9 @@
 
 use super::editing::no_such_entity;
 use super::tags::render_tags;
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::web_identity::usable_keys;
 use kms_domain::iam::{IamResource, Provider};
 use kms_domain::vocabulary::IamKind;
@@ -12,14 +12,14 @@ use kms_domain::{KmsError, State};
 
 impl Iam {
     /// Applies `edit` to the settings of the provider that the request names.
-    async fn edit_provider(&self, edit: impl Fn(&mut Provider)) -> Result<Answer, OperationError> {
+    async fn edit_provider(&self, edit: impl Fn(&mut Provider)) -> Result<ResponseValue, OperationError> {
         let target = self.target(IamKind::Provider)?;
         self.edit(target, |_, row| {
             edit(row.provider.as_mut().ok_or_else(|| no_such_entity(target))?);
             Ok(())
         })
         .await?;
-        Ok(Answer::none())
+        Ok(ResponseValue::none())
     }
 }
 
@@ -27,7 +27,7 @@ fn texts(texts: Vec<&str>) -> impl Iterator<Item = String> {
     texts.into_iter().map(str::to_owned)
 }
 
-pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let url = iam.form.required("Url")?;
     let address = url.strip_prefix("https://").ok_or_else(|| {
         KmsError::Validation("Invalid Open ID Connect Provider URL: it must begin with https://".into())
@@ -47,17 +47,17 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         Ok(())
     };
     let render = |_: &State, row: &IamResource| {
-        Answer::one("OpenIDConnectProviderArn", row.arn()).with("Tags", render_tags(row))
+        ResponseValue::one("OpenIDConnectProviderArn", row.arn()).with("Tags", render_tags(row))
     };
     iam.create(target, iam.form.case_sensitive_tags()?, fill, render)
         .await
 }
 
-pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let render = |_: &State, row: &IamResource| {
         let provider = row.provider.clone().unwrap_or_default();
-        let list = |texts: Vec<String>| texts.into_iter().map(Answer::from).collect::<Vec<_>>();
-        Ok(Answer::one("Url", row.name.as_str())
+        let list = |texts: Vec<String>| texts.into_iter().map(ResponseValue::from).collect::<Vec<_>>();
+        Ok(ResponseValue::one("Url", row.name.as_str())
             .with("ClientIDList", list(provider.client_ids.into_iter().collect()))
             .with("ThumbprintList", list(provider.thumbprints))
             .with("CreateDate", row.creation_date)
@@ -66,38 +66,38 @@ pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
     iam.read_resource(iam.target(IamKind::Provider)?, render).await
 }
 
-pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let account = iam.account();
-    let list = |authorizer: &Asked<'_, IamOperation>| {
+    let list = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:oidc-provider/*"))?;
         let all = allowed.state().iam_of(account, IamKind::Provider);
-        let all: Vec<Answer> = all.map(|row| Answer::one("Arn", row.arn())).collect();
-        Ok(Answer::one("OpenIDConnectProviderList", all))
+        let all: Vec<ResponseValue> = all.map(|row| ResponseValue::one("Arn", row.arn())).collect();
+        Ok(ResponseValue::one("OpenIDConnectProviderList", all))
     };
-    iam.service.look(&iam.call, list).await
+    iam.service.read(&iam.call, list).await
 }
 
 /// Deletes a provider. As in AWS, this succeeds if the provider does not exist.
-pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
     match super::editing::delete(iam, IamKind::Provider).await {
-        Err(OperationError::Kms(KmsError::NotFound(_))) => Ok(Answer::none()),
+        Err(OperationError::Kms(KmsError::NotFound(_))) => Ok(ResponseValue::none()),
         done => done,
     }
 }
 
-pub(super) async fn add_client(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn add_client(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let id = iam.form.required("ClientID")?;
     iam.edit_provider(|provider| provider.client_ids.extend([id.to_owned()]))
         .await
 }
 
-pub(super) async fn remove_client(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn remove_client(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let id = iam.form.required("ClientID")?;
     iam.edit_provider(|provider| provider.client_ids.retain(|known| known != id))
         .await
 }
 
-pub(super) async fn update_thumbprints(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update_thumbprints(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let thumbprints = iam.form.list("ThumbprintList");
     iam.edit_provider(|provider| provider.thumbprints = texts(thumbprints.clone()).collect())
         .await
@@ -105,7 +105,7 @@ pub(super) async fn update_thumbprints(iam: &Iam) -> Result<Answer, OperationErr
 
 /// Sets a provider's keys manually, for nodes that cannot reach it. An empty `KeySet` removes them. AWS does
 /// not have this operation.
-pub(super) async fn update_keys(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update_keys(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let given = iam.form.get("KeySet").unwrap_or_default();
     let key_set = match given {
         "" => String::new(),

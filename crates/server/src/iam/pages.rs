@@ -1,8 +1,8 @@
 //! Pagination with `MaxItems`, `Marker` and `IsTruncated`.
 
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use kms_domain::State;
 use kms_domain::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
@@ -14,7 +14,7 @@ const PAGE_ITEMS: u32 = 100;
 /// The default for listings that earlier releases returned whole, so that their callers need not page.
 pub(super) const ALL_ITEMS: u32 = u32::MAX;
 
-impl Answer {
+impl ResponseValue {
     /// Adds `IsTruncated`, and the `Marker` of the next page if there is one.
     pub(super) fn with_marker(self, marker: Option<String>) -> Self {
         self.with("IsTruncated", marker.is_some())
@@ -30,10 +30,10 @@ impl Iam {
         member: &'static str,
         rows: impl Iterator<Item = R>,
         sort_key_of: impl Fn(&R) -> String,
-        entry: impl Fn(R) -> Answer,
-    ) -> Result<Answer, OperationError> {
+        entry: impl Fn(R) -> ResponseValue,
+    ) -> Result<ResponseValue, OperationError> {
         let (entries, marker) = self.paginate(rows, sort_key_of, entry)?;
-        Ok(Answer::one(member, entries).with_marker(marker))
+        Ok(ResponseValue::one(member, entries).with_marker(marker))
     }
 
     /// Returns one page of entries whose order depends only on the request. Without `MaxItems`, the page
@@ -41,8 +41,8 @@ impl Iam {
     pub(super) fn page_in_order(
         &self,
         member: &'static str,
-        entries: Vec<Answer>,
-    ) -> Result<Answer, OperationError> {
+        entries: Vec<ResponseValue>,
+    ) -> Result<ResponseValue, OperationError> {
         let rows = entries.into_iter().enumerate();
         let (entries, marker) = self.paginate_with_default(
             ALL_ITEMS,
@@ -50,7 +50,7 @@ impl Iam {
             |(sort_key, _)| format!("{sort_key:010}"),
             |(_, entry)| entry,
         )?;
-        Ok(Answer::one(member, entries).with_marker(marker))
+        Ok(ResponseValue::one(member, entries).with_marker(marker))
     }
 
     /// Returns the entries of one page, and the marker of the next page if there is one.
@@ -75,7 +75,7 @@ impl Iam {
         let items = self.form.number("MaxItems", (1, 1_000), default_items)?;
         let after = self.form.get("Marker");
         let after = after
-            .map(|marker| self.service.markers.open(name, account, marker))
+            .map(|marker| self.service.markers.verify(name, account, marker))
             .transpose()?;
         let mut rows = rows
             .filter(|row| after.as_ref().is_none_or(|after| sort_key_of(row) > *after))
@@ -89,7 +89,7 @@ impl Iam {
             entries.push(entry(row));
         }
         let marker = last.filter(|_| rows.peek().is_some());
-        let marker = marker.map(|sort_key| self.service.markers.seal(name, account, &sort_key));
+        let marker = marker.map(|sort_key| self.service.markers.sign(name, account, &sort_key));
         Ok((entries, marker))
     }
 
@@ -98,11 +98,11 @@ impl Iam {
         &self,
         kind: IamKind,
         member: &'static str,
-        entry: impl Fn(&State, &IamResource) -> Answer,
-    ) -> Result<Answer, OperationError> {
+        entry: impl Fn(&State, &IamResource) -> ResponseValue,
+    ) -> Result<ResponseValue, OperationError> {
         let prefix = self.form.path_prefix()?;
         let account = self.account();
-        let list = |authorizer: &Asked<'_, IamOperation>| {
+        let list = |authorizer: &Authorizer<'_, IamOperation>| {
             let all = format!("arn:aws:iam::{account}:{}{prefix}", kind.as_str());
             let allowed = authorizer.iam(account, |_| all)?;
             let state = allowed.state();
@@ -111,7 +111,7 @@ impl Iam {
                 .filter(|row| row.path.starts_with(prefix));
             self.page(member, rows, sort_key, |row| entry(state, row))
         };
-        self.service.look(&self.call, list).await
+        self.service.read(&self.call, list).await
     }
 }
 

@@ -3,9 +3,9 @@
 
 use super::documents::check_length;
 use super::pages::sort_key;
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use kms_authz::{PolicyChecker, Resource};
 use kms_domain::iam::IamResource;
 use kms_domain::limits::POLICY_BYTES_MAX;
@@ -22,7 +22,7 @@ enum Holder<'s> {
 }
 
 /// Checks the document in the request.
-pub(super) async fn check_document(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn check_document(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let text = iam.form.required("PolicyDocument")?;
     // No larger policy can be stored, and the cost of some checks grows with the square of the size.
     check_length(counted_length(text), POLICY_BYTES_MAX)?;
@@ -31,21 +31,23 @@ pub(super) async fn check_document(iam: &Iam) -> Result<Answer, OperationError> 
         Some("trust") => Kind::Trust,
         _ => Kind::Identity,
     };
-    let check = |authorizer: &Asked<'_, IamOperation>| {
+    let check = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(iam.account(), |_| "*".to_owned())?;
         let checker = PolicyChecker::new(allowed.state(), &iam.call.context, IamOperation::ALL);
         let findings = checker.check(text, kind, None).into_iter();
-        let findings: Vec<Answer> = findings.map(|finding| render(Answer::none(), finding)).collect();
-        Ok(Answer::one("Findings", findings))
+        let findings: Vec<ResponseValue> = findings
+            .map(|finding| render(ResponseValue::none(), finding))
+            .collect();
+        Ok(ResponseValue::one("Findings", findings))
     };
-    iam.service.look(&iam.call, check).await
+    iam.service.read(&iam.call, check).await
 }
 
 /// Checks the stored policies of the caller's account. `MaxItems` counts users, groups, roles, managed
 /// policies and keys, so a page may have no findings and still be followed by another.
-pub(super) async fn check_account(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn check_account(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let account = iam.account();
-    let check = |authorizer: &Asked<'_, IamOperation>| {
+    let check = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let checker = PolicyChecker::new(state, &iam.call.context, IamOperation::ALL);
@@ -67,12 +69,12 @@ pub(super) async fn check_account(iam: &Iam) -> Result<Answer, OperationError> {
                 Holder::Key(key_id) => check_key(&checker, iam, authorizer, key_id),
             },
         )?;
-        Ok(Answer::one("Findings", findings.concat()).with_marker(marker))
+        Ok(ResponseValue::one("Findings", findings.concat()).with_marker(marker))
     };
-    iam.service.look(&iam.call, check).await
+    iam.service.read(&iam.call, check).await
 }
 
-fn check_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<Answer> {
+fn check_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<ResponseValue> {
     let inline = row
         .inline_policies
         .iter()
@@ -89,7 +91,7 @@ fn check_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<Ans
         .chain(trust)
         .chain(versions)
         .flat_map(|(name, text, kind)| {
-            let policy = Answer::one("ResourceArn", row.arn()).with("PolicyName", name);
+            let policy = ResponseValue::one("ResourceArn", row.arn()).with("PolicyName", name);
             let findings = checker.check(text, kind, None).into_iter();
             findings.map(move |finding| render(policy.clone(), finding))
         });
@@ -100,15 +102,15 @@ fn check_iam_resource(checker: &PolicyChecker<'_>, row: &IamResource) -> Vec<Ans
 fn check_key(
     checker: &PolicyChecker<'_>,
     iam: &Iam,
-    authorizer: &Asked<'_, IamOperation>,
+    authorizer: &Authorizer<'_, IamOperation>,
     key_id: KeyId,
-) -> Vec<Answer> {
+) -> Vec<ResponseValue> {
     let arn = format!(
         "arn:aws:kms:{}:{}:key/{key_id}",
         iam.call.context.region,
         iam.account()
     );
-    let policy = Answer::one("ResourceArn", arn.as_str()).with("PolicyName", "key policy");
+    let policy = ResponseValue::one("ResourceArn", arn.as_str()).with("PolicyName", "key policy");
     let Ok(Resource::Key(resolved)) = authorizer.key_to_explain(&KeyReference::KeyId(key_id)) else {
         let message = "the policy was not checked, because the caller lacks kms:GetKeyPolicy on this key";
         return vec![policy.with("Problem", "NotChecked").with("Message", message)];
@@ -120,7 +122,7 @@ fn check_key(
 }
 
 /// Adds a finding to the members that identify its policy. Statements are counted from 1.
-fn render(policy: Answer, finding: Finding) -> Answer {
+fn render(policy: ResponseValue, finding: Finding) -> ResponseValue {
     policy
         .with_some("Statement", finding.statement.map(|index| index + 1))
         .with_some("Sid", finding.sid.map(|sid| format!("{sid:.128}")))

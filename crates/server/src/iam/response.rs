@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 /// A response, or a value within one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ResponseValue {
     /// A string or a timestamp.
     Text(String),
     /// A policy document. It is nested JSON in JSON, and percent-encoded text in XML.
@@ -13,14 +13,14 @@ pub(crate) enum Answer {
     /// A number or a boolean.
     Plain(String),
     /// A list.
-    List(Vec<Answer>),
+    List(Vec<ResponseValue>),
     /// A structure: its members in the order of the service model.
-    Members(Vec<(&'static str, Answer)>),
+    Members(Vec<(&'static str, ResponseValue)>),
     /// A map from names to numbers.
     Entries(Vec<(&'static str, usize)>),
 }
 
-impl Answer {
+impl ResponseValue {
     /// Returns a response without members.
     pub(crate) const fn none() -> Self {
         Self::Members(Vec::new())
@@ -74,38 +74,38 @@ impl Answer {
     }
 }
 
-impl From<&str> for Answer {
+impl From<&str> for ResponseValue {
     fn from(text: &str) -> Self {
         Self::Text(text.to_owned())
     }
 }
 
-impl From<String> for Answer {
+impl From<String> for ResponseValue {
     fn from(text: String) -> Self {
         Self::Text(text)
     }
 }
 
-impl From<bool> for Answer {
+impl From<bool> for ResponseValue {
     fn from(value: bool) -> Self {
         Self::Plain(value.to_string())
     }
 }
 
-impl From<usize> for Answer {
+impl From<usize> for ResponseValue {
     fn from(value: usize) -> Self {
         Self::Plain(value.to_string())
     }
 }
 
-impl From<Vec<Answer>> for Answer {
-    fn from(values: Vec<Answer>) -> Self {
+impl From<Vec<ResponseValue>> for ResponseValue {
+    fn from(values: Vec<ResponseValue>) -> Self {
         Self::List(values)
     }
 }
 
 /// Formats a timestamp like `2026-12-24T13:49:32Z`.
-impl From<Timestamp> for Answer {
+impl From<Timestamp> for ResponseValue {
     fn from(time: Timestamp) -> Self {
         let seconds = i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX);
         Self::Text(
@@ -118,19 +118,19 @@ impl From<Timestamp> for Answer {
 
 #[cfg(test)]
 mod tests {
-    use super::Answer;
+    use super::ResponseValue;
     use kms_domain::vocabulary::Timestamp;
 
     #[test]
     fn responses_convert_to_json() {
-        let answer = Answer::one(
+        let answer = ResponseValue::one(
             "User",
-            Answer::one("UserName", "a").with("CreateDate", Timestamp(1_000)),
+            ResponseValue::one("UserName", "a").with("CreateDate", Timestamp(1_000)),
         )
         .with("IsTruncated", false)
         .with_some("Marker", None::<String>)
-        .with("Names", vec![Answer::from("b")])
-        .with("Document", Answer::Document(r#"{"Id": "x"}"#.into()));
+        .with("Names", vec![ResponseValue::from("b")])
+        .with("Document", ResponseValue::Document(r#"{"Id": "x"}"#.into()));
         let json = r#"{"Document":{"Id":"x"},"IsTruncated":false,"Names":["b"],"User":{"CreateDate":"1970-01-01T00:00:01Z","UserName":"a"}}"#;
         assert_eq!(answer.to_json().to_string(), json);
     }

@@ -6,7 +6,7 @@ use super::editing::changed_row;
 use super::form::invalid_input;
 use super::service_linked_roles::PATH_PREFIX;
 use super::tags::render_tags;
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::State;
 use kms_domain::iam::IamResource;
@@ -16,9 +16,9 @@ use kms_domain::vocabulary::IamKind;
 /// The range of `MaxSessionDuration`, in seconds.
 pub(super) const SESSION_SECONDS: (u32, u32) = (3_600, 43_200);
 
-pub(super) fn render(state: &State, role: &IamResource, is_listed: bool) -> Answer {
+pub(super) fn render(state: &State, role: &IamResource, is_listed: bool) -> ResponseValue {
     let trust = role.trust.as_ref().map(|trust| render_trust_policy(state, trust));
-    let answer = Answer::one("Path", role.path.as_str())
+    let answer = ResponseValue::one("Path", role.path.as_str())
         .with("RoleName", role.name.as_str())
         .with("RoleId", role.id.to_string())
         .with("Arn", role.arn())
@@ -37,14 +37,14 @@ pub(super) fn render(state: &State, role: &IamResource, is_listed: bool) -> Answ
 }
 
 /// `RoleLastUsed`, which is empty for a role that has not been used.
-pub(super) fn render_last_use(iam: &Iam, role: &IamResource) -> Answer {
+pub(super) fn render_last_use(iam: &Iam, role: &IamResource) -> ResponseValue {
     match iam.service.last_use(IdentityId::IamResource(role.id)) {
-        Some(used) => Answer::one("LastUsedDate", used.at).with("Region", used.region.as_str()),
-        None => Answer::none(),
+        Some(used) => ResponseValue::one("LastUsedDate", used.at).with("Region", used.region.as_str()),
+        None => ResponseValue::none(),
     }
 }
 
-pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.new_target(IamKind::Role, "RoleName")?;
     if target.path.starts_with(PATH_PREFIX) {
         return Err(invalid_input(format!(
@@ -66,22 +66,22 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
     let role = iam.create(target, iam.form.tags()?, fill, |state, row| {
         render(state, row, false)
     });
-    Ok(Answer::one("Role", role.await?))
+    Ok(ResponseValue::one("Role", role.await?))
 }
 
-pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let role = iam.read_resource(iam.target(IamKind::Role)?, |state, row| {
         Ok(render(state, row, false).with("RoleLastUsed", render_last_use(iam, row)))
     });
-    Ok(Answer::one("Role", role.await?))
+    Ok(ResponseValue::one("Role", role.await?))
 }
 
-pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.list_all(IamKind::Role, "Roles", |state, row| render(state, row, true))
         .await
 }
 
-pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let seconds = iam.form.number("MaxSessionDuration", SESSION_SECONDS, 0)?;
     iam.edit(iam.target(IamKind::Role)?, |_, row| {
         if let Some(description) = iam.form.description()? {
@@ -93,10 +93,10 @@ pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
         Ok(())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn update_description(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update_description(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.target(IamKind::Role)?;
     let edit = |_: &State, row: &mut IamResource| {
         iam.form
@@ -107,14 +107,14 @@ pub(super) async fn update_description(iam: &Iam) -> Result<Answer, OperationErr
     };
     let changed = iam.edit(target, edit).await?;
     let role = changed_row(&changed, target)?;
-    Ok(Answer::one("Role", render(changed.state(), &role, false)))
+    Ok(ResponseValue::one("Role", render(changed.state(), &role, false)))
 }
 
-pub(super) async fn update_trust(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update_trust(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.edit(iam.target(IamKind::Role)?, |state, row| {
         row.trust = Some(iam.trust_policy(state, "PolicyDocument")?);
         Ok(())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }

@@ -3,9 +3,9 @@
 
 use super::editing::Target;
 use super::form::invalid_input;
-use super::{Answer, Iam, IamOperation, roles};
+use super::{Iam, IamOperation, ResponseValue, roles};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use kms_domain::iam::{IamResource, MULTI_REGION_KEYS_SERVICE_ROLE_POLICY};
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
@@ -89,7 +89,7 @@ impl Iam {
     }
 }
 
-pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let principal = iam.form.required("AWSServiceName")?;
     let (name, path) = (
         iam.linked_role_name(principal)?,
@@ -117,13 +117,13 @@ pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
         Err(OperationError::Kms(KmsError::AlreadyExists(_))) => Err(invalid_input(format!(
             "Service role name {name} has been taken in this account, please try a different suffix."
         ))),
-        created => Ok(Answer::one("Role", created?)),
+        created => Ok(ResponseValue::one("Role", created?)),
     }
 }
 
 /// Deletes the role immediately. The task id ends with the role's unique id, which is used to look up the
 /// status.
-pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.target(IamKind::Role)?;
     let deleted = iam.edit(target, |_, row| {
         if !is_service_linked(row) {
@@ -137,26 +137,26 @@ pub(super) async fn delete(iam: &Iam) -> Result<Answer, OperationError> {
     });
     let role = deleted.await?.allowed.row;
     let role = role.ok_or_else(|| iam.not_found(target))?;
-    Ok(Answer::one("DeletionTaskId", task_id(&role)))
+    Ok(ResponseValue::one("DeletionTaskId", task_id(&role)))
 }
 
-pub(super) async fn deletion_status(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn deletion_status(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let (account, task) = (iam.account(), iam.form.required("DeletionTaskId")?);
     let (role, id) = task
         .trim_start_matches("task")
         .rsplit_once('/')
         .unwrap_or_default();
-    let status = |authorizer: &Asked<'_, IamOperation>| {
+    let status = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:role{role}"))?;
         let row = id.parse().ok().and_then(|id| allowed.state().iam_resource(&id));
         match row.is_some_and(|row| row.deleted && row.account == account && task_id(row) == task) {
-            true => Ok(Answer::one("Status", "SUCCEEDED")),
+            true => Ok(ResponseValue::one("Status", "SUCCEEDED")),
             false => {
                 Err(KmsError::NotFound(format!("The deletion task {task:.256} cannot be found.")).into())
             }
         }
     };
-    iam.service.look(&iam.call, status).await
+    iam.service.read(&iam.call, status).await
 }
 
 fn task_id(role: &IamResource) -> String {

@@ -9,13 +9,13 @@ pub(crate) use request::SessionRequest;
 use super::act_for_caller::{ACT_FOR_CALLER, act_for_caller};
 use super::attached_policies::policy_with_arn;
 use super::editing::no_policy;
-use super::{Answer, Form};
+use super::{Form, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::service::sessions::{SESSION_SECONDS_MAX, TOKEN_CHARS_MAX, credentials};
 use crate::service::{Call, Service};
-use kms_authz::key_policy::{principal_named, read_policy};
-use kms_authz::{Action, Caller, Lasting, Parameter, Parameters, Session};
+use kms_authz::key_policy::{find_principal, read_policy};
+use kms_authz::{Action, Caller, InheritedAttributes, Parameter, Parameters, Session};
 use kms_domain::commands::rules::tags_from_list;
 use kms_domain::iam::IamResource;
 use kms_domain::identity::IdentityId;
@@ -66,15 +66,15 @@ pub(crate) async fn begin_session(
     service: &Service,
     call: &Call<StsOperation>,
     form: &Form,
-) -> Result<Answer, OperationError> {
+) -> Result<ResponseValue, OperationError> {
     check_sts_parameters(call.action.0, form)?;
     match (call.action.0, &call.context.caller) {
         (ACT_FOR_CALLER, _) => act_for_caller(service, call, form).await,
         ("GetSessionToken", _) => get_session_token(service, call, form).await,
         (_, Caller::WebIdentity(identity)) => {
             let tags: Vec<_> = identity.tags.clone().into_iter().collect();
-            let begun = assume_role(service, call, form, tags_from_list(&tags)?).await?;
-            Ok(begun
+            let response = assume_role(service, call, form, tags_from_list(&tags)?).await?;
+            Ok(response
                 .with("SubjectFromWebIdentityToken", identity.subject.as_str())
                 .with("Provider", identity.provider.to_string())
                 .with("Audience", identity.audience.as_str()))
@@ -96,7 +96,7 @@ async fn assume_role(
     call: &Call<StsOperation>,
     form: &Form,
     mut tags: Tags,
-) -> Result<Answer, OperationError> {
+) -> Result<ResponseValue, OperationError> {
     let (arn, name) = (role_arn(form)?, form.required("RoleSessionName")?);
     check_name("roleSessionName", name, SESSION_NAME_CHARS)?;
     let token_chars_min = minimum_token_size(form)?;
@@ -104,7 +104,7 @@ async fn assume_role(
         Caller::Session(session) if session.of.kind() == IamKind::Role => Some(&**session),
         _ => None,
     };
-    let lasting = inherited_attributes(form, &mut tags, chained)?;
+    let inherited = inherited_attributes(form, &mut tags, chained)?;
     let seconds = form.number(
         "DurationSeconds",
         (ROLE_SECONDS.0, ROLE_SECONDS_MAX),
@@ -116,25 +116,30 @@ async fn assume_role(
     if let Some(id) = form.get("ExternalId").filter(|id| !id.is_empty()) {
         parameters.add("sts:externalid", Parameter::One(id.to_owned().into()));
     }
-    if let Some(identity) = &lasting.source_identity {
+    if let Some(identity) = &inherited.source_identity {
         parameters.add("sts:sourceidentity", Parameter::One(identity.clone().into()));
     }
-    if !lasting.tag_keys.is_empty() {
-        parameters.add("sts:transitivetagkeys", Parameter::Many(lasting.tag_keys.clone()));
+    if !inherited.tag_keys.is_empty() {
+        parameters.add(
+            "sts:transitivetagkeys",
+            Parameter::Many(inherited.tag_keys.clone()),
+        );
     }
     let id = AccessKeyId::temporary(service.keyring.random_bytes());
-    let begin = |authorizer: &Asked<'_, StsOperation>| {
+    let begin = |authorizer: &Authorizer<'_, StsOperation>| {
         let authorizer = authorizer.with_tags(&tags);
         let authorizer = authorizer.with_parameters(&parameters);
         let allowed = authorizer.role(arn)?;
         if !tags.is_empty() {
-            authorizer.to(Action::Sts("TagSession")).role(arn)?;
+            authorizer.for_action(Action::Sts("TagSession")).role(arn)?;
         }
-        if lasting.source_identity.is_some() {
-            authorizer.to(Action::Sts("SetSourceIdentity")).role(arn)?;
+        if inherited.source_identity.is_some() {
+            authorizer
+                .for_action(Action::Sts("SetSourceIdentity"))
+                .role(arn)?;
         }
         let state = allowed.state();
-        let role = principal_named(state, arn).filter(|row| row.kind() == IamKind::Role);
+        let role = find_principal(state, arn).filter(|row| row.kind() == IamKind::Role);
         let role = role.ok_or_else(|| KmsError::AccessDenied("The role does not exist.".into()))?;
         if chained.is_some() && seconds > ROLE_SECONDS.1 {
             let text = "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.";
@@ -144,8 +149,8 @@ async fn assume_role(
             let text = "The requested DurationSeconds exceeds the MaxSessionDuration set for this role.";
             return Err(KmsError::Validation(text.into()).into());
         }
-        let mut lasting = lasting.clone();
-        lasting.add_origin(state, &call.context.caller);
+        let mut inherited = inherited.clone();
+        inherited.add_origin(state, &call.context.caller);
         let principal = role.session_arn(name);
         let session = Session {
             id,
@@ -157,25 +162,26 @@ async fn assume_role(
             policies: own_policy.iter().cloned().collect(),
             managed_policies: managed_policies(state, role, form)?,
             tags: tags.clone(),
-            lasting,
+            inherited,
             federated: match &call.context.caller {
                 Caller::WebIdentity(identity) => Some(identity.federated()),
                 _ => None,
             },
             via: None,
-            begun: call.context.time,
-            ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),
+            issued_at: call.context.time,
+            expires_at: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
         service.record_use(IdentityId::IamResource(role.id), "sts");
-        let role_user = Answer::one("AssumedRoleId", format!("{}:{name}", role.id)).with("Arn", principal);
+        let role_user =
+            ResponseValue::one("AssumedRoleId", format!("{}:{name}", role.id)).with("Arn", principal);
         let issued = issue(service, state, &session, token_chars_min)?;
         let mut answer = issued.response.with("PackedPolicySize", issued.token_percent);
-        if let Some(identity) = session.lasting.source_identity {
+        if let Some(identity) = session.inherited.source_identity {
             answer = answer.with("SourceIdentity", identity);
         }
         Ok(answer.with("AssumedRoleUser", role_user))
     };
-    service.look(call, begin).await
+    service.read(call, begin).await
 }
 
 /// Returns the attributes that a new session passes on in role chaining: its transitive tag keys, source
@@ -187,7 +193,7 @@ fn inherited_attributes(
     form: &Form,
     tags: &mut Tags,
     chained: Option<&Session>,
-) -> Result<Lasting, OperationError> {
+) -> Result<InheritedAttributes, OperationError> {
     let refused = |text: &str| OperationError::InvalidParameterValue(text.into());
     let keys: Vec<_> = tags.keys().map(|own| (own.to_lowercase(), own)).collect();
     let own = |name: &str| {
@@ -196,34 +202,34 @@ fn inherited_attributes(
             .find(|(own, _)| *own == lower_case)
             .map(|(_, own)| *own)
     };
-    let mut lasting = chained.map(|before| before.lasting.clone()).unwrap_or_default();
-    if lasting.tag_keys.iter().any(|name| own(name).is_some()) {
+    let mut inherited = chained.map(|before| before.inherited.clone()).unwrap_or_default();
+    if inherited.tag_keys.iter().any(|name| own(name).is_some()) {
         return Err(refused(
             "One of the specified transitive tag keys can't be set because it conflicts with a transitive tag key \
              from the calling session.",
         ));
     }
     let before = chained.into_iter().flat_map(|before| before.tags.clone());
-    let inherited: Tags = before
-        .filter(|(name, _)| lasting.tag_keys.contains(name))
+    let inherited_tags: Tags = before
+        .filter(|(name, _)| inherited.tag_keys.contains(name))
         .collect();
     for name in form.list("TransitiveTagKeys") {
         let name = own(name).ok_or_else(|| {
             refused("The specified transitive tag key must be included in the requested tags.")
         })?;
-        lasting.tag_keys.push(name.clone());
+        inherited.tag_keys.push(name.clone());
     }
-    tags.extend(inherited);
+    tags.extend(inherited_tags);
     if let Some(given) = form.get("SourceIdentity") {
         check_name("sourceIdentity", given, SOURCE_IDENTITY_CHARS)?;
-        if lasting.source_identity.get_or_insert_with(|| given.to_owned()) != given {
+        if inherited.source_identity.get_or_insert_with(|| given.to_owned()) != given {
             return Err(KmsError::Validation(
                 "SourceIdentity must match the source identity of the calling session.".into(),
             )
             .into());
         }
     }
-    Ok(lasting)
+    Ok(inherited)
 }
 
 /// Issues temporary credentials for the calling user. They are valid for every service except IAM.
@@ -231,11 +237,11 @@ async fn get_session_token(
     service: &Service,
     call: &Call<StsOperation>,
     form: &Form,
-) -> Result<Answer, OperationError> {
+) -> Result<ResponseValue, OperationError> {
     let seconds = form.number("DurationSeconds", USER_SECONDS, USER_SECONDS_DEFAULT)?;
     let token_chars_min = minimum_token_size(form)?;
     let id = AccessKeyId::temporary(service.keyring.random_bytes());
-    let begin = |authorizer: &Asked<'_, StsOperation>| {
+    let begin = |authorizer: &Authorizer<'_, StsOperation>| {
         let allowed = authorizer.caller()?;
         let state = allowed.state();
         let user = match &call.context.caller {
@@ -245,8 +251,8 @@ async fn get_session_token(
         let user = user.ok_or_else(|| {
             KmsError::AccessDenied("Cannot call GetSessionToken with session credentials".into())
         })?;
-        let mut lasting = Lasting::default();
-        lasting.add_origin(state, &call.context.caller);
+        let mut inherited = InheritedAttributes::default();
+        inherited.add_origin(state, &call.context.caller);
         let session = Session {
             id,
             principal: call.principal().clone(),
@@ -254,22 +260,22 @@ async fn get_session_token(
             name: String::new(),
             policies: Vec::new(),
             managed_policies: Vec::new(),
-            lasting,
+            inherited,
             tags: Default::default(),
             federated: None,
             via: None,
-            begun: call.context.time,
-            ends: call.context.time.plus_ms(u64::from(seconds) * 1_000),
+            issued_at: call.context.time,
+            expires_at: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
         Ok(issue(service, state, &session, token_chars_min)?.response)
     };
-    service.look(call, begin).await
+    service.read(call, begin).await
 }
 
 /// The credentials of a new session.
 pub(super) struct Issued {
     /// The members that every response with credentials has.
-    pub(super) response: Answer,
+    pub(super) response: ResponseValue,
     /// The token's size, as a percentage of the largest allowed size.
     token_percent: usize,
 }
@@ -283,11 +289,11 @@ pub(super) fn issue(
     let created = credentials(&service.keyring, state, session, token_chars_min)?;
     let token_chars = created.token.len();
     let token_percent = (token_chars * 100).div_ceil(TOKEN_CHARS_MAX);
-    let credentials = Answer::one("AccessKeyId", session.id.to_string())
+    let credentials = ResponseValue::one("AccessKeyId", session.id.to_string())
         .with("SecretAccessKey", created.secret.as_str())
         .with("SessionToken", created.token)
-        .with("Expiration", Timestamp(session.ends.0));
-    let response = Answer::one("Credentials", credentials)
+        .with("Expiration", Timestamp(session.expires_at.0));
+    let response = ResponseValue::one("Credentials", credentials)
         .with("SessionTokenUtilization", token_percent)
         .with("SessionTokenSize", token_chars);
     Ok(Issued {

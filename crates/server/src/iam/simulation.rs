@@ -3,11 +3,11 @@
 
 use super::editing::{Target, no_such_entity};
 use super::form::{Member, invalid_input, violation};
-use super::{Answer, Iam, IamOperation};
+use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use kms_authz::key_policy::read_policy;
-use kms_authz::{Rights, Simulated};
+use kms_authz::{PrincipalPolicies, SimulatedRequest};
 use kms_domain::iam::{BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{KmsError, State};
@@ -146,11 +146,15 @@ impl Iam {
     /// Authorizes the call for the principal in `PolicySourceArn`, and builds a response from its row.
     pub(super) async fn read_principal(
         &self,
-        answer: impl Fn(&Asked<'_, IamOperation>, &State, &IamResource) -> Result<Answer, OperationError>,
-    ) -> Result<Answer, OperationError> {
+        answer: impl Fn(
+            &Authorizer<'_, IamOperation>,
+            &State,
+            &IamResource,
+        ) -> Result<ResponseValue, OperationError>,
+    ) -> Result<ResponseValue, OperationError> {
         let (account, arn) = (self.account(), self.form.required("PolicySourceArn")?);
         let source = policy_source(arn)?;
-        let read = |authorizer: &Asked<'_, IamOperation>| {
+        let read = |authorizer: &Authorizer<'_, IamOperation>| {
             let allowed = authorizer.iam(account, |_| arn.to_owned())?;
             let state = allowed.state();
             let principal = state.iam_named(account, source.kind, source.name);
@@ -159,11 +163,11 @@ impl Iam {
                 .ok_or_else(|| no_such_entity(source))?;
             answer(authorizer, state, principal)
         };
-        self.service.look(&self.call, read).await
+        self.service.read(&self.call, read).await
     }
 }
 
-pub(super) async fn simulate_principal(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn simulate_principal(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let simulation = iam.simulation()?;
     if let Some(key) = iam.form.get("KeyId") {
         return super::simulation_on_key::simulate(iam, key).await;
@@ -175,60 +179,65 @@ pub(super) async fn simulate_principal(iam: &Iam) -> Result<Answer, OperationErr
         });
         // A stored document may contain what `read_policy` rejects.
         let boundary = boundary.and_then(|text| Document::parse(text, Kind::Identity).ok());
-        evaluate_all(iam, &simulation, &Rights::of(state, principal), boundary.as_ref())
+        evaluate_all(
+            iam,
+            &simulation,
+            &PrincipalPolicies::of(state, principal),
+            boundary.as_ref(),
+        )
     })
     .await
 }
 
 /// Lists the condition keys in a principal's policies and in the request's policies.
-pub(super) async fn context_keys_for_principal(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn context_keys_for_principal(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let given = iam.documents("PolicyInputList")?;
     iam.read_principal(|_, state, principal| {
         Ok(render_context_keys(
             &given,
-            Rights::of(state, principal).condition_keys(),
+            PrincipalPolicies::of(state, principal).condition_keys(),
         ))
     })
     .await
 }
 
-pub(super) async fn context_keys_for_custom(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn context_keys_for_custom(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let (given, account) = (iam.documents("PolicyInputList")?, iam.account());
-    let read = |authorizer: &Asked<'_, IamOperation>| {
+    let read = |authorizer: &Authorizer<'_, IamOperation>| {
         authorizer.iam(account, |_| "*".to_owned())?;
         Ok(render_context_keys(&given, BTreeSet::new()))
     };
-    iam.service.look(&iam.call, read).await
+    iam.service.read(&iam.call, read).await
 }
 
-fn render_context_keys<'k>(given: &'k [Document], mut keys: BTreeSet<&'k str>) -> Answer {
+fn render_context_keys<'k>(given: &'k [Document], mut keys: BTreeSet<&'k str>) -> ResponseValue {
     keys.extend(given.iter().flat_map(Document::condition_keys));
-    let keys: Vec<Answer> = keys.into_iter().map(Answer::from).collect();
-    Answer::one("ContextKeyNames", keys)
+    let keys: Vec<ResponseValue> = keys.into_iter().map(ResponseValue::from).collect();
+    ResponseValue::one("ContextKeyNames", keys)
 }
 
-pub(super) async fn simulate_custom(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn simulate_custom(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let (simulation, account) = (iam.simulation()?, iam.account());
-    let read = |authorizer: &Asked<'_, IamOperation>| {
+    let read = |authorizer: &Authorizer<'_, IamOperation>| {
         authorizer.iam(account, |_| "*".to_owned())?;
-        evaluate_all(iam, &simulation, &Rights::none(account), None)
+        evaluate_all(iam, &simulation, &PrincipalPolicies::none(account), None)
     };
-    iam.service.look(&iam.call, read).await
+    iam.service.read(&iam.call, read).await
 }
 
 /// Evaluates every action on every resource. The request may replace the principal's `own_boundary`.
 fn evaluate_all(
     iam: &Iam,
     simulation: &Simulation<'_>,
-    rights: &Rights<'_>,
+    rights: &PrincipalPolicies<'_>,
     own_boundary: Option<&Document>,
-) -> Result<Answer, OperationError> {
+) -> Result<ResponseValue, OperationError> {
     let boundary = simulation.boundary.as_ref().or(own_boundary);
     let missing = missing_context(simulation, rights);
     let mut results = Vec::new();
     for action in &simulation.actions {
         for resource in &simulation.resources {
-            let request = Simulated {
+            let request = SimulatedRequest {
                 action,
                 resource,
                 context: &simulation.context,
@@ -246,20 +255,20 @@ fn evaluate_all(
             };
             let matched = matched_statements(simulation, rights, decision);
             let by_boundary = boundary.map(|boundary| {
-                Answer::one(
+                ResponseValue::one(
                     "AllowedByPermissionsBoundary",
                     boundary_allows(iam, boundary, request),
                 )
             });
             let of_resource = (*resource != "*").then(|| {
                 vec![
-                    Answer::one("EvalResourceName", *resource)
+                    ResponseValue::one("EvalResourceName", *resource)
                         .with("EvalResourceDecision", verdict)
                         .with("MatchedStatements", matched.clone())
                         .with("MissingContextValues", missing.clone()),
                 ]
             });
-            let result = Answer::one("EvalActionName", *action)
+            let result = ResponseValue::one("EvalActionName", *action)
                 .with("EvalResourceName", *resource)
                 .with("EvalDecision", verdict)
                 .with("MatchedStatements", matched)
@@ -267,7 +276,7 @@ fn evaluate_all(
                 .with_some("PermissionsBoundaryDecisionDetail", by_boundary)
                 .with_some(
                     "EvalDecisionDetails",
-                    of_resource.as_ref().map(|_| Answer::Entries(Vec::new())),
+                    of_resource.as_ref().map(|_| ResponseValue::Entries(Vec::new())),
                 )
                 .with_some("ResourceSpecificResults", of_resource);
             results.push(result);
@@ -280,7 +289,7 @@ fn evaluate_all(
 const MISSING_KEYS_MAX: usize = 32;
 
 /// The condition keys that the simulated policies read and `ContextEntries` lacks.
-fn missing_context(simulation: &Simulation<'_>, rights: &Rights<'_>) -> Vec<Answer> {
+fn missing_context(simulation: &Simulation<'_>, rights: &PrincipalPolicies<'_>) -> Vec<ResponseValue> {
     let given = simulation
         .documents
         .iter()
@@ -291,7 +300,7 @@ fn missing_context(simulation: &Simulation<'_>, rights: &Rights<'_>) -> Vec<Answ
     keys.retain(|key| !simulation.context.contains_key(*key) && key.len() <= CONTEXT_KEY_BYTES_MAX);
     keys.into_iter()
         .take(MISSING_KEYS_MAX)
-        .map(Answer::from)
+        .map(ResponseValue::from)
         .collect()
 }
 
@@ -299,8 +308,8 @@ fn missing_context(simulation: &Simulation<'_>, rights: &Rights<'_>) -> Vec<Answ
 const CONTEXT_KEY_BYTES_MAX: usize = 256;
 
 /// Whether the boundary would allow the request if it were the only policy.
-fn boundary_allows(iam: &Iam, boundary: &Document, request: Simulated<'_>) -> bool {
-    let alone = Simulated {
+fn boundary_allows(iam: &Iam, boundary: &Document, request: SimulatedRequest<'_>) -> bool {
+    let alone = SimulatedRequest {
         documents: std::slice::from_ref(boundary),
         boundary: None,
         resource_policy: None,
@@ -313,12 +322,16 @@ fn boundary_allows(iam: &Iam, boundary: &Document, request: Simulated<'_>) -> bo
         .split(':')
         .nth(4)
         .and_then(|account| account.parse().ok());
-    Rights::none(owner.unwrap_or(iam.account()))
+    PrincipalPolicies::none(owner.unwrap_or(iam.account()))
         .simulate(&alone)
         .allowed
 }
 
-fn matched_statements(simulation: &Simulation<'_>, rights: &Rights<'_>, decision: Decision) -> Vec<Answer> {
+fn matched_statements(
+    simulation: &Simulation<'_>,
+    rights: &PrincipalPolicies<'_>,
+    decision: Decision,
+) -> Vec<ResponseValue> {
     let (Reason::Allowed(statement) | Reason::Denied(statement)) = decision.reason else {
         return Vec::new();
     };
@@ -336,5 +349,5 @@ fn matched_statements(simulation: &Simulation<'_>, rights: &Rights<'_>, decision
         (_, Some(name)) => name.to_owned(),
         (_, None) => format!("PolicyInputList.{}", statement.document + 1),
     };
-    vec![Answer::one("SourcePolicyId", id).with("SourcePolicyType", kind)]
+    vec![ResponseValue::one("SourcePolicyId", id).with("SourcePolicyType", kind)]
 }

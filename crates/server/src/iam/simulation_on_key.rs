@@ -1,13 +1,13 @@
 //! SimulatePrincipalPolicy with a `KeyId`, which AWS does not have. It evaluates calls on a real key, with
 //! its policy, grants, tags and aliases, and with this region's blocks.
 
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::audit::reasons;
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, key_reference};
 use kms_authz::{
-    Action, Caller, Context, Parameter, Parameters, Reason, Request, Resource, Session, Verdict, evaluate,
-    read_of,
+    Action, Caller, Context, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
+    condition_parameters, evaluate,
 };
 use kms_domain::iam::IamResource;
 use kms_domain::identity::IdentityId;
@@ -37,7 +37,7 @@ const HYPOTHETICAL_PARAMETERS: [&str; 6] = [
     "ResourcePolicy",
 ];
 
-pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationError> {
+pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, OperationError> {
     let form = &iam.form;
     if let Some(name) = HYPOTHETICAL_PARAMETERS
         .iter()
@@ -69,7 +69,7 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
     if actions.iter().any(|action| reads_last_use.contains(action))
         && let Resource::Key(key) = iam
             .service
-            .look(&iam.call, |authorizer| authorizer.key_to_explain(&reference))
+            .read(&iam.call, |authorizer| authorizer.key_to_explain(&reference))
             .await?
     {
         let newest = iam
@@ -106,7 +106,7 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<Answer, OperationEr
                 (_, [Reason::Policies(kms_policy::Reason::Denied(_)) | Reason::Blocked]) => "explicitDeny",
                 _ => "implicitDeny",
             };
-            Answer::one("EvalActionName", action.to_string())
+            ResponseValue::one("EvalActionName", action.to_string())
                 .with("EvalResourceName", key.arn(&context.region))
                 .with("EvalDecision", verdict)
                 .with(
@@ -181,7 +181,7 @@ const fn operation_of(action: Action) -> Operation {
 }
 
 fn has_context(action: Action) -> bool {
-    read_of(operation_of(action))
+    condition_parameters(operation_of(action))
         .iter()
         .any(|(key, ..)| *key == "kms:encryptionalgorithm")
 }
@@ -189,7 +189,7 @@ fn has_context(action: Action) -> bool {
 /// Adds the default values of an action's condition keys. Values from the request take precedence.
 fn with_defaults(given: &Parameters, action: Action) -> Parameters {
     let mut parameters = given.clone();
-    for (key, _, default) in read_of(operation_of(action)) {
+    for (key, _, default) in condition_parameters(operation_of(action)) {
         if let Some(default) = *default {
             parameters.add(*key, Parameter::One(default.into()));
         }
@@ -222,11 +222,11 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
         name: SESSION_NAME.to_owned(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
-        lasting: Default::default(),
+        inherited: Default::default(),
         tags: Tags::new(),
         federated: None,
         via: None,
-        begun: now,
-        ends: now.plus_days(1),
+        issued_at: now,
+        expires_at: now.plus_days(1),
     })))
 }

@@ -1,13 +1,13 @@
 //! Empty responses for IAM features that do not exist here: passwords, MFA devices, certificates and instance
 //! profiles. Tools query them before they read or delete a user or role.
 
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::IamKind;
 
 /// Returns an empty list, after validating the filters.
-pub(super) async fn list(iam: &Iam, member: &'static str) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam, member: &'static str) -> Result<ResponseValue, OperationError> {
     iam.form.path_prefix()?;
     iam.form
         .one_of("AssignmentStatus", &["Assigned", "Unassigned", "Any"])?;
@@ -19,7 +19,7 @@ pub(super) async fn list(iam: &Iam, member: &'static str) -> Result<Answer, Oper
 pub(super) async fn list_of(
     iam: &Iam,
     (kind, member): (IamKind, &'static str),
-) -> Result<Answer, OperationError> {
+) -> Result<ResponseValue, OperationError> {
     let target = match kind {
         IamKind::User => iam.user_or_caller()?,
         _ => iam.target(kind)?,
@@ -28,7 +28,7 @@ pub(super) async fn list_of(
         .await
 }
 
-pub(super) async fn service_specific_credentials(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn service_specific_credentials(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let member = "ServiceSpecificCredentials";
     match (iam.form.flag("AllUsers")?, iam.form.get("UserName")) {
         (true, Some(_)) => Err(KmsError::Validation("AllUsers cannot be given with UserName".into()).into()),
@@ -38,7 +38,7 @@ pub(super) async fn service_specific_credentials(iam: &Iam) -> Result<Answer, Op
 }
 
 /// Always fails with NoSuchEntity, because there are no passwords.
-pub(super) async fn password_policy(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn password_policy(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.authorize_on_account().await?;
     let account = iam.account();
     let text = format!("The Password Policy with domain name {account} cannot be found.");
@@ -46,7 +46,7 @@ pub(super) async fn password_policy(iam: &Iam) -> Result<Answer, OperationError>
 }
 
 /// Always fails with NoSuchEntity, because no user has a password.
-pub(super) async fn login_profile(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn login_profile(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let user = iam.user_or_caller()?;
     iam.read_resource(user, |_, _| Ok(())).await?;
     let name = user.name;

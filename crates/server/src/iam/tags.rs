@@ -1,6 +1,6 @@
 //! The tags of users, roles, managed policies and providers.
 
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
 use kms_domain::iam::IamResource;
@@ -9,12 +9,12 @@ use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 
 /// Renders a resource's tags, sorted by key.
-pub(super) fn render_tags(row: &IamResource) -> Vec<Answer> {
+pub(super) fn render_tags(row: &IamResource) -> Vec<ResponseValue> {
     row.tags.iter().map(render_tag).collect()
 }
 
-fn render_tag((key, value): (&String, &String)) -> Answer {
-    Answer::one("Key", key.as_str()).with("Value", value.as_str())
+fn render_tag((key, value): (&String, &String)) -> ResponseValue {
+    ResponseValue::one("Key", key.as_str()).with("Value", value.as_str())
 }
 
 /// As in AWS, tag keys that differ in case are the same key on users and roles only.
@@ -29,7 +29,7 @@ fn is_same_key(kind: IamKind, one: &str, other: &str) -> bool {
     }
 }
 
-pub(super) async fn tag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn tag(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let target = iam.target(kind)?;
     let tags = match has_case_sensitive_tags(kind) {
         true => iam.form.case_sensitive_tags()?,
@@ -47,10 +47,10 @@ pub(super) async fn tag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationErr
         Ok(row)
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn untag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn untag(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let keys = iam.form.tag_keys()?;
     iam.edit(iam.target(kind)?, |_, row| {
         row.tags
@@ -58,10 +58,10 @@ pub(super) async fn untag(iam: &Iam, kind: IamKind) -> Result<Answer, OperationE
         Ok(())
     })
     .await?;
-    Ok(Answer::none())
+    Ok(ResponseValue::none())
 }
 
-pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let page = |tags: &Tags| iam.page("Tags", tags.iter(), |(key, _)| (*key).clone(), render_tag);
     if kind == IamKind::Policy && iam.built_in().await?.is_some() {
         return page(&Tags::new());

@@ -3,7 +3,7 @@
 use super::boundaries::render_boundary;
 use super::editing::{Target, changed_row};
 use super::tags::render_tags;
-use super::{Answer, Iam};
+use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_authz::Caller;
 use kms_domain::commands::name_taken;
@@ -12,8 +12,8 @@ use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::{KmsError, State};
 
-pub(super) fn render(state: &State, user: &IamResource, with_tags: bool) -> Answer {
-    let answer = Answer::one("Path", user.path.as_str())
+pub(super) fn render(state: &State, user: &IamResource, with_tags: bool) -> ResponseValue {
+    let answer = ResponseValue::one("Path", user.path.as_str())
         .with("UserName", user.name.as_str())
         .with("UserId", user.id.to_string())
         .with("Arn", user.arn())
@@ -26,7 +26,7 @@ pub(super) fn render(state: &State, user: &IamResource, with_tags: bool) -> Answ
 }
 
 /// Renders a user as a member of a group, without its tags.
-pub(super) fn render_member(state: &State, user: &IamResource) -> Answer {
+pub(super) fn render_member(state: &State, user: &IamResource) -> ResponseValue {
     render(state, user, false)
 }
 
@@ -48,8 +48,8 @@ impl Iam {
         target: Target<'_>,
         tags: Tags,
         fill: impl Fn(&State, &mut IamResource) -> Result<(), OperationError>,
-        render: impl Fn(&State, &IamResource) -> Answer,
-    ) -> Result<Answer, OperationError> {
+        render: impl Fn(&State, &IamResource) -> ResponseValue,
+    ) -> Result<ResponseValue, OperationError> {
         let id = self.new_id(target.kind);
         let created = self.put(target, &tags, |state, _| {
             if state
@@ -68,7 +68,11 @@ impl Iam {
     }
 
     /// Changes the name or path of a user or group.
-    pub(super) async fn rename(&self, kind: IamKind, new_name: &str) -> Result<Answer, OperationError> {
+    pub(super) async fn rename(
+        &self,
+        kind: IamKind,
+        new_name: &str,
+    ) -> Result<ResponseValue, OperationError> {
         self.edit(self.target(kind)?, |_, row| {
             if let Some(name) = self.form.get(new_name) {
                 name.clone_into(&mut row.name);
@@ -79,7 +83,7 @@ impl Iam {
             Ok(())
         })
         .await?;
-        Ok(Answer::none())
+        Ok(ResponseValue::none())
     }
 
     /// Returns the user that the request names, or else the caller. A role session must name a user.
@@ -107,25 +111,25 @@ fn already_exists(Target { kind, name, .. }: Target<'_>) -> KmsError {
     }
 }
 
-pub(super) async fn create(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.new_target(IamKind::User, "UserName")?;
     let fill = |state: &State, row: &mut IamResource| iam.apply_boundary(state, row);
     let user = iam.create(target, iam.form.tags()?, fill, |state, row| {
         render(state, row, true)
     });
-    Ok(Answer::one("User", user.await?))
+    Ok(ResponseValue::one("User", user.await?))
 }
 
-pub(super) async fn get(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let user = iam.read_resource(iam.user_or_caller()?, |state, row| Ok(render(state, row, true)));
-    Ok(Answer::one("User", user.await?))
+    Ok(ResponseValue::one("User", user.await?))
 }
 
-pub(super) async fn list(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.list_all(IamKind::User, "Users", |state, row| render(state, row, false))
         .await
 }
 
-pub(super) async fn update(iam: &Iam) -> Result<Answer, OperationError> {
+pub(super) async fn update(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.rename(IamKind::User, "NewUserName").await
 }

@@ -38,7 +38,7 @@ impl Keyring {
     /// # Errors
     /// [`KmsError::AccessKeyEnded`] if the access key was deleted. Also fails if the secret or its wrapping
     /// key is corrupt or was wrapped under another root key.
-    pub fn open_access_key_secret(
+    pub fn unwrap_access_key_secret(
         &self,
         state: &State,
         access_key: &AccessKey,

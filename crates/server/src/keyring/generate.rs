@@ -24,7 +24,7 @@ impl Keyring {
     ///
     /// # Errors
     /// If the cryptographic library fails.
-    pub fn found_region(
+    pub fn generate_bootstrap(
         &self,
         cluster: &str,
         region: &RegionName,
@@ -60,7 +60,7 @@ impl Keyring {
     ///
     /// # Errors
     /// If the state has no region or the cryptographic library fails.
-    pub fn new_life(&self, state: &State, now: Timestamp) -> Result<NewLife, CryptoError> {
+    pub fn generate_incarnation(&self, state: &State, now: Timestamp) -> Result<NewLife, CryptoError> {
         let Some(region) = state.region() else {
             return Err(CryptoError::StoredFormat("the state contains no region"));
         };

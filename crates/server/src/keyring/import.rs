@@ -36,7 +36,7 @@ impl Keyring {
     ///
     /// # Errors
     /// If the commitment or its wrapping key cannot be unwrapped.
-    pub fn open_commitment(
+    pub fn unwrap_commitment(
         &self,
         state: &State,
         key: &Key,

@@ -14,7 +14,7 @@ fn root() -> RootKey {
 
 fn bootstrapped(keyring: &Keyring) -> State {
     let region = "us-east-1".parse().unwrap();
-    let bootstrap = keyring.found_region("local", &region, NOW, 1).unwrap();
+    let bootstrap = keyring.generate_bootstrap("local", &region, NOW, 1).unwrap();
     let mut state = State::default();
     let proposal = Proposal {
         time: NOW,
@@ -47,7 +47,7 @@ fn nodes_with_the_same_root_key_unwrap_the_region_keys() {
     let state = bootstrapped(&first);
     let region = state.region().unwrap();
 
-    assert!(second.prove(&state).is_ok());
+    assert!(second.check_root_key(&state).is_ok());
     assert_eq!(second.marker_key(), first.marker_key());
     assert!(second.hpke_key_pair(&state, region.hpke_key).is_ok());
     let (from, to) = (epoch(1), epoch(2));
@@ -64,7 +64,7 @@ fn nodes_with_the_same_root_key_unwrap_the_region_keys() {
 fn wrong_root_key_cannot_unwrap_the_region_keys() {
     let state = bootstrapped(&Keyring::new(root()).ok().unwrap());
     let other = Keyring::new(root()).ok().unwrap();
-    assert!(other.prove(&state).is_err());
+    assert!(other.check_root_key(&state).is_err());
     assert!(other.hpke_key_pair(&state, 1).is_err());
     assert!(other.signing_key(&state).is_err());
 }
@@ -74,7 +74,7 @@ fn generating_material_before_bootstrap_fails_with_advice() {
     let keyring = Keyring::new(root()).ok().unwrap();
     let state = State::default();
     let error = keyring
-        .make_material(&state, key(), KeySpec::SymmetricDefault, KeyOrigin::AwsKms)
+        .generate_material(&state, key(), KeySpec::SymmetricDefault, KeyOrigin::AwsKms)
         .unwrap_err();
     assert!(matches!(&error, OperationError::Unavailable(text) if text.contains("bootstrap")));
 }
@@ -137,7 +137,7 @@ fn access_key_secret_unwraps_only_in_its_own_row() {
     let user = "arn:aws:iam::111122223333:user/app";
     let (account, id) = (key().account, AccessKeyId::from_random([1; 10]));
     let (secret, wrapped) = first.create_access_key_secret(&state, account, id).ok().unwrap();
-    let opened = second.open_access_key_secret(&state, &row(1, user, Some(wrapped.clone())));
+    let opened = second.unwrap_access_key_secret(&state, &row(1, user, Some(wrapped.clone())));
     let opened = opened.ok().unwrap();
     assert!(opened.ct_eq(&secret) && opened.len() == 40);
 
@@ -146,8 +146,8 @@ fn access_key_secret_unwraps_only_in_its_own_row() {
         row(2, user, Some(wrapped.clone())),
         row(1, other_user, Some(wrapped)),
     ] {
-        assert!(second.open_access_key_secret(&state, &elsewhere).is_err());
+        assert!(second.unwrap_access_key_secret(&state, &elsewhere).is_err());
     }
-    let deleted = second.open_access_key_secret(&state, &row(1, user, None)).err();
+    let deleted = second.unwrap_access_key_secret(&state, &row(1, user, None)).err();
     assert_eq!(deleted, Some(KmsError::AccessKeyEnded.into()));
 }

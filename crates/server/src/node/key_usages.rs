@@ -50,7 +50,7 @@ async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration)
             }),
         };
         match raft.propose(&proposal, Instant::now() + timeout).await {
-            Ok(applied) if applied.reply.is_ok() => usage.told(&usages),
+            Ok(applied) if applied.reply.is_ok() => usage.mark_flushed(&usages),
             Ok(refused) => {
                 tracing::warn!(refusal = ?refused.reply, "a batch of key uses was rejected");
             }

@@ -6,7 +6,7 @@ use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
 use crate::grpc::{IamService, KmsService};
-use crate::http::{Authenticator, AwsApi, BodyLimits, Listening, OtherRegions};
+use crate::http::{Authenticator, AwsApi, AwsListener, BodyLimits, RegionForwarder};
 use crate::identity::{self, IdentityError, Peer};
 use crate::keyring::Keyring;
 use crate::service::Service;
@@ -16,7 +16,7 @@ use kms_proto::admin::v1::admin_server::AdminServer;
 use kms_proto::kms::v1::iam_server::IamServer;
 use kms_proto::kms::v1::kms_server::KmsServer;
 use kms_raft::CallingNode;
-use kms_replication::{AnswerHandedOn, CallingRegion, ReceiverOptions};
+use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -61,10 +61,10 @@ pub(super) async fn listen(running: &Arc<Running>) -> Result<Listeners, NodeErro
     let service = Arc::new(Service::new(running));
     let http = running.config.http.as_ref();
     let http = http.map(|http| (http, Arc::new(aws_api(running, http, Arc::clone(&service)))));
-    let handed_on = http.as_ref().map(|(_, api)| Arc::clone(api));
+    let forwarded_requests = http.as_ref().map(|(_, api)| Arc::clone(api));
     listeners
         .internal
-        .push(replication(running, handed_on, stop.clone()).await?);
+        .push(replication(running, forwarded_requests, stop.clone()).await?);
     let stop = &listeners.stop_public;
     listeners.public.push(admin(running, stop.clone()).await?);
     listeners
@@ -122,7 +122,7 @@ fn aws_api(running: &Running, http: &HttpListener, service: Arc<Service>) -> Aws
     let bodies = BodyLimits::new(limits.request_bytes_max, limits.http_body());
     let other_regions = http
         .hand_on
-        .then(|| OtherRegions::new(running.replication.clone()));
+        .then(|| RegionForwarder::new(running.replication.clone()));
     AwsApi::new(
         service,
         authenticator,
@@ -144,7 +144,7 @@ async fn aws_clients(
         tracing::warn!(address = %http.listen, "serving the AWS API in plain HTTP, without TLS");
     }
     let listener = bind("http", http.listen).await?;
-    let listening = Listening::new(api, tls, limits);
+    let listening = AwsListener::new(api, tls, limits);
     Ok(tokio::spawn(listening.serve(listener, stop)))
 }
 
@@ -252,7 +252,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
 
 async fn replication(
     running: &Running,
-    handed_on: Option<Arc<AwsApi>>,
+    forwarded_requests: Option<Arc<AwsApi>>,
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {
     let clock = running.clock.clone();
@@ -261,7 +261,7 @@ async fn replication(
         key_ring: Arc::<Keyring>::clone(&running.keyring),
         clock: Arc::new(move || clock.now()),
         limits: replication_limits(&running.config),
-        handed_on: handed_on.map(|api| api as Arc<dyn AnswerHandedOn>),
+        forwarded_requests: forwarded_requests.map(|api| api as Arc<dyn ForwardedRequestHandler>),
         driver: Some(running.replication.clone()),
         witness: Some(Arc::<Audit>::clone(&running.audit)),
     });

@@ -13,7 +13,7 @@ use axum::routing::get;
 use kms_domain::multi_region::{RecordId, describe};
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_raft::Role;
-use kms_replication::Greeting;
+use kms_replication::PeerHeartbeat;
 use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -169,7 +169,11 @@ pub(crate) fn backup_age_s() -> Option<f64> {
 
 /// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is
 /// running and has not adopted the break-glass resolution that declared it lost.
-pub(crate) fn is_split_brain(state: &kms_domain::State, peer: &RegionName, heartbeat: &Greeting) -> bool {
+pub(crate) fn is_split_brain(
+    state: &kms_domain::State,
+    peer: &RegionName,
+    heartbeat: &PeerHeartbeat,
+) -> bool {
     let Some(response) = heartbeat
         .answer
         .filter(|_| state.is_member(peer) && heartbeat.problem.is_none())
@@ -249,7 +253,7 @@ fn read_gauges(node: &MetricSources) {
     let peers = || view.state.peers().map(|peer| &peer.name);
     let lost = peers().filter(|peer| view.state.is_member(peer) && view.state.is_away(peer));
     let split = peers().filter(|peer| {
-        let heartbeat = node.replication.greeting(peer);
+        let heartbeat = node.replication.heartbeat(peer);
         heartbeat.is_some_and(|heartbeat| is_split_brain(&view.state, peer, &heartbeat))
     });
     gauge!("kms_peer_regions").set(number(peers().count() as u64));

@@ -109,12 +109,14 @@ pub(super) async fn follow(
         let view = Arc::clone(&views.borrow_and_update());
         let root_key_check = match root_key_verified {
             true => Ok(()),
-            false => keyring.prove(&view.state).map_err(|error| error.to_string()),
+            false => keyring
+                .check_root_key(&view.state)
+                .map_err(|error| error.to_string()),
         };
         root_key_verified = root_key_check.is_ok();
         let conditions = Conditions {
             leadership: current,
-            quorum: node.hears_quorum(),
+            quorum: node.has_quorum(),
             exclusion: node.exclusion().map(|why| why.to_string()),
             recovered,
             caught_up,
@@ -210,7 +212,7 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::founded_state;
+    use crate::testing::bootstrapped_state;
 
     const FOLLOWER: Leadership = Leadership {
         term: 1,
@@ -239,14 +241,14 @@ mod tests {
     #[test]
     fn node_serves_with_region_root_key_and_leader() {
         assert_eq!(
-            evaluate(conditions(FOLLOWER, true), &founded_state(), Ok(())),
+            evaluate(conditions(FOLLOWER, true), &bootstrapped_state(), Ok(())),
             ReadinessStatus::Serving
         );
     }
 
     #[test]
     fn reason_names_the_unmet_condition() {
-        let founded = founded_state();
+        let founded = bootstrapped_state();
         let no_region = evaluate(conditions(FOLLOWER, true), &State::default(), Ok(()));
         assert!(reason(no_region).contains("bootstrapped"));
         let other_root_key = evaluate(
@@ -289,7 +291,7 @@ mod tests {
 
     #[test]
     fn excluded_node_reports_its_exclusion_first() {
-        for state in [State::default(), founded_state()] {
+        for state in [State::default(), bootstrapped_state()] {
             let excluded = Conditions {
                 exclusion: Some("it was removed".to_owned()),
                 ..conditions(FOLLOWER, false)
@@ -302,7 +304,7 @@ mod tests {
             ..conditions(FOLLOWER, true)
         };
         assert_eq!(
-            evaluate(connected, &founded_state(), Ok(())),
+            evaluate(connected, &bootstrapped_state(), Ok(())),
             ReadinessStatus::Serving
         );
     }

@@ -32,7 +32,7 @@ impl Service {
         &self,
         call: &Call<GetCallerIdentity>,
     ) -> Result<CallerIdentity, OperationError> {
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let allowed = authorizer.caller()?;
             let caller = &allowed.ruling().caller;
             let id = match caller {

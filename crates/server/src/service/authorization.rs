@@ -2,7 +2,7 @@
 //! access it.
 
 use super::call::Call;
-use super::change::Decided;
+use super::change::AuthorizedChange;
 use super::validation::{KeyForms, key_reference};
 use crate::errors::OperationError;
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Request, Resource};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// ```
 /// # use kms_server::{errors::OperationError, service::{Call, Service}};
 /// async fn keys(service: &Service, call: &Call) -> Result<usize, OperationError> {
-///     service.look(call, |authorizer| Ok(authorizer.account()?.state().key_count())).await
+///     service.read(call, |authorizer| Ok(authorizer.account()?.state().key_count())).await
 /// }
 /// ```
 ///
@@ -32,10 +32,10 @@ use std::sync::Arc;
 /// ```compile_fail,E0616
 /// # use kms_server::{errors::OperationError, service::{Call, Service}};
 /// async fn keys(service: &Service, call: &Call) -> Result<usize, OperationError> {
-///     service.look(call, |authorizer| Ok(authorizer.state.key_count())).await
+///     service.read(call, |authorizer| Ok(authorizer.state.key_count())).await
 /// }
 /// ```
-pub struct Asked<'a, A = Operation> {
+pub struct Authorizer<'a, A = Operation> {
     call: &'a Call<A>,
     context: &'a Context,
     state: &'a Arc<State>,
@@ -45,7 +45,7 @@ pub struct Asked<'a, A = Operation> {
     parameters: &'a Parameters,
 }
 
-impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
+impl<'a, A: Copy + Into<Action>> Authorizer<'a, A> {
     pub(crate) fn new(call: &'a Call<A>, state: &'a Arc<State>) -> Self {
         Self {
             call,
@@ -64,38 +64,38 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
     }
 
     /// Returns an authorizer whose checks include the tags that the request would set.
-    pub fn with_tags<'b>(&self, tags: &'b Tags) -> Asked<'b, A>
+    pub fn with_tags<'b>(&self, tags: &'b Tags) -> Authorizer<'b, A>
     where
         'a: 'b,
     {
-        Asked {
+        Authorizer {
             tags: Some(tags),
             ..*self
         }
     }
 
     /// Returns an authorizer for another action, for operations that need several permissions.
-    pub fn to(&self, action: impl Into<Action>) -> Self {
-        Asked {
+    pub fn for_action(&self, action: impl Into<Action>) -> Self {
+        Authorizer {
             action: action.into(),
             ..*self
         }
     }
 
     /// Returns an authorizer whose checks use these condition key values instead of the call's.
-    pub fn with_parameters<'b>(&self, parameters: &'b Parameters) -> Asked<'b, A>
+    pub fn with_parameters<'b>(&self, parameters: &'b Parameters) -> Authorizer<'b, A>
     where
         'a: 'b,
     {
-        Asked { parameters, ..*self }
+        Authorizer { parameters, ..*self }
     }
 
     /// Returns an authorizer whose checks use another caller or region, as given by `context`.
-    pub fn under<'b>(&self, context: &'b Context) -> Asked<'b, A>
+    pub fn with_call_context<'b>(&self, context: &'b Context) -> Authorizer<'b, A>
     where
         'a: 'b,
     {
-        Asked { context, ..*self }
+        Authorizer { context, ..*self }
     }
 
     /// Authorizes the action on the caller's own account.
@@ -133,7 +133,7 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
             .resolve(self.call.account(), reference)
             .map(Resource::Key);
         let resource = found.clone().unwrap_or_else(|_| self.absent(reference));
-        self.to(Operation::GetKeyPolicy).authorize(resource)?;
+        self.for_action(Operation::GetKeyPolicy).authorize(resource)?;
         Ok(found?)
     }
 
@@ -176,13 +176,13 @@ impl<'a, A: Copy + Into<Action>> Asked<'a, A> {
     }
 }
 
-impl<'a> Asked<'a> {
+impl<'a> Authorizer<'a> {
     /// Returns an authorizer whose checks include this encryption context.
-    pub fn with_encryption_context<'b>(&self, context: &'b EncryptionContext) -> Asked<'b>
+    pub fn with_encryption_context<'b>(&self, context: &'b EncryptionContext) -> Authorizer<'b>
     where
         'a: 'b,
     {
-        Asked {
+        Authorizer {
             encryption_context: Some(context),
             ..*self
         }
@@ -229,7 +229,7 @@ impl<'a> Asked<'a> {
 
     /// Whether the caller would be allowed to call PutKeyPolicy if the key had `policy`.
     pub(super) fn could_put_policy(&self, on: &Resource, policy: &Document) -> bool {
-        let authorizer = self.to(Operation::PutKeyPolicy);
+        let authorizer = self.for_action(Operation::PutKeyPolicy);
         kms_authz::would_allow(self.state, &authorizer.request(on.clone(), None), policy)
     }
 
@@ -260,7 +260,7 @@ impl<'a> Asked<'a> {
         self.reference(&reference)
     }
 
-    /// Like [`Asked::key`], for a reference that is already parsed, such as the key in a ciphertext's header.
+    /// Like [`Authorizer::key`], for a reference that is already parsed, such as the key in a ciphertext's header.
     pub fn reference(&self, reference: &KeyReference) -> Result<AuthorizedKey, OperationError> {
         match self.state.resolve(self.call.account(), reference) {
             Ok(resolved) => self.resolved(resolved, None),
@@ -346,7 +346,7 @@ fn map_invalid_arn(operation: Operation, error: OperationError) -> OperationErro
     }
 }
 
-/// A key on which the caller is authorized to perform one operation. Only [`Asked`] can create one.
+/// A key on which the caller is authorized to perform one operation. Only [`Authorizer`] can create one.
 #[derive(Debug)]
 pub struct AuthorizedKey {
     allowed: Authorized,
@@ -391,8 +391,8 @@ impl AuthorizedKey {
     }
 
     /// Builds a change that carries `command` and the guard of this authorization.
-    pub fn to_change(&self, command: Command) -> Decided {
-        Decided::new(&self.allowed, command)
+    pub fn to_change(&self, command: Command) -> AuthorizedChange {
+        AuthorizedChange::new(&self.allowed, command)
     }
 }
 

@@ -29,12 +29,12 @@ pub struct Call<A = Operation> {
     pub request_id: Option<RequestId>,
     /// The request id returned to the caller and written to the audit record, if it differs from
     /// `request_id`.
-    pub answer_id: Option<String>,
+    pub response_id: Option<String>,
     /// The time at which the call times out.
     pub deadline: Instant,
     /// The view that authentication read after the call arrived, if any. A read-only operation reuses it to
     /// save a round trip to the leader.
-    pub seen: Option<Seen>,
+    pub timed_view: Option<TimedView>,
     /// The request parameters that policy conditions can read.
     pub parameters: Parameters,
     /// Whether the call has already been counted against the rate limits.
@@ -44,7 +44,7 @@ pub struct Call<A = Operation> {
 
 /// A linearizable view of the state and the time at which it was read.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct TimedView {
     /// Includes every change that was acknowledged before the read started.
     pub view: Arc<View>,
     /// When the read completed.
@@ -90,7 +90,7 @@ impl RequestId {
     }
 }
 
-impl Seen {
+impl TimedView {
     /// Wraps a view that has just been read.
     pub fn now(view: Arc<View>) -> Self {
         Self {
@@ -102,7 +102,7 @@ impl Seen {
 
 impl Call {
     /// Fills in the condition key values from the parsed request.
-    pub(crate) fn asking(self, request: &impl Members) -> Self {
+    pub(crate) fn with_request(self, request: &impl Members) -> Self {
         Self {
             parameters: parameters_of(self.action, request),
             ..self
@@ -122,9 +122,9 @@ impl<A: Copy + Into<Action>> Call<A> {
             action,
             context,
             request_id,
-            answer_id: None,
+            response_id: None,
             deadline,
-            seen: None,
+            timed_view: None,
             parameters: Parameters::default(),
             is_counted: AtomicBool::new(false),
             rulings: Mutex::default(),
@@ -143,16 +143,16 @@ impl<A: Copy + Into<Action>> Call<A> {
 
     /// Discards earlier authorization decisions before the call is evaluated on a newer state.
     pub(crate) fn clear_rulings(&self) {
-        self.decided().clear();
+        self.rulings().clear();
     }
 
     /// Records an authorization decision for the audit trail and the guard.
     pub(crate) fn record_ruling(&self, ruling: &Arc<Ruling>) {
-        self.decided().push(Arc::clone(ruling));
+        self.rulings().push(Arc::clone(ruling));
     }
 
     /// The authorization decisions of the latest attempt.
-    pub(crate) fn decided(&self) -> MutexGuard<'_, Vec<Arc<Ruling>>> {
+    pub(crate) fn rulings(&self) -> MutexGuard<'_, Vec<Arc<Ruling>>> {
         self.rulings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

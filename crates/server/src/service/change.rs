@@ -3,7 +3,7 @@
 //! A caller must never be told that nothing happened if the change may have been applied. Once a proposal has
 //! been applied or has an unknown outcome, every later failure is reported as [`OperationError::Unknown`].
 
-use super::authorization::{Asked, AuthorizedKey};
+use super::authorization::{AuthorizedKey, Authorizer};
 use super::call::{Call, RequestId};
 use crate::errors::OperationError;
 use kms_authz::{Action, Authorized};
@@ -27,12 +27,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// An authorized command, with the guard that must still hold when it is applied.
 #[derive(Debug)]
-pub struct Decided {
+pub struct AuthorizedChange {
     guard: Guard,
     pub(super) command: Command,
 }
 
-impl Decided {
+impl AuthorizedChange {
     /// Combines a command with the guard of its authorization.
     pub fn new(allowed: &Authorized, command: Command) -> Self {
         Self {
@@ -74,7 +74,7 @@ impl Decided {
 
 /// A change that was applied, by this request or by an earlier attempt with the same request id.
 #[derive(Debug)]
-pub struct Changed<T> {
+pub struct AppliedChange<T> {
     /// The state machine's reply.
     pub reply: Reply,
     /// The result of the authorization step.
@@ -84,14 +84,14 @@ pub struct Changed<T> {
     view: Arc<View>,
 }
 
-impl<T> Changed<T> {
+impl<T> AppliedChange<T> {
     /// A state that includes the change.
     pub fn state(&self) -> &State {
         &self.view.state
     }
 }
 
-impl Changed<AuthorizedKey> {
+impl AppliedChange<AuthorizedKey> {
     /// The changed key's current row, or its row before the change if it has since been deleted.
     pub fn key(&self) -> &Key {
         let now = self.state().key(&self.allowed.name());
@@ -156,7 +156,7 @@ impl Region for Node {
 }
 
 /// The call that requests a change, with its idempotency key and deadline.
-pub(crate) struct Wanted<'a, A> {
+pub(crate) struct ChangeRequest<'a, A> {
     pub(crate) call: &'a Call<A>,
     pub(crate) request: RequestKey,
     pub(crate) deadline: Instant,
@@ -184,12 +184,12 @@ enum ResultLocation {
 ///
 /// `authorize` is a separate step so that a repeated request is authorized again before it receives the
 /// stored reply.
-pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
+pub(crate) async fn commit_change<A: Copy + Into<Action>, T>(
     region: &impl Region,
-    change: &Wanted<'_, A>,
-    authorize: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
-    decide: impl Fn(&T) -> Result<Decided, OperationError>,
-) -> Result<Changed<T>, OperationError> {
+    change: &ChangeRequest<'_, A>,
+    authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
+    decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+) -> Result<AppliedChange<T>, OperationError> {
     let deadline = change.deadline;
     let mut unknown = None;
     for _ in 0..ATTEMPTS_MAX {
@@ -201,7 +201,7 @@ pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
                     ResultLocation::In(view) => view,
                     ResultLocation::At(log_index) => view_at(region, log_index, deadline).await?,
                 };
-                return Ok(Changed {
+                return Ok(AppliedChange {
                     reply,
                     allowed,
                     is_repeated,
@@ -228,19 +228,19 @@ pub(crate) async fn carry_out<A: Copy + Into<Action>, T>(
 
 async fn attempt<A: Copy + Into<Action>, T>(
     region: &impl Region,
-    change: &Wanted<'_, A>,
-    authorize: impl Fn(&Asked<'_, A>) -> Result<T, OperationError>,
-    decide: impl Fn(&T) -> Result<Decided, OperationError>,
+    change: &ChangeRequest<'_, A>,
+    authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
+    decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
 ) -> Result<Attempt<T>, OperationError> {
     let call = change.call;
     let view = region.read(change.deadline).await?;
     call.clear_rulings();
-    let allowed = authorize(&Asked::new(call, &view.state))?;
+    let allowed = authorize(&Authorizer::new(call, &view.state))?;
     if let Some(remembered) = view.state.remembered(call.principal(), &change.request) {
         return Ok(Attempt::Completed(remembered, allowed, ResultLocation::In(view)));
     }
     let mut decided = decide(&allowed)?;
-    for ruling in call.decided().iter() {
+    for ruling in call.rulings().iter() {
         decided.extend_guard(&ruling.decision.depended_on);
     }
     let proposal = Proposal {

@@ -1,7 +1,7 @@
 //! Extracts the values of condition keys from protobuf requests, using the member names that `kms-authz`
 //! lists.
 
-use kms_authz::{Parameter, Parameters, read_of};
+use kms_authz::{Parameter, Parameters, condition_parameters};
 use kms_domain::Operation;
 use kms_proto::kms::v1;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub(crate) trait Members {
 /// Collects the condition key values of a request.
 pub(crate) fn parameters_of(operation: Operation, request: &impl Members) -> Parameters {
     let mut parameters = Parameters::default();
-    for (key, member, default) in read_of(operation) {
+    for (key, member, default) in condition_parameters(operation) {
         let given = request.member(member);
         if let Some(value) = given.or_else(|| default.map(|default| Parameter::One(default.into()))) {
             parameters.add(*key, value);
@@ -127,7 +127,7 @@ mod tests {
     fn every_condition_parameter_is_a_request_member() {
         macro_rules! operations {
             ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-                $(for (_, member, _) in read_of(Operation::$name) {
+                $(for (_, member, _) in condition_parameters(Operation::$name) {
                     let fields = fields(stringify!($request));
                     assert!(member.is_empty() || fields.contains(member), "{}: {member}", stringify!($name));
                 })+

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::change::{Changed, Decided};
+use super::change::{AppliedChange, AuthorizedChange};
 use super::{Call, Service};
 use crate::errors::OperationError;
 use kms_authz::Authorized;
@@ -147,8 +147,8 @@ impl Service {
     pub(super) async fn confirm<T: ChangeTarget>(
         &self,
         call: &Call,
-        changed: &Changed<T>,
-        decide: impl FnOnce(&T) -> Result<Decided, OperationError>,
+        changed: &AppliedChange<T>,
+        decide: impl FnOnce(&T) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<(), OperationError> {
         let key = changed.allowed.changed_key();
         let key = key.and_then(|key| changed.state().key(&key));

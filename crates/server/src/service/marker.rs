@@ -22,7 +22,7 @@ impl Markers {
     }
 
     /// Creates the marker that continues `listing` for `account` after `position`.
-    pub fn seal(&self, listing: &str, account: AccountId, position: &str) -> String {
+    pub fn sign(&self, listing: &str, account: AccountId, position: &str) -> String {
         let mut bytes = self.tag(listing, account, position.as_bytes()).as_ref().to_vec();
         bytes.extend_from_slice(position.as_bytes());
         let marker = URL_SAFE_NO_PAD.encode(bytes);
@@ -34,7 +34,7 @@ impl Markers {
     }
 
     /// Verifies that a marker belongs to this listing and account, and returns its position.
-    pub fn open(&self, listing: &str, account: AccountId, marker: &str) -> Result<String, KmsError> {
+    pub fn verify(&self, listing: &str, account: AccountId, marker: &str) -> Result<String, KmsError> {
         if marker.len() > MARKER_CHARS_MAX {
             return Err(KmsError::InvalidMarker);
         }
@@ -77,30 +77,30 @@ mod tests {
     fn marker_never_starts_with_a_dash() {
         let markers = Markers::new(&[7; 32]);
         for position in (0..1_000).map(|n: u32| n.to_string()) {
-            let marker = markers.seal("ListKeys", account('1'), &position);
+            let marker = markers.sign("ListKeys", account('1'), &position);
             assert!(!marker.starts_with('-'), "{marker}");
-            assert_eq!(markers.open("ListKeys", account('1'), &marker), Ok(position));
+            assert_eq!(markers.verify("ListKeys", account('1'), &marker), Ok(position));
         }
     }
 
     #[test]
     fn marker_is_rejected_if_altered_or_used_in_another_listing() {
         let markers = Markers::new(&[7; 32]);
-        let marker = markers.seal("ListKeys", account('1'), "position");
+        let marker = markers.sign("ListKeys", account('1'), "position");
         assert_eq!(
-            markers.open("ListKeys", account('1'), &marker),
+            markers.verify("ListKeys", account('1'), &marker),
             Ok("position".into())
         );
         assert_eq!(
-            markers.open("ListAliases", account('1'), &marker),
+            markers.verify("ListAliases", account('1'), &marker),
             Err(KmsError::InvalidMarker)
         );
         assert_eq!(
-            markers.open("ListKeys", account('2'), &marker),
+            markers.verify("ListKeys", account('2'), &marker),
             Err(KmsError::InvalidMarker)
         );
         assert_eq!(
-            Markers::new(&[8; 32]).open("ListKeys", account('1'), &marker),
+            Markers::new(&[8; 32]).verify("ListKeys", account('1'), &marker),
             Err(KmsError::InvalidMarker)
         );
         for i in 0..marker.len() {
@@ -108,13 +108,13 @@ mod tests {
             altered[i] = if altered[i] == b'A' { b'B' } else { b'A' };
             let altered = String::from_utf8(altered).expect("ascii");
             assert_eq!(
-                markers.open("ListKeys", account('1'), &altered),
+                markers.verify("ListKeys", account('1'), &altered),
                 Err(KmsError::InvalidMarker)
             );
         }
         for hostile in ["", "A", "====", "\u{0}", &"A".repeat(100_000)] {
             assert_eq!(
-                markers.open("ListKeys", account('1'), hostile),
+                markers.verify("ListKeys", account('1'), hostile),
                 Err(KmsError::InvalidMarker)
             );
         }

@@ -49,7 +49,7 @@ impl NewAccessKey {
     }
 
     /// Returns the plaintext secret, or an error if an earlier attempt of the request created the access key.
-    pub(crate) fn shown_once(self, reply: &Reply) -> Result<String, OperationError> {
+    pub(crate) fn into_secret(self, reply: &Reply) -> Result<String, OperationError> {
         let Reply::AccessKeyCreated { id } = reply else {
             return Err(KmsError::Internal("unexpected reply to CreateAccessKey".to_owned()).into());
         };
@@ -89,13 +89,13 @@ mod tests {
     fn creating_request_receives_the_secret() {
         let key = new_key(1);
         let reply = Reply::AccessKeyCreated { id: key.id };
-        assert_eq!(key.shown_once(&reply), Ok("A".repeat(40)));
+        assert_eq!(key.into_secret(&reply), Ok("A".repeat(40)));
     }
 
     #[test]
     fn repeated_request_receives_access_key_id_but_no_secret() {
         let earlier = AccessKeyId::from_random([9; 10]);
-        let refused = new_key(1).shown_once(&Reply::AccessKeyCreated { id: earlier });
+        let refused = new_key(1).into_secret(&Reply::AccessKeyCreated { id: earlier });
         let Err(OperationError::Kms(KmsError::AlreadyExists(text))) = refused else {
             panic!("{refused:?}");
         };

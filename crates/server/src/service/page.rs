@@ -49,7 +49,7 @@ impl Service {
         let Some(marker) = marker else {
             return Ok(None);
         };
-        let position = self.markers.open(listing.name, listing.account, marker)?;
+        let position = self.markers.verify(listing.name, listing.account, marker)?;
         let position = position.parse().map_err(|_| KmsError::InvalidMarker)?;
         Ok(Some(position))
     }
@@ -70,7 +70,7 @@ impl Service {
             if entries.len() == listing.limit {
                 let next_marker = rows
                     .peek()
-                    .map(|_| self.markers.seal(listing.name, listing.account, &position));
+                    .map(|_| self.markers.sign(listing.name, listing.account, &position));
                 return Page { entries, next_marker };
             }
         }

@@ -1,11 +1,11 @@
 //! Validates the key policies in requests and converts them to their stored form.
 
 use super::Service;
-use super::authorization::Asked;
+use super::authorization::Authorizer;
 use super::validation::constraint;
 use crate::errors::OperationError;
 use kms_authz::Resource;
-use kms_authz::key_policy::{BYTE_ORDER_MARK_ADVICE, policy_kept, read_policy};
+use kms_authz::key_policy::{BYTE_ORDER_MARK_ADVICE, read_policy, stored_policy};
 use kms_domain::commands::rules::check_policy;
 use kms_domain::feature_level::{IAM_LEVEL, SESSIONS_BY_ID_LEVEL};
 use kms_domain::vocabulary::AccountId;
@@ -24,7 +24,7 @@ pub(crate) struct SubmittedPolicy {
 impl Service {
     /// Whether stored policies may refer to sessions by role id. This requires the feature level in this
     /// region and in every peer, because an older region would fail to match a Deny statement.
-    pub(crate) fn keeps_sessions_by_id(&self) -> bool {
+    pub(crate) fn stores_sessions_by_id(&self) -> bool {
         let state = &self.node.view().state;
         let reads = |level: Option<u32>| level.is_some_and(|level| level >= SESSIONS_BY_ID_LEVEL);
         let mut peers = state.peers();
@@ -69,7 +69,7 @@ impl SubmittedPolicy {
                  raise-feature-level`."
             )));
         }
-        policy_kept(state, &self.text, &self.document, self.sessions_by_id)
+        stored_policy(state, &self.text, &self.document, self.sessions_by_id)
     }
 
     /// Whether the policy is equivalent to the default policy: it allows the account everything and has no
@@ -88,7 +88,7 @@ pub(crate) fn stored_or_default(
     given.map_or_else(|| Ok(String::new()), |given| given.stored_text(state, account))
 }
 
-impl Asked<'_> {
+impl Authorizer<'_> {
     /// The policy lockout safety check: rejects a policy that would deny the caller PutKeyPolicy, unless
     /// `bypass` is set.
     pub(crate) fn check_lockout(

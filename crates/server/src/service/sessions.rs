@@ -7,7 +7,7 @@ use crate::errors::OperationError;
 use crate::keyring::Keyring;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kms_authz::{Federated, Lasting, Session, Via};
+use kms_authz::{Federated, InheritedAttributes, Session, Via};
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::generate_access_key_secret;
 use kms_domain::iam::BuiltInPolicy;
@@ -57,7 +57,7 @@ struct TokenPayload {
     /// session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     federated: Option<(String, String, String, Vec<String>)>,
-    /// The ids in [`Lasting::origins`]. Tokens from earlier versions have none.
+    /// The ids in [`InheritedAttributes::origins`]. Tokens from earlier versions have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     origins: Vec<String>,
     #[serde(rename = "begun")]
@@ -119,15 +119,20 @@ pub(crate) fn credentials(
             .as_ref()
             .map(|via| (via.service.clone(), via.source_arn.clone())),
         source_account: session.via.as_ref().and_then(|via| via.source_account.clone()),
-        source_identity: session.lasting.source_identity.clone(),
-        transitive: session.lasting.tag_keys.clone(),
+        source_identity: session.inherited.source_identity.clone(),
+        transitive: session.inherited.tag_keys.clone(),
         federated: session
             .federated
             .clone()
             .map(|known| (known.provider, known.subject, known.audience, known.methods)),
-        origins: session.lasting.origins.iter().map(IdentityId::bare_id).collect(),
-        issued_ms: session.begun.0,
-        expires_ms: session.ends.0,
+        origins: session
+            .inherited
+            .origins
+            .iter()
+            .map(IdentityId::bare_id)
+            .collect(),
+        issued_ms: session.issued_at.0,
+        expires_ms: session.expires_at.0,
         rest: None,
     };
     // Other regions accept the token only if this region is the home of the role or user.
@@ -164,7 +169,7 @@ pub(crate) fn credentials(
 /// - [`OperationError::SessionExpired`] if the token is valid but has expired.
 /// - [`KmsError::AccessKeyEnded`] if the token was altered, belongs to another access key, or was issued by a
 ///   peer that is not the home region of its role or user.
-pub(crate) fn open(
+pub(crate) fn verify_token(
     keyring: &Keyring,
     state: &State,
     (id, token): (AccessKeyId, &str),
@@ -197,7 +202,7 @@ pub(crate) fn open(
             source_arn,
             source_account: payload.source_account.take(),
         }),
-        lasting: Lasting {
+        inherited: InheritedAttributes {
             tag_keys: std::mem::take(&mut payload.transitive),
             source_identity: payload.source_identity.take(),
             origins: origins.ok_or_else(invalid)?,
@@ -211,8 +216,8 @@ pub(crate) fn open(
                 audience,
                 methods,
             }),
-        begun: Timestamp(payload.issued_ms),
-        ends: Timestamp(payload.expires_ms),
+        issued_at: Timestamp(payload.issued_ms),
+        expires_at: Timestamp(payload.expires_ms),
     };
     let is_altered = payload
         .rest
@@ -223,7 +228,7 @@ pub(crate) fn open(
     }
     let is_own = state.region().is_some_and(|region| region.name == opened.source);
     match is_own || may_issue_session(state, &opened.source, &session) {
-        true if session.ends <= now => Err(OperationError::SessionExpired),
+        true if session.expires_at <= now => Err(OperationError::SessionExpired),
         true => Ok((session, SecretBytes::copy_of(payload.secret.as_bytes()))),
         false => Err(invalid()),
     }
@@ -237,8 +242,9 @@ fn may_issue_session(state: &State, region: &RegionName, session: &Session) -> b
         return false;
     };
     let longest_ms = u64::from(SESSION_SECONDS_MAX) * 1_000;
-    let was_before =
-        |lost_at: Timestamp| session.begun <= lost_at && session.ends <= lost_at.plus_ms(longest_ms);
+    let was_before = |lost_at: Timestamp| {
+        session.issued_at <= lost_at && session.expires_at <= lost_at.plus_ms(longest_ms)
+    };
     row.home == *region
         || state
             .taken_from(region, &row.home, row.revision)
@@ -260,13 +266,13 @@ mod tests {
             name: "one".into(),
             policies: vec!["{}".into()],
             managed_policies: Vec::new(),
-            lasting: Lasting {
+            inherited: InheritedAttributes {
                 origins: vec![
                     IdentityId::Account("111122223333".parse().unwrap()),
                     IdentityId::AccessKey(AccessKeyId::from_random([3; 10])),
                     IdentityId::IamResource("AIDAAAAAAAAAAAAAAAAAA".parse().unwrap()),
                 ],
-                ..Lasting::default()
+                ..InheritedAttributes::default()
             },
             tags: BTreeMap::from([("a".into(), "b".into())]),
             federated: Some(Federated {
@@ -276,22 +282,22 @@ mod tests {
                 methods: vec!["pwd".into()],
             }),
             via: None,
-            begun: Timestamp(1),
-            ends: Timestamp(10),
+            issued_at: Timestamp(1),
+            expires_at: Timestamp(10),
         };
-        let fenced = state.in_new_life(&keyring.new_life(&state, Timestamp(1)).ok().unwrap());
+        let fenced = state.in_new_life(&keyring.generate_incarnation(&state, Timestamp(1)).ok().unwrap());
         let refused = credentials(&keyring, &fenced.unwrap(), &session, 0)
             .err()
             .unwrap();
         assert!(refused.to_string().contains("is fenced"), "{refused}");
         let issued = credentials(&keyring, &state, &session, 0).ok().unwrap();
-        let opens = |id, token: &str, now| open(&keyring, &state, (id, token), Timestamp(now)).ok();
+        let opens = |id, token: &str, now| verify_token(&keyring, &state, (id, token), Timestamp(now)).ok();
         let (opened, secret) = opens(session.id, &issued.token, 9).unwrap();
         assert_eq!(
             (opened, secret.expose()),
             (session.clone(), issued.secret.as_bytes())
         );
-        let late = open(&keyring, &state, (session.id, &issued.token), Timestamp(10));
+        let late = verify_token(&keyring, &state, (session.id, &issued.token), Timestamp(10));
         assert_eq!(late.err(), Some(OperationError::SessionExpired));
         assert!(opens(AccessKeyId::temporary([2; 10]), &issued.token, 9).is_none());
         let longer = [STANDARD.decode(&issued.token).unwrap(), vec![0, 1, 7]].concat();
@@ -313,7 +319,7 @@ mod tests {
             "name":"one","secret":"s","policies":["{}"],"tags":{},"begun":1,"ends":10}"#;
         let payload = |_: &[u8]| Ok(Zeroizing::new(json.to_vec()));
         let token = keyring.encrypt_session(&state, id, payload, (true, false, TOKEN_BYTES_MAX));
-        let opened = open(
+        let opened = verify_token(
             &keyring,
             &state,
             (id, &STANDARD.encode(token.unwrap())),

@@ -111,7 +111,7 @@ impl Service {
         key_id: &str,
     ) -> Result<Parameters, OperationError> {
         self.rates.count(call)?;
-        let state = &self.see(call.deadline).await?.view.state;
+        let state = &self.read_view(call.deadline).await?.view.state;
         let reference = key_id.parse().ok();
         let key = reference.and_then(|reference| state.resolve(call.account(), &reference).ok());
         let mut parameters = call.parameters.clone();

@@ -1,6 +1,6 @@
 //! Checks that a key can perform an operation: first its usage, then its state, then the algorithm.
 
-use super::authorization::{Asked, AuthorizedKey};
+use super::authorization::{AuthorizedKey, Authorizer};
 use super::validation::KeyForms;
 use crate::errors::OperationError;
 use kms_domain::KmsError;
@@ -53,7 +53,7 @@ impl Deref for CheckedKey {
     }
 }
 
-impl Asked<'_> {
+impl Authorizer<'_> {
     /// Authorizes the key in the request's `keyId` and checks that it can be used with `algorithm`.
     pub(crate) fn usable_key(
         &self,

@@ -58,7 +58,7 @@ impl KeyUsages {
     }
 
     /// Returns the next batch to flush, starting after the key `after`, or an empty batch at the end. The
-    /// uses stay pending until [`Self::told`] is called.
+    /// uses stay pending until [`Self::mark_flushed`] is called.
     pub fn batch(&self, after: Option<&KeyName>) -> Vec<KeyUsageRow> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let newest = self.newest();
@@ -67,7 +67,7 @@ impl KeyUsages {
     }
 
     /// Removes a batch that has been committed. Newer uses of the same keys stay pending.
-    pub fn told(&self, batch: &[KeyUsageRow]) {
+    pub fn mark_flushed(&self, batch: &[KeyUsageRow]) {
         let mut newest = self.newest();
         for usage in batch {
             if newest.get(&usage.key) == Some(usage) {
@@ -102,11 +102,11 @@ mod tests {
         let batch = usages.batch(None);
         assert_eq!(usages.newest_of(&key(1)).as_ref(), batch.first());
         usages.record(key(1), Operation::Decrypt, Timestamp(6), None);
-        usages.told(&batch);
+        usages.mark_flushed(&batch);
         let newest = usages.newest_of(&key(1)).unwrap();
         assert_eq!((newest.operation, newest.at), (Operation::Decrypt, Timestamp(6)));
         assert_eq!(newest.request_id, None);
-        usages.told(&usages.batch(None));
+        usages.mark_flushed(&usages.batch(None));
         assert_eq!(usages.newest_of(&key(1)), None);
         assert!(usages.batch(None).is_empty());
     }

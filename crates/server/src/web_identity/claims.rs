@@ -1,6 +1,6 @@
 //! Converts a verified token's claims into condition keys and session tags.
 
-use super::TokenRefused;
+use super::TokenError;
 use kms_authz::Parameter;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -65,13 +65,13 @@ fn parameter(value: &Value) -> Option<Parameter> {
 }
 
 /// The session tags in a token, in either of the two formats that AWS STS accepts.
-pub(super) fn session_tags(claims: &Map<String, Value>) -> Result<BTreeMap<String, String>, TokenRefused> {
+pub(super) fn session_tags(claims: &Map<String, Value>) -> Result<BTreeMap<String, String>, TokenError> {
     #[derive(Deserialize)]
     struct Given {
         #[serde(default)]
         principal_tags: BTreeMap<String, Vec<String>>,
     }
-    let unreadable = || TokenRefused::invalid("The token's tags cannot be read");
+    let unreadable = || TokenError::invalid("The token's tags cannot be read");
     let mut tags = BTreeMap::new();
     if let Some(given) = claims.get(TAGS) {
         let given = Given::deserialize(given)

@@ -3,7 +3,7 @@
 /// The reason why a web identity token is rejected. The message quotes nothing from the token except its
 /// issuer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum TokenRefused {
+pub enum TokenError {
     /// The token is malformed, is meant for another audience, or has a wrong signature.
     #[error("{0}")]
     Invalid(String),
@@ -15,7 +15,7 @@ pub enum TokenRefused {
     Provider(String),
 }
 
-impl TokenRefused {
+impl TokenError {
     /// Returns the error code that the caller receives.
     pub const fn code(&self) -> &'static str {
         match self {

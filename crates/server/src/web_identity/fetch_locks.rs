@@ -1,6 +1,6 @@
 //! Limits the fetches of each provider's keys to one at a time, with a minimum interval between them.
 
-use super::TokenRefused;
+use super::TokenError;
 use kms_domain::vocabulary::IamId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// A provider's key set, or the reason why it could not be fetched.
-pub(super) type FetchResult = Result<Arc<str>, TokenRefused>;
+pub(super) type FetchResult = Result<Arc<str>, TokenError>;
 
 /// The lock that is held while a provider's keys are fetched.
 pub(super) type FetchGuard = OwnedMutexGuard<LastFetch>;
@@ -74,7 +74,7 @@ mod tests {
         let later = now + FETCH_INTERVAL_MIN;
         assert!(fetch_locks.try_lock_if_due(provider(1), later).is_none());
         assert!(fetch_locks.try_lock_if_due(provider(2), later).is_some());
-        lock.record(Err(TokenRefused::Provider("silent".into())), later);
+        lock.record(Err(TokenError::Provider("silent".into())), later);
         drop(lock);
         assert!(fetch_locks.try_lock_if_due(provider(1), later).is_none());
         assert!(

@@ -1,6 +1,6 @@
 //! JSON Web Key Sets (RFC 7517).
 
-use super::TokenRefused;
+use super::TokenError;
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, JwkSet, KeyOperations, PublicKeyUse};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -48,6 +48,6 @@ pub(crate) fn usable_keys(key_set: &str) -> Option<String> {
 }
 
 /// Reads a stored key set.
-pub(super) fn read_keys(key_set: &str) -> Result<JwkSet, TokenRefused> {
-    serde_json::from_str(key_set).map_err(|_| TokenRefused::invalid("The provider's keys cannot be read"))
+pub(super) fn read_keys(key_set: &str) -> Result<JwkSet, TokenError> {
+    serde_json::from_str(key_set).map_err(|_| TokenError::invalid("The provider's keys cannot be read"))
 }

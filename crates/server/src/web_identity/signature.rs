@@ -1,7 +1,7 @@
 //! Parses a token and verifies its signature (RFC 7515). `jsonwebtoken` verifies every algorithm except
 //! ES512, for which it cannot even parse the header.
 
-use super::TokenRefused;
+use super::TokenError;
 use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -42,25 +42,25 @@ impl UnverifiedToken {
     ///
     /// # Errors
     /// If the text is not a JSON Web Token with an issuer and an accepted algorithm.
-    pub(crate) fn parse(text: &str) -> Result<Self, TokenRefused> {
+    pub(crate) fn parse(text: &str) -> Result<Self, TokenError> {
         let token = text.trim_start_matches('\u{feff}').trim_ascii();
         if token.len() > TOKEN_CHARS_MAX {
             let text = format!("The web identity token has more than {TOKEN_CHARS_MAX} characters");
-            return Err(TokenRefused::Invalid(text));
+            return Err(TokenError::Invalid(text));
         }
         let (header, claims) = decode_parts(token).ok_or_else(|| {
-            TokenRefused::invalid(
+            TokenError::invalid(
                 "The token is not a JSON Web Token: expected three base64url parts, separated by dots",
             )
         })?;
         if !ALGORITHMS.contains(&header.alg.as_str()) {
             let accepted = ALGORITHMS.join(", ");
-            return Err(TokenRefused::Invalid(format!(
+            return Err(TokenError::Invalid(format!(
                 "The token's signing algorithm must be one of {accepted}"
             )));
         }
         if header.crit.is_some() {
-            return Err(TokenRefused::invalid(
+            return Err(TokenError::invalid(
                 "The token has a crit header, and no extensions are supported",
             ));
         }
@@ -68,9 +68,7 @@ impl UnverifiedToken {
         Ok(Self {
             token: Zeroizing::new(token.to_owned()),
             header,
-            issuer: issuer
-                .ok_or_else(|| TokenRefused::missing_claim("iss"))?
-                .to_owned(),
+            issuer: issuer.ok_or_else(|| TokenError::missing_claim("iss"))?.to_owned(),
             claims,
         })
     }
@@ -93,9 +91,9 @@ impl UnverifiedToken {
     ///
     /// # Errors
     /// If none of these keys has signed the token.
-    pub(super) fn claims_signed_by(&self, keys: &JwkSet) -> Result<&Map<String, Value>, TokenRefused> {
+    pub(super) fn claims_signed_by(&self, keys: &JwkSet) -> Result<&Map<String, Value>, TokenError> {
         if !self.names_key_in(keys) {
-            return Err(TokenRefused::invalid(
+            return Err(TokenError::invalid(
                 "Couldn't retrieve verification key from your identity provider: its key set lacks the token's key",
             ));
         }
@@ -105,7 +103,7 @@ impl UnverifiedToken {
         };
         match keys.keys.iter().filter(|key| self.names(key)).any(has_signed) {
             true => Ok(&self.claims),
-            false => Err(TokenRefused::invalid(
+            false => Err(TokenError::invalid(
                 "The token's signature does not match the provider's key",
             )),
         }

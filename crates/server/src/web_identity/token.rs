@@ -1,6 +1,6 @@
 //! Validates the claims of a JSON Web Token (RFC 7519), and derives the caller's identity from them.
 
-use super::TokenRefused;
+use super::TokenError;
 use super::claims::{condition_keys, session_tags};
 use kms_authz::{Parameter, WebIdentity};
 use kms_domain::iam::IamResource;
@@ -20,12 +20,12 @@ pub(super) fn identity(
     provider: &IamResource,
     trust_policy: &str,
     now: Timestamp,
-) -> Result<WebIdentity, TokenRefused> {
-    let missing = TokenRefused::missing_claim;
+) -> Result<WebIdentity, TokenError> {
+    let missing = TokenError::missing_claim;
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let issuer = format!("https://{}", provider.name);
     if text("iss") != Some(&issuer) {
-        return Err(TokenRefused::invalid(
+        return Err(TokenError::invalid(
             "The token's iss claim does not match the provider's URL",
         ));
     }
@@ -34,17 +34,17 @@ pub(super) fn identity(
         None | Some(Value::Null) => Ok(None),
         Some(value) => match value.as_f64() {
             Some(seconds) => Ok(Some(Timestamp((seconds * 1_000.0) as u64))),
-            None => Err(TokenRefused::Invalid(format!(
+            None => Err(TokenError::Invalid(format!(
                 "The token's {name} claim must be a number"
             ))),
         },
     };
     if time("exp")?.ok_or_else(|| missing("exp"))? <= now {
-        return Err(TokenRefused::Expired);
+        return Err(TokenError::Expired);
     }
     let begins = time("nbf")?.max(time("iat")?);
     if begins.is_some_and(|begins| begins > now.plus_ms(AHEAD_MS_MAX)) {
-        return Err(TokenRefused::invalid("The token is not valid yet"));
+        return Err(TokenError::invalid("The token is not valid yet"));
     }
     let client_ids = provider.provider.as_ref().map(|provider| &provider.client_ids);
     let audience = match claims.get("aud") {
@@ -58,7 +58,7 @@ pub(super) fn identity(
         .chain(audience)
         .find(|one| client_ids.is_some_and(|ids| ids.contains(*one)));
     let client_id = client_id
-        .ok_or_else(|| TokenRefused::invalid("Incorrect token audience"))?
+        .ok_or_else(|| TokenError::invalid("Incorrect token audience"))?
         .to_owned();
     let address = provider.name.to_lowercase();
     let mut known = condition_keys(claims, &address, trust_policy);
@@ -70,7 +70,7 @@ pub(super) fn identity(
         provider: provider
             .arn()
             .parse()
-            .map_err(|_| TokenRefused::invalid("The provider's ARN is not valid"))?,
+            .map_err(|_| TokenError::invalid("The provider's ARN is not valid"))?,
         provider_id: provider.id,
         subject: subject.to_owned(),
         audience: client_id,
@@ -141,7 +141,7 @@ mod tests {
         }
     }
 
-    fn verify_token(token: &str, key_set: &str) -> Result<WebIdentity, TokenRefused> {
+    fn verify_token(token: &str, key_set: &str) -> Result<WebIdentity, TokenError> {
         let (token, keys) = (
             UnverifiedToken::parse(token)?,
             read_keys(&usable_keys(key_set).unwrap())?,

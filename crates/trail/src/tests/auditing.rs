@@ -147,7 +147,7 @@ async fn manually_deleted_segment_does_not_block_retention() {
     fs::remove_file(index).unwrap();
     fs::remove_file(crate::store::raw_path(folder.path(), 1)).unwrap();
     write(&trail, 51, 400).await;
-    until("nothing is removed", || trail.standing().removed_early > 0).await;
+    until("nothing is removed", || trail.status().removed_early > 0).await;
 }
 
 #[tokio::test]

@@ -40,7 +40,7 @@ async fn flood(trail: &Trail) {
         write(trail, 1_000, 1_050).await;
     }
     // The maintenance thread may still be deleting segments.
-    until("the trail to fit", || trail.standing().bytes <= 160_000).await;
+    until("the trail to fit", || trail.status().bytes <= 160_000).await;
     assert!(first() > last);
 }
 
@@ -56,7 +56,7 @@ async fn evicted_changes_are_found_unchanged_page_by_page() {
         change(&trail, number, None).await;
         change(&trail, 100 + number, Some("AccessDenied")).await;
     }
-    let of_key = wanted(&[Term::Resource("changed")]);
+    let of_key = query(&[Term::Resource("changed")]);
     let mut made = trail.search(&of_key).unwrap();
     made.retain(|line| !line.text.contains("AccessDenied"));
     flood(&trail).await;
@@ -76,7 +76,7 @@ async fn evicted_changes_are_found_unchanged_page_by_page() {
         let before = pages.last().map_or(u64::MAX, |line| line.sequence);
         pages.extend(
             trail
-                .search(&Wanted {
+                .search(&Query {
                     before,
                     limit: 3,
                     ..of_key.clone()
@@ -85,12 +85,12 @@ async fn evicted_changes_are_found_unchanged_page_by_page() {
         );
     }
     assert_eq!(pages[1..], made);
-    let until = Wanted {
+    let until = Query {
         to_ms: made[5].ms,
         ..of_key.clone()
     };
     assert_eq!(trail.search(&until).unwrap(), made[5..]);
-    let by_id = wanted(&[Term::Id("00000014-0000-7000-8000-000000000000")]);
+    let by_id = query(&[Term::Id("00000014-0000-7000-8000-000000000000")]);
     assert_eq!(trail.search(&by_id).unwrap(), made[..1]);
 
     let other = tempfile::tempdir().unwrap();
@@ -121,16 +121,11 @@ async fn a_truncated_closed_file_is_recorded_and_does_not_stop_searches() {
     let trail = Trail::open(options(folder.path())).unwrap();
     write(&trail, 1, 50).await;
     fs::write(raw_path(folder.path(), 1), "").unwrap();
-    let gaps = || trail.search(&wanted(&[Term::Name("LinesLost")])).unwrap();
+    let gaps = || trail.search(&query(&[Term::Name("LinesLost")])).unwrap();
     until("the gap to be recorded", || !gaps().is_empty()).await;
     assert!(gaps()[0].text.contains("was truncated"));
-    assert_eq!(trail.standing().files_damaged, 1);
-    assert!(
-        !trail
-            .search(&wanted(&[Term::Name("Encrypt")]))
-            .unwrap()
-            .is_empty()
-    );
+    assert_eq!(trail.status().files_damaged, 1);
+    assert!(!trail.search(&query(&[Term::Name("Encrypt")])).unwrap().is_empty());
     assert!(problems(&verified(&lines(&trail)))[0].contains("are missing"));
 }
 
@@ -180,12 +175,9 @@ async fn a_restored_node_moves_an_old_trail_out_of_its_folder() {
     })
     .unwrap();
     write(&trail, 1, 1).await;
-    assert_eq!(trail.search(&wanted(&[Term::Name("Encrypt")])).unwrap().len(), 1);
+    assert_eq!(trail.search(&query(&[Term::Name("Encrypt")])).unwrap().len(), 1);
     assert_eq!(
-        archive
-            .search(1, &wanted(&[Term::Name("Encrypt")]))
-            .unwrap()
-            .len(),
+        archive.search(1, &query(&[Term::Name("Encrypt")])).unwrap().len(),
         50
     );
 }

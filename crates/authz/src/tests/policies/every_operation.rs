@@ -272,12 +272,12 @@ fn session_is_limited_by_role_and_session_policy() {
                 .map(|text| document(text).as_str().into())
                 .collect(),
             managed_policies: Vec::new(),
-            lasting: Default::default(),
+            inherited: Default::default(),
             tags: BTreeMap::new(),
             federated: None,
             via: None,
-            begun: Timestamp(1),
-            ends: Timestamp(2),
+            issued_at: Timestamp(1),
+            expires_at: Timestamp(2),
         }))
     };
     account.expect("a role that is not there", &session(&[]), |_| false);

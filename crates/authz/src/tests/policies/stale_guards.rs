@@ -264,15 +264,15 @@ fn session_guard_goes_stale_when_role_or_origin_changes() {
         name: "s".to_owned(),
         policies: Vec::new(),
         managed_policies: Vec::new(),
-        lasting: crate::Lasting {
+        inherited: crate::InheritedAttributes {
             origins: vec![IdentityId::AccessKey(access_key_id())],
             ..Default::default()
         },
         tags: BTreeMap::new(),
         federated: None,
         via: None,
-        begun: Timestamp(1),
-        ends: Timestamp(9),
+        issued_at: Timestamp(1),
+        expires_at: Timestamp(9),
     }));
     let ways: [(&str, Step); 4] = [
         ("origin blocked", |it| {

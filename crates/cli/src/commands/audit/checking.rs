@@ -195,7 +195,7 @@ async fn read_all(
     let key = base16ct::lower::encode_string(&key);
     let mut verifier = Verifier::trusting(&key);
     let region = &status.region;
-    if witness.is_some_and(|witness| !verifier.hear(witness, region)) {
+    if witness.is_some_and(|witness| !verifier.add_witness(witness, region)) {
         return Err(Failure::Usage(format!(
             "the witness has no record of the audit trails of {region}: choose another region that is \
              paired with it"

@@ -72,7 +72,7 @@ impl TrailCopy {
                 source: io::Error::other(problems),
             });
         }
-        output::tell(&format!(
+        output::print_stderr(&format!(
             "warning: the audit trail of node {node_id} was not copied ({problems}). `kmsctl audit verify` \
              will report it as lost"
         ));
@@ -89,7 +89,7 @@ impl TrailCopy {
             while Instant::now() < deadline {
                 match poll(&connection, self.request).await {
                     Ok(progress) if progress.finished => {
-                        return output::tell(&format!(
+                        return output::print_stderr(&format!(
                             "node {holder_id} keeps the audit trail of node {node_id}"
                         ));
                     }
@@ -102,7 +102,7 @@ impl TrailCopy {
                 sleep(PAUSE).await;
             }
         }
-        output::tell(&format!(
+        output::print_stderr(&format!(
             "warning: node {holder_id} has not confirmed the last lines of node {node_id}'s audit trail \
              ({}). Run `kmsctl audit verify` before you stop node {node_id}",
             problem.as_deref().unwrap_or("it is still copying")

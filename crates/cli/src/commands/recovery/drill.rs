@@ -308,7 +308,7 @@ impl DrillRun<'_> {
                     pending_window_in_days: Some(DELETED_AFTER_DAYS),
                 };
                 if let Err(failure) = kms!(region, schedule_key_deletion, request).await {
-                    output::tell(&format!(
+                    output::print_stderr(&format!(
                         "note: cannot schedule the deletion of test key {key_id} in {name}: {failure}"
                     ));
                 }

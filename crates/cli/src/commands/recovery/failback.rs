@@ -164,7 +164,7 @@ pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: b
             // Continue with the other keys when the service rejects one.
             Err(failure @ Failure::Service { .. }) => {
                 if let Some(earlier) = refused.replace(failure) {
-                    output::tell(&earlier.to_string());
+                    output::print_stderr(&earlier.to_string());
                 }
             }
             Err(failure) => return Err(failure),

@@ -39,7 +39,7 @@ impl OtherRegion<'_> {
         };
         if let Some(outage) = outage {
             let text = format!("{outage}. {}", self.consequence);
-            output::tell(&match session.format() {
+            output::print_stderr(&match session.format() {
                 Format::Table => format!("note: {text}"),
                 Format::Json => serde_json::json!({ "Note": { "Message": text } }).to_string(),
             });

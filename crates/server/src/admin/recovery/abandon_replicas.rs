@@ -1,8 +1,8 @@
 //! AbandonReplicas: permanently removes one region's replicas from multi-Region keys.
 
 use crate::admin::bulk_change::KeySelection;
+use crate::admin::call::AdminCall;
 use crate::admin::council::region_name;
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::AbandonReplicas;
 use kms_domain::key::Key;
@@ -10,7 +10,7 @@ use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
 use std::sync::Arc;
 
-impl Operating {
+impl AdminCall {
     /// Abandons the region's replicas of keys whose primary is here, and reports the keys that were skipped.
     pub(crate) async fn abandon_replicas(
         &self,

@@ -2,8 +2,8 @@
 //!
 //! The first operator's call returns an approval token. The second operator repeats the call with that token.
 
+use crate::admin::call::AdminCall;
 use crate::admin::council::refuse;
-use crate::admin::operating::Operating;
 use crate::service::marker::Markers;
 use kms_domain::State;
 use kms_domain::council::Motion;
@@ -54,7 +54,7 @@ impl BreakGlass {
     }
 }
 
-impl Operating {
+impl AdminCall {
     /// Interprets a request's break-glass field, `given`. `None` means not requested, an empty string
     /// requests an approval, and any other value is an approval to verify.
     ///
@@ -118,11 +118,11 @@ struct Approval {
 impl Approval {
     fn encode(&self, markers: &Markers) -> String {
         let text = format!("{} {} {}", self.at.0, self.subject, self.operator);
-        markers.seal(APPROVAL, AccountId::FIRST, &text)
+        markers.sign(APPROVAL, AccountId::FIRST, &text)
     }
 
     fn decode(markers: &Markers, text: &str) -> Option<Self> {
-        let text = markers.open(APPROVAL, AccountId::FIRST, text).ok()?;
+        let text = markers.verify(APPROVAL, AccountId::FIRST, text).ok()?;
         let mut parts = text.splitn(3, ' ');
         Some(Self {
             at: Timestamp(parts.next()?.parse().ok()?),

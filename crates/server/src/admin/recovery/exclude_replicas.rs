@@ -1,8 +1,8 @@
 //! ExcludeReplicas: lets rotations proceed without the acknowledgement of an unreachable region.
 
 use crate::admin::bulk_change::KeySelection;
+use crate::admin::call::AdminCall;
 use crate::admin::council::region_name;
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::Command;
 use kms_domain::command::ExcludeReplicas;
@@ -11,7 +11,7 @@ use kms_domain::multi_region::rotation_blocked_by;
 use kms_proto::admin::v1;
 use std::sync::Arc;
 
-impl Operating {
+impl AdminCall {
     /// Excludes the region's replicas from pending rotations in which another copy takes part, and reports
     /// the keys that were skipped.
     pub(crate) async fn exclude_replicas(

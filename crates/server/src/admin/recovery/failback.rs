@@ -1,11 +1,11 @@
 //! Failback: returns the primary roles that this region took over to their original region, using planned
 //! moves.
 
+use crate::admin::call::AdminCall;
 use crate::admin::council::region_name;
 use crate::admin::identities::parse_field;
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use futures_util::{StreamExt, stream};
 use kms_domain::command::UpdatePrimaryRegion;
 use kms_domain::key::{Key, KeyName};
@@ -25,7 +25,7 @@ const CONCURRENT_MOVES_MAX: usize = 16;
 /// How long a call waits for the outcome of its moves.
 const MOVES_TIMEOUT: Duration = Duration::from_secs(20);
 
-impl Operating {
+impl AdminCall {
     /// Moves one page of keys, and reports how many moved, are unfinished or were refused.
     pub(crate) async fn give_back_keys(
         &self,
@@ -107,7 +107,10 @@ impl Operating {
                 target: target.clone(),
                 proof: self.keyring.sign_handover(state, &name, from, to)?,
             };
-            Ok(Decided::new(allowed, Command::UpdatePrimaryRegion(command)))
+            Ok(AuthorizedChange::new(
+                allowed,
+                Command::UpdatePrimaryRegion(command),
+            ))
         });
         let refusal = begun.await.err()?;
         Some(v1::KeyRefusal {

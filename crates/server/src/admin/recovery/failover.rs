@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::break_glass::BreakGlass;
+use crate::admin::call::AdminCall;
+use crate::admin::convert::time;
 use crate::admin::council::{
     VOTING_TIMEOUT, council_error, current_members, member, own_name, refuse, region_name,
 };
-use crate::admin::fold::time;
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::council::{CouncilMember, Motion, validate_motion};
 use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL};
@@ -20,7 +20,7 @@ use kms_domain::rows::{Account, AccountStatus};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;
-use kms_replication::{CouncilError, Outlook};
+use kms_replication::{CouncilError, FailoverPreview};
 use kms_text::count;
 use tokio::time::Instant;
 
@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that a response lists individually.
 const LISTED_KEYS_MAX: usize = 10_000;
 
-impl Operating {
+impl AdminCall {
     /// Has the council declare regions lost, and waits until other regions have taken over their primary
     /// roles.
     pub(crate) async fn promote_after_loss(
@@ -70,7 +70,7 @@ impl Operating {
             });
         }
         let deadline = Instant::now() + VOTING_TIMEOUT;
-        let outlook = self.replication.outlook(&lost, deadline).await;
+        let outlook = self.replication.preview_failover(&lost, deadline).await;
         let outlook = outlook.map_err(council_error)?;
         if let Some(silent) = outlook.silent.first() {
             return Err(council_error(CouncilError::Refused(format!(
@@ -95,7 +95,7 @@ impl Operating {
                 Instant::now() + VOTING_TIMEOUT,
             );
             decided.await.map_err(council_error)?;
-            self.replication.spread_newest_resolution().await;
+            self.replication.broadcast_newest_resolution().await;
             resolution = self.await_failover().await?;
         }
         let up = order.len() - lost.len();
@@ -108,9 +108,9 @@ impl Operating {
     }
 
     pub(crate) fn is_reachable(&self, region: &RegionName) -> bool {
-        let greeting = self.replication.greeting(region);
+        let greeting = self.replication.heartbeat(region);
         greeting.is_some_and(|greeting| {
-            let has_responded = greeting.heard_at.is_some() && greeting.problem.is_none();
+            let has_responded = greeting.last_response_at.is_some() && greeting.problem.is_none();
             has_responded && greeting.silent_for < REACHABLE_WITHIN
         })
     }
@@ -118,9 +118,10 @@ impl Operating {
     /// Fails unless the region is known to be unreachable. A node that has just started has not received any
     /// heartbeat response yet, so it must first have tried for `REACHABLE_WITHIN`.
     pub(crate) fn check_is_unreachable(&self, region: &RegionName) -> Result<(), OperationError> {
-        let greeting = self.replication.greeting(region);
-        let is_known = greeting
-            .is_some_and(|greeting| greeting.heard_at.is_some() || greeting.silent_for >= REACHABLE_WITHIN);
+        let greeting = self.replication.heartbeat(region);
+        let is_known = greeting.is_some_and(|greeting| {
+            greeting.last_response_at.is_some() || greeting.silent_for >= REACHABLE_WITHIN
+        });
         let text = match self.is_reachable(region) {
             true => "is reachable: delete the replicas there, or pass --although-it-answers",
             false if is_known => return Ok(()),
@@ -148,7 +149,7 @@ impl Operating {
         }
         let deadline = Instant::now() + VOTING_TIMEOUT;
         let lost = std::slice::from_ref(region);
-        let outlook = self.replication.outlook(lost, deadline).await;
+        let outlook = self.replication.preview_failover(lost, deadline).await;
         let outlook = outlook.map_err(council_error)?;
         let keys = outlook.copies.len();
         let is_home =
@@ -323,7 +324,7 @@ impl Operating {
         let keep = region_name(&request.keep)?;
         let settled = self
             .replication
-            .give_way_to(&keep, Instant::now() + VOTING_TIMEOUT);
+            .adopt_resolutions_of(&keep, Instant::now() + VOTING_TIMEOUT);
         settled.await.map_err(council_error)?;
         let view = self.view().await?;
         Ok(v1::SettleLossResponse {
@@ -337,7 +338,7 @@ impl Operating {
         loop {
             let outlook = self
                 .replication
-                .outlook(&[], deadline)
+                .preview_failover(&[], deadline)
                 .await
                 .map_err(council_error)?;
             let waits = outlook
@@ -375,7 +376,7 @@ impl Operating {
         let deadline = Instant::now() + VOTING_TIMEOUT;
         let outlook = self
             .replication
-            .outlook(&[], deadline)
+            .preview_failover(&[], deadline)
             .await
             .map_err(council_error)?;
         let regions = view.state.losses().map(|loss| v1::LostRegion {
@@ -402,7 +403,7 @@ impl Operating {
         let disagrees = |region: &&RegionName| {
             let reported = self
                 .replication
-                .greeting(region)
+                .heartbeat(region)
                 .and_then(|greeting| greeting.answer);
             // A region declared lost by break-glass does not adopt that resolution until the split brain is
             // settled.
@@ -451,7 +452,7 @@ struct FailoverPlan {
 /// Builds the response, which predicts the region that takes over each key when successors are tried in
 /// `order`.
 fn build_response(
-    outlook: &Outlook,
+    outlook: &FailoverPreview,
     order: &[RegionName],
     resolution: u64,
     lists_keys: bool,

@@ -1,11 +1,11 @@
 //! LiftFence: lets a restored or rolled-back region use its keys again.
 
 use super::break_glass::BreakGlass;
+use crate::admin::call::AdminCall;
+use crate::admin::convert::time;
 use crate::admin::council::council_error;
-use crate::admin::fold::time;
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use kms_domain::command::LiftFence;
 use kms_domain::identity::AccessKeyStatus;
 use kms_domain::new_life::Awaits;
@@ -15,7 +15,7 @@ use kms_proto::admin::v1;
 /// The most deleted keys that a response lists.
 const DESTROYED_KEYS_MAX: usize = 100;
 
-impl Operating {
+impl AdminCall {
     /// Lifts the fence if the region has caught up, or if operators choose not to wait for that.
     pub(crate) async fn lift_fence(
         &self,
@@ -23,7 +23,7 @@ impl Operating {
     ) -> Result<v1::LiftFenceResponse, OperationError> {
         let view = self.view().await?;
         let state = &view.state;
-        let waits_for = self.waits_for(state);
+        let waits_for = self.fence_reason(state);
         let mut response = build_response(state, waits_for.clone());
         if !response.fenced {
             return Ok(response);
@@ -39,7 +39,12 @@ impl Operating {
             return Ok(response);
         }
         let alone = waits_for.is_some();
-        let lifted = self.step(|allowed| Ok(Decided::new(allowed, Command::LiftFence(LiftFence { alone }))));
+        let lifted = self.step(|allowed| {
+            Ok(AuthorizedChange::new(
+                allowed,
+                Command::LiftFence(LiftFence { alone }),
+            ))
+        });
         lifted.await?;
         Ok(v1::LiftFenceResponse {
             fenced: false,
@@ -79,12 +84,12 @@ impl Operating {
     }
 
     /// Describes what a fenced region is waiting for. Returns `None` if it is not fenced or has caught up.
-    pub(crate) fn waits_for(&self, state: &State) -> Option<String> {
+    pub(crate) fn fence_reason(&self, state: &State) -> Option<String> {
         state.region().filter(|region| region.fenced)?;
         if let Some(awaits) = state.awaits() {
             return Some(awaits.to_string());
         }
-        let silent = self.replication.silent_about_the_past();
+        let silent = self.replication.awaited_peers();
         let silent: Vec<&str> = silent.iter().map(|region| region.as_str()).collect();
         (!silent.is_empty()).then(|| format!("it has not caught up with {} yet", silent.join(", ")))
     }

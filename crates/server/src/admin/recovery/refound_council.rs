@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use super::break_glass::BreakGlass;
 use super::failover::REACHABLE_WITHIN;
+use crate::admin::call::AdminCall;
 use crate::admin::council::{VOTING_TIMEOUT, council_error, member, own_name, refuse, region_name};
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::State;
 use kms_domain::council::{CouncilMember, Motion, validate_motion};
@@ -26,7 +26,7 @@ struct RefoundPlan {
     order: Vec<RegionName>,
 }
 
-impl Operating {
+impl AdminCall {
     /// Re-forms the council from the restored regions, and waits until every key that can get a primary has
     /// one.
     pub(crate) async fn refound_council(
@@ -78,7 +78,7 @@ impl Operating {
             .replication
             .resolve(build_motion, Instant::now() + VOTING_TIMEOUT);
         decided.await.map_err(council_error)?;
-        self.replication.spread_newest_resolution().await;
+        self.replication.broadcast_newest_resolution().await;
         let resolution = self.await_failover().await?;
         Ok(v1::RefoundCouncilResponse {
             resolution,
@@ -152,9 +152,9 @@ impl Operating {
         if is_own {
             return Ok(());
         }
-        let greeting = self.replication.greeting(region);
-        let recent =
-            greeting.filter(|greeting| greeting.heard_at.is_some() && greeting.silent_for < REACHABLE_WITHIN);
+        let greeting = self.replication.heartbeat(region);
+        let recent = greeting
+            .filter(|greeting| greeting.last_response_at.is_some() && greeting.silent_for < REACHABLE_WITHIN);
         match (is_restored, recent) {
             (_, Some(greeting)) if greeting.problem.is_some() => refuse(greeting.problem.unwrap_or_default()),
             (true, Some(_)) => Ok(()),

@@ -1,8 +1,8 @@
 //! RemakeReplicas: recreates the replicas that were lost with a region, after that region was rebuilt.
 
 use crate::admin::bulk_change::KeySelection;
+use crate::admin::call::AdminCall;
 use crate::admin::council::region_name;
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::RemakeReplicas;
 use kms_domain::feature_level::{IAM_LEVEL, REMAKE_LEVEL};
@@ -11,7 +11,7 @@ use kms_domain::vocabulary::Incarnation;
 use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
 
-impl Operating {
+impl AdminCall {
     /// Requests the new replicas, and reports the keys that were skipped.
     pub(crate) async fn remake_replicas(
         &self,

@@ -1,9 +1,9 @@
 //! Lists, reapplies or discards the changes that were rolled back when this region was declared lost.
 
 use super::lift_fence::restored_access;
-use crate::admin::fold::time;
+use crate::admin::call::AdminCall;
+use crate::admin::convert::time;
 use crate::admin::identities::{Page, parse_field};
-use crate::admin::operating::Operating;
 use crate::errors::OperationError;
 use kms_domain::command::SettleAside;
 use kms_domain::key::KeyName;
@@ -12,7 +12,7 @@ use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, State};
 use kms_proto::admin::v1;
 
-impl Operating {
+impl AdminCall {
     /// Lists the rolled-back changes by key.
     pub(crate) async fn list_undone_changes(
         &self,

@@ -1,7 +1,7 @@
 //! Builds `NodeHealth`, the input of `kmsctl status`.
 
-use crate::admin::fold::time;
-use crate::admin::operating::Operating;
+use crate::admin::call::AdminCall;
+use crate::admin::convert::time;
 use crate::node::measures::{backup_age_s, is_split_brain};
 use kms_domain::State;
 use kms_domain::new_life::Awaits;
@@ -16,7 +16,7 @@ use std::time::{Duration, UNIX_EPOCH};
 /// unreachable, so it is sent without them instead.
 const SCAN_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Operating {
+impl AdminCall {
     /// Reports the node's health without contacting any other node.
     pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
         let (state, disk) = (&view.state, self.disk.space());
@@ -32,7 +32,7 @@ impl Operating {
         });
         let certificates = certificates.collect();
         let health = v1::NodeHealth {
-            has_quorum: self.raft.hears_quorum(),
+            has_quorum: self.raft.has_quorum(),
             disk_free_bytes: disk.free_bytes,
             disk_full: disk.refuses_changes,
             audit_free_bytes: self.audit.space().free_bytes,

@@ -83,7 +83,7 @@ impl InstallDevKey {
         if let Some(existing) = state.access_key(&self.access_key_id) {
             anyhow::ensure!(
                 existing.status == AccessKeyStatus::Active
-                    && keyring.open_access_key_secret(state, existing)?.expose() == secret.expose(),
+                    && keyring.unwrap_access_key_secret(state, existing)?.expose() == secret.expose(),
                 "the folder already has this id with another secret, or it was disabled or deleted. Choose another \
                  --access-key-id, or an empty --folder"
             );

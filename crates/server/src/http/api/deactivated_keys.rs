@@ -7,8 +7,8 @@ use crate::http::authenticate::Authenticator;
 use crate::http::sigv4::{AuthHeaders, AwsService};
 use crate::http::{request, sts};
 use crate::iam::{Form, IamOperation, sts_operation};
-use crate::service::answer::answer;
 use crate::service::call::CALL_DURATION_MAX;
+use crate::service::handler::handle_call;
 use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
@@ -68,11 +68,11 @@ impl AwsApi {
                 .context(known.caller, (from, is_secure), user_agent(headers)),
             request_id,
             deadline: Instant::now() + CALL_DURATION_MAX,
-            seen: None,
+            timed_view: None,
         };
         let refuse = async |_, _| Err::<(), OperationError>(KmsError::AccessKeyEnded.into());
         drop(
-            answer(
+            handle_call(
                 &self.service.audit,
                 Ok(incoming.call(action, None)),
                 Ok(form),

@@ -9,8 +9,8 @@ use crate::http::request;
 use crate::http::sigv4::AwsService;
 use crate::iam::{Form, SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn};
 use crate::service::Call;
-use crate::service::answer::answer;
 use crate::service::call::CALL_DURATION_MAX;
+use crate::service::handler::handle_call;
 use crate::web_identity::UnverifiedToken;
 use bytes::Bytes;
 use http::request::Parts;
@@ -65,11 +65,11 @@ impl AwsApi {
                 .service
                 .context(caller, (from, self.is_secure), user_agent(&parts.headers));
             let mut call = Call::new(WITH_WEB_IDENTITY, context, None, deadline);
-            call.answer_id = Some(request_id.to_owned());
+            call.response_id = Some(request_id.to_owned());
             let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
                 begin_session(&self.service, &call, &request.form).await
             };
-            answer(&self.service.audit, Ok(call), Ok(request), begin).await
+            handle_call(&self.service.audit, Ok(call), Ok(request), begin).await
         };
         let session = assume.await;
         if session.is_err() && !self.failed_tokens.allows_another(from.ip(), Instant::now()) {

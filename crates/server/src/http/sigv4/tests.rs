@@ -225,7 +225,7 @@ fn summary(result: Result<(), Refusal>) -> String {
     match result {
         Ok(()) => "accepted".to_owned(),
         Err(refusal) => {
-            let error = refusal.in_json();
+            let error = refusal.to_json_error();
             format!("{}: {}", error.code, error.message.unwrap_or_default())
         }
     }

@@ -1,6 +1,6 @@
 //! A request for a session, and the parameters that its audit record lists.
 
-use crate::audit::Tell;
+use crate::audit::AuditPayload;
 use crate::iam::Form;
 use kms_authz::Caller;
 use kms_domain::vocabulary::tags::Tags;
@@ -22,7 +22,7 @@ impl SessionRequest {
             Caller::WebIdentity(identity) => Some(("principalTags", identity.tags.clone())),
             Caller::Session(session) if operation == "AssumeRole" => {
                 let mut tags = session.tags.clone();
-                tags.retain(|key, _| session.lasting.tag_keys.contains(key));
+                tags.retain(|key, _| session.inherited.tag_keys.contains(key));
                 Some(("incomingTransitiveTags", tags))
             }
             _ => None,
@@ -32,7 +32,7 @@ impl SessionRequest {
     }
 }
 
-impl Tell for SessionRequest {
+impl AuditPayload for SessionRequest {
     fn audit_json(&self) -> Option<Box<RawValue>> {
         let parameters = self.form.audit_json();
         let Some((name, tags)) = &self.caller_tags else {

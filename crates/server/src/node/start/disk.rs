@@ -58,7 +58,7 @@ impl DiskCalls for NodeDisk {
         if self.fault.exists() {
             return Err(Errno::ENOSPC.into());
         }
-        if crate::planted::skips_syncs() {
+        if crate::faults::skips_syncs() {
             return Ok(());
         }
         file.sync_data()

@@ -2,7 +2,7 @@
 
 use crate::errors::OperationError;
 use crate::service::authorization::region_of;
-use crate::service::change::Decided;
+use crate::service::change::AuthorizedChange;
 use crate::service::validation::alias_name;
 use crate::service::{Call, Service};
 use kms_domain::command::DeleteAlias;
@@ -41,7 +41,7 @@ impl Service {
                     account,
                     alias: alias.clone(),
                 });
-                Ok(Decided::new(allowed, command))
+                Ok(AuthorizedChange::new(allowed, command))
             },
         )
         .await?;

@@ -20,7 +20,7 @@ impl Service {
         let account = call.account();
         let listing = Listing::new("ListAliases", account, request.limit, 50, 1_000)?;
         let after: Option<AliasName> = self.position(&listing, request.marker.as_deref())?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;

@@ -3,7 +3,7 @@
 //! Symmetric keys produce this service's ciphertext format. RSA keys produce plain RSA-OAEP.
 
 use crate::errors::OperationError;
-use crate::service::authorization::{Asked, AuthorizedKey};
+use crate::service::authorization::{AuthorizedKey, Authorizer};
 use crate::service::call::Call;
 use crate::service::usable_key::CheckedKey;
 use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of};
@@ -159,7 +159,7 @@ impl Service {
     /// parsing, authorization, IncorrectKeyException, key state.
     pub(super) fn decryption_key(
         &self,
-        authorizer: &Asked<'_>,
+        authorizer: &Authorizer<'_>,
         request: &DecryptionInput<'_>,
     ) -> Result<DecryptionKeyLookup, OperationError> {
         let authorizer = authorizer.with_encryption_context(request.context);
@@ -173,7 +173,7 @@ impl Service {
 
     fn symmetric_decryption_key(
         &self,
-        authorizer: &Asked<'_>,
+        authorizer: &Authorizer<'_>,
         request: &DecryptionInput<'_>,
     ) -> Result<DecryptionKeyLookup, OperationError> {
         let named = request
@@ -231,7 +231,11 @@ impl Service {
         let max_wait = call.deadline.saturating_duration_since(Instant::now()) / 2;
         // Box this rarely used future, which would otherwise enlarge the future of every decryption.
         match others.is_empty()
-            || Box::pin(self.replication.all_lack(&others, &key.name(), &id, max_wait)).await
+            || Box::pin(
+                self.replication
+                    .all_lack_material(&others, &key.name(), &id, max_wait),
+            )
+            .await
         {
             true => Err(KmsError::InvalidCiphertext.into()),
             false => Err(KmsError::KeyUnavailable(key.arn().clone()).into()),
@@ -241,7 +245,7 @@ impl Service {
     /// An RSA ciphertext does not identify its key, so the request must.
     fn rsa_decryption_key(
         &self,
-        authorizer: &Asked<'_>,
+        authorizer: &Authorizer<'_>,
         request: &DecryptionInput<'_>,
     ) -> Result<EncryptionKey, OperationError> {
         let Some(text) = request.key_id else {
@@ -294,7 +298,7 @@ fn oaep_error(key: &EncryptionKey, error: CryptoError) -> OperationError {
 }
 
 /// Returns a reference to the key in the header of a symmetric ciphertext.
-pub(super) fn key_of_ciphertext(authorizer: &Asked<'_>, ciphertext: &[u8]) -> Option<KeyReference> {
+pub(super) fn key_of_ciphertext(authorizer: &Authorizer<'_>, ciphertext: &[u8]) -> Option<KeyReference> {
     let header = symmetric::CiphertextHeader::parse(ciphertext).ok()?;
     Some(authorizer.key_with_id(header.key_id).0)
 }
@@ -303,7 +307,7 @@ pub(super) fn key_of_ciphertext(authorizer: &Asked<'_>, ciphertext: &[u8]) -> Op
 /// of another account give the same error. If the key id is one bit away from an accessible key that has the
 /// material, the ciphertext is reported as invalid instead.
 fn named_by_ciphertext(
-    authorizer: &Asked<'_>,
+    authorizer: &Authorizer<'_>,
     header: &symmetric::CiphertextHeader,
 ) -> Result<AuthorizedKey, OperationError> {
     let (reference, is_own) = authorizer.key_with_id(header.key_id);

@@ -4,7 +4,7 @@
 use super::cipher::{Encrypted, EncryptionKey};
 use crate::errors::OperationError;
 use crate::service::Service;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::service::call::Call;
 use crate::service::validation::{constraint, number_within, stop_if_dry_run};
 use kms_crypto::SecretBytes;
@@ -67,7 +67,7 @@ impl Service {
     /// Authorizes and loads the KMS key that encrypts a data key. A dry run stops here.
     pub(super) fn data_key_encryption_key(
         &self,
-        authorizer: &Asked<'_>,
+        authorizer: &Authorizer<'_>,
         target: &DataKeyTarget<'_>,
     ) -> Result<EncryptionKey, OperationError> {
         let algorithm = EncryptionAlgorithm::SymmetricDefault;

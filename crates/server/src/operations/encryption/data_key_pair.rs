@@ -31,7 +31,7 @@ impl Service {
         target: &DataKeyTarget<'_>,
         spec: DataKeyPairSpec,
     ) -> Result<(DataKeyPair, Encrypted), OperationError> {
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             self.data_key_encryption_key(authorizer, target)
         })
         .await?;

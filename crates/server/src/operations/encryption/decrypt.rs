@@ -2,7 +2,7 @@
 
 use super::cipher::{DecryptionInput, algorithm, ciphertext_parameter, ignores_ciphertext, named_key};
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::service::validation::{encryption_context, grant_tokens, reject_recipient, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_domain::KmsError;
@@ -26,12 +26,12 @@ impl Service {
         )?;
         if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
             let key_id = named_key("KeyId", request.key_id.as_deref())?;
-            let authorize = |authorizer: &Asked<'_>| {
+            let authorize = |authorizer: &Authorizer<'_>| {
                 authorizer
                     .with_encryption_context(&context)
                     .usable_key(key_id, algorithm)
             };
-            self.look(call, |authorizer| authorize(authorizer).map(drop))
+            self.read(call, |authorizer| authorize(authorizer).map(drop))
                 .await?;
             return Err(KmsError::DryRun.into());
         }

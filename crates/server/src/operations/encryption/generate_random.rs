@@ -25,7 +25,7 @@ impl Service {
             .number_of_bytes
             .ok_or_else(|| KmsError::Validation("NumberOfBytes is required.".into()))?;
         let length = number_of_random_bytes(number)?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             authorizer.account()?.state().check_fence()?;
             let random = self.keyring.with_rng(|rng| generate_random(length, rng));
             Ok(v1::GenerateRandomResponse {

@@ -4,7 +4,7 @@ use super::cipher::{
     DecryptionInput, algorithm, ciphertext_parameter, ignores_ciphertext, key_of_ciphertext, named_key,
 };
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::service::validation::{
     KeyForms, encryption_context, grant_tokens, new_encryption_context, stop_if_dry_run,
 };
@@ -38,7 +38,7 @@ impl Service {
         if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
             let source = named_key("SourceKeyId", request.source_key_id.as_deref())?;
             let authorize =
-                |authorizer: &Asked<'_>,
+                |authorizer: &Authorizer<'_>,
                  context,
                  (member, id, algorithm): (&str, &str, EncryptionAlgorithm)| {
                     let key = authorizer
@@ -48,14 +48,16 @@ impl Service {
                         .map(drop)
                         .map_err(OperationError::from)
                 };
-            self.look(call, |authorizer| {
+            self.read(call, |authorizer| {
                 let destination = ("destinationKeyId", request.destination_key_id.as_str(), to);
                 let is_same = names_same_key(authorizer, source, destination.1);
                 let (of_source, of_destination) = (parameters(from, is_same), parameters(to, is_same));
-                let source_authorizer = authorizer.to(Action::ReEncryptFrom).with_parameters(&of_source);
+                let source_authorizer = authorizer
+                    .for_action(Action::ReEncryptFrom)
+                    .with_parameters(&of_source);
                 authorize(&source_authorizer, &source_context, ("sourceKeyId", source, from))?;
                 let destination_authorizer = authorizer
-                    .to(Action::ReEncryptTo)
+                    .for_action(Action::ReEncryptTo)
                     .with_parameters(&of_destination);
                 authorize(&destination_authorizer, &destination_context, destination)
             })
@@ -82,11 +84,13 @@ impl Service {
                     .is_some_and(|(from, to)| authorizer.is_same_key(&from, &to));
                 let (of_source, of_destination) = (parameters(from, is_same), parameters(to, is_same));
                 let destination = authorizer
-                    .to(Action::ReEncryptTo)
+                    .for_action(Action::ReEncryptTo)
                     .with_parameters(&of_destination)
                     .with_encryption_context(&destination_context)
                     .key(member, id, KeyForms::Any)?;
-                let source_authorizer = authorizer.to(Action::ReEncryptFrom).with_parameters(&of_source);
+                let source_authorizer = authorizer
+                    .for_action(Action::ReEncryptFrom)
+                    .with_parameters(&of_source);
                 let source_key = self.decryption_key(&source_authorizer, &input)?;
                 let destination = destination.into_usable_with(to)?;
                 Ok((source_key, self.encryption_key(&destination, to)?))
@@ -129,7 +133,7 @@ fn parameters(algorithm: EncryptionAlgorithm, is_same_key: bool) -> Parameters {
     parameters
 }
 
-fn names_same_key(authorizer: &Asked<'_>, one: &str, other: &str) -> bool {
+fn names_same_key(authorizer: &Authorizer<'_>, one: &str, other: &str) -> bool {
     let parsed = one.parse().ok().zip(other.parse().ok());
     parsed.is_some_and(|(one, other): (KeyReference, KeyReference)| authorizer.is_same_key(&one, &other))
 }

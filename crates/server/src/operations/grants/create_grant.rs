@@ -7,7 +7,7 @@ use crate::service::validation::{
 };
 use crate::service::{Call, Service};
 use kms_authz::Parameter;
-use kms_authz::key_policy::{principal_named, stored_session_arn};
+use kms_authz::key_policy::{find_principal, stored_session_arn};
 use kms_domain::feature_level::SESSION_GRANTS_LEVEL;
 use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::limits::{GRANT_CONSTRAINT_PAIRS_MAX, GRANT_NAME_CHARS_MAX};
@@ -172,7 +172,7 @@ fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError>
                 .map_err(|_| unknown())?;
             None
         }
-        Some(_) => Some(principal_named(state, arn).ok_or_else(unknown)?.id),
+        Some(_) => Some(find_principal(state, arn).ok_or_else(unknown)?.id),
         None => return Err(unknown()),
     };
     let arn = arn.to_owned();

@@ -61,14 +61,14 @@ fn display_principal(state: &State, principal: &GrantPrincipal) -> String {
 
 /// Creates a grant token. It only identifies the grant to RetireGrant and carries no permissions.
 pub(super) fn token_of(markers: &Markers, key: &KeyName, id: &GrantId) -> String {
-    markers.seal(TOKENS, AccountId::FIRST, &format!("{key}/{id}"))
+    markers.sign(TOKENS, AccountId::FIRST, &format!("{key}/{id}"))
 }
 
 /// Verifies a grant token and returns its key and grant id.
 pub(super) fn parse_token(markers: &Markers, token: &str) -> Result<(KeyName, GrantId), OperationError> {
     let invalid = || OperationError::InvalidGrantToken;
     let position = markers
-        .open(TOKENS, AccountId::FIRST, token)
+        .verify(TOKENS, AccountId::FIRST, token)
         .map_err(|_| invalid())?;
     let (key, id) = position.rsplit_once('/').ok_or_else(invalid)?;
     let parsed = key.parse().ok().zip(id.parse().ok());

@@ -25,7 +25,7 @@ impl Service {
         let listing = Listing::new("ListGrants", call.account(), request.limit, 50, 1_000)?;
         let after: Option<GrantId> = self.position(&listing, request.marker.as_deref())?;
         let wanted = request.grant_id.as_deref().map(grant_id).transpose()?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let (state, name) = (key.state(), key.name());
             let region = region_of(state)?;

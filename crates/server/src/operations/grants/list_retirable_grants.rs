@@ -6,7 +6,7 @@ use crate::service::authorization::region_of;
 use crate::service::page::Listing;
 use crate::service::validation::{reject_service_member, text_within};
 use crate::service::{Call, Service};
-use kms_authz::key_policy::{principal_named, stored_session_arn};
+use kms_authz::key_policy::{find_principal, stored_session_arn};
 use kms_domain::grant::Grant;
 use kms_policy::SessionArn;
 use kms_proto::kms::v1;
@@ -28,11 +28,11 @@ impl Service {
         text_within("retiringPrincipal", arn, 1, 256)?;
         let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;
         let after: Option<String> = self.position(&listing, request.marker.as_deref())?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
-            let row = principal_named(state, arn).filter(|row| row.account == call.account());
+            let row = find_principal(state, arn).filter(|row| row.account == call.account());
             let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
             let is_own_session =
                 SessionArn::of(arn).is_some_and(|session| session.account == call.account().as_str());

@@ -1,7 +1,7 @@
 //! The GetParametersForImport operation.
 
 use crate::errors::OperationError;
-use crate::service::authorization::{Asked, AuthorizedKey};
+use crate::service::authorization::{AuthorizedKey, Authorizer};
 use crate::service::change::unique_request_key;
 use crate::service::metadata::timestamp;
 use crate::service::validation::{KeyForms, one_of};
@@ -24,13 +24,14 @@ impl Service {
     ) -> Result<v1::GetParametersForImportResponse, OperationError> {
         let algorithm = wrapping_algorithm(&request.wrapping_algorithm)?;
         let spec = wrapping_key_spec(&request.wrapping_key_spec)?;
-        let authorize = |authorizer: &Asked<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
+        let authorize =
+            |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
         let check = |key: &AuthorizedKey| {
             key.check_state()?;
             check_fits(key.row().spec, algorithm, spec)
         };
         // Authorize before spending time on an RSA key pair.
-        self.look(call, |authorizer| Ok(check(&authorize(authorizer)?)?))
+        self.read(call, |authorizer| Ok(check(&authorize(authorizer)?)?))
             .await?;
         let pair = self.spare_pairs.take(call, &self.generation, spec).await?;
         let token = ImportToken {

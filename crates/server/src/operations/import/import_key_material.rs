@@ -1,8 +1,8 @@
 //! The ImportKeyMaterial operation.
 
 use crate::errors::OperationError;
-use crate::service::authorization::{Asked, AuthorizedKey};
-use crate::service::change::Decided;
+use crate::service::authorization::{AuthorizedKey, Authorizer};
+use crate::service::change::AuthorizedChange;
 use crate::service::validation::{KeyForms, blob_within, constraint, one_of};
 use crate::service::{Call, Service};
 use kms_crypto::import::ImportKeyPair;
@@ -57,11 +57,12 @@ impl Service {
         )?;
         let options = self.parse_import(&request)?;
         let new_id = MaterialId(self.keyring.random_bytes());
-        let authorize = |authorizer: &Asked<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
+        let authorize =
+            |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
         // Unwrapping and validating the material is expensive, especially for RSA. Do it once, after
         // authorization and outside the retry loop.
         let found = self
-            .look(call, |authorizer| {
+            .read(call, |authorizer| {
                 let key = authorize(authorizer)?;
                 options.check(&key)?;
                 let row = self.parameters_of(&key, &request.import_token, &options)?;
@@ -162,7 +163,7 @@ impl Service {
         material: &KeyMaterial,
         new_id: MaterialId,
         options: &ImportOptions,
-    ) -> Result<Decided, OperationError> {
+    ) -> Result<AuthorizedChange, OperationError> {
         let (state, row) = (key.state(), key.row());
         let is_long = matches!(material, KeyMaterial::Hmac(hmac) if hmac.is_long());
         if is_long && !state.has_level(LONG_HMAC_LEVEL) {
@@ -217,7 +218,7 @@ impl Service {
         material: &KeyMaterial,
     ) -> Result<Option<MaterialId>, OperationError> {
         for row in state.materials_of(key.name, 0) {
-            let known = self.keyring.open_commitment(state, key, row)?;
+            let known = self.keyring.unwrap_commitment(state, key, row)?;
             let same = |known: &_| {
                 material
                     .commitment(&material_name(key, row.material_id))

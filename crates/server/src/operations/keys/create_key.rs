@@ -1,8 +1,8 @@
 //! The CreateKey operation.
 
 use crate::errors::OperationError;
-use crate::service::authorization::{Asked, region_of};
-use crate::service::change::{Decided, request_key};
+use crate::service::authorization::{Authorizer, region_of};
+use crate::service::change::{AuthorizedChange, request_key};
 use crate::service::metadata::key_metadata;
 use crate::service::policies::{SubmittedPolicy, stored_or_default};
 use crate::service::validation::{one_of, tags, text_within};
@@ -37,7 +37,7 @@ impl Service {
         request: v1::CreateKeyRequest,
     ) -> Result<v1::CreateKeyResponse, OperationError> {
         let account = call.account();
-        let options = parse(&request, self.keeps_sessions_by_id())?;
+        let options = parse(&request, self.stores_sessions_by_id())?;
         let random = self.keyring.random_bytes::<16>();
         let key_id = if options.multi_region {
             KeyId::multi_region(random)
@@ -92,7 +92,7 @@ impl Service {
         if options.spec.is_rsa() {
             let repeated = request_key(call, request);
             let is_repeated = self
-                .look(call, |authorizer| {
+                .read(call, |authorizer| {
                     let allowed = authorize_creation(authorizer, name, options)?;
                     let answer = allowed.state().remembered(call.principal(), &repeated);
                     Ok(answer.is_some())
@@ -102,7 +102,7 @@ impl Service {
                 return Ok(None);
             }
         }
-        let material = self.make_material(call, options.spec).await?;
+        let material = self.generate_material(call, options.spec).await?;
         Ok(Some((MaterialId(self.keyring.random_bytes()), material)))
     }
 
@@ -112,7 +112,7 @@ impl Service {
         name: KeyName,
         options: &KeyOptions,
         material: Option<&(MaterialId, KeyMaterial)>,
-    ) -> Result<Decided, OperationError> {
+    ) -> Result<AuthorizedChange, OperationError> {
         let wrap = |(material_id, material): &(MaterialId, KeyMaterial)| {
             let (material_id, origin) = (*material_id, options.origin);
             self.keyring
@@ -134,7 +134,8 @@ impl Service {
                 .then(|| kms_domain::vocabulary::Incarnation(self.keyring.random_bytes::<16>())),
             material,
         };
-        let decided = Decided::new(allowed, Command::CreateKey(Box::new(command))).while_absent(name);
+        let decided =
+            AuthorizedChange::new(allowed, Command::CreateKey(Box::new(command))).while_absent(name);
         Ok(match wrapping_key {
             Some(wrapping_key) => decided.wrapped_under(wrapping_key),
             None => decided,
@@ -144,13 +145,13 @@ impl Service {
 
 /// Authorizes CreateKey, and also TagResource if the request has tags.
 fn authorize_creation(
-    authorizer: &Asked<'_>,
+    authorizer: &Authorizer<'_>,
     name: KeyName,
     options: &KeyOptions,
 ) -> Result<Authorized, OperationError> {
     let authorizer = authorizer.with_tags(&options.tags);
     if !options.tags.is_empty() {
-        authorizer.to(Operation::TagResource).new_key(name)?;
+        authorizer.for_action(Operation::TagResource).new_key(name)?;
     }
     authorizer.account()
 }

@@ -1,9 +1,9 @@
 //! The DescribeKey operation.
 
 use crate::errors::OperationError;
-use crate::iam::make_service_key;
-use crate::service::answer::answer;
-use crate::service::authorization::Asked;
+use crate::iam::ensure_service_key;
+use crate::service::authorization::Authorizer;
+use crate::service::handler::handle_call;
 use crate::service::metadata::key_metadata;
 use crate::service::validation::{KeyForms, grant_tokens};
 use crate::service::{Call, Service};
@@ -25,12 +25,12 @@ impl Service {
         let key_metadata = match self.service_alias(call, key_id) {
             Some((service, alias))
                 if self
-                    .look(call, |authorizer| lacks_key(authorizer, call, &alias))
+                    .read(call, |authorizer| lacks_key(authorizer, call, &alias))
                     .await? =>
             {
                 Box::pin(self.create_service_key(call, service, key_id)).await?
             }
-            _ => Some(self.look(call, |authorizer| describe(authorizer, key_id)).await?),
+            _ => Some(self.read(call, |authorizer| describe(authorizer, key_id)).await?),
         };
         Ok(v1::DescribeKeyResponse { key_metadata })
     }
@@ -64,8 +64,8 @@ impl Service {
             description: Some(format!("Created by DescribeKey on alias/aws/{service}")),
             ..Default::default()
         };
-        let created = answer(&self.audit, Ok(creation), Ok(request), |creation, _| async move {
-            make_service_key(self, &creation, service, call.account()).await?;
+        let created = handle_call(&self.audit, Ok(creation), Ok(request), |creation, _| async move {
+            ensure_service_key(self, &creation, service, call.account()).await?;
             let key_metadata = Some(
                 self.read_latest(call, |authorizer| describe(authorizer, key_id))
                     .await?,
@@ -76,14 +76,14 @@ impl Service {
     }
 }
 
-fn describe(authorizer: &Asked<'_>, key_id: &str) -> Result<v1::KeyMetadata, OperationError> {
+fn describe(authorizer: &Authorizer<'_>, key_id: &str) -> Result<v1::KeyMetadata, OperationError> {
     let key = authorizer.key("keyId", key_id, KeyForms::Any)?;
     Ok(key_metadata(key.state(), key.row(), key.arn()))
 }
 
 /// Whether the alias has no key yet. In that case the caller needs permission to describe the alias, or a key
 /// whose id is not known yet.
-fn lacks_key(authorizer: &Asked<'_>, call: &Call, alias: &AliasName) -> Result<bool, OperationError> {
+fn lacks_key(authorizer: &Authorizer<'_>, call: &Call, alias: &AliasName) -> Result<bool, OperationError> {
     let account = call.account();
     if authorizer.caller()?.state().alias(account, alias).is_some() {
         return Ok(false);

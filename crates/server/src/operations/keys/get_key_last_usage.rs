@@ -1,7 +1,7 @@
 //! The GetKeyLastUsage operation.
 
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::service::metadata::timestamp;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
@@ -16,8 +16,9 @@ impl Service {
         call: &Call,
         request: v1::GetKeyLastUsageRequest,
     ) -> Result<v1::GetKeyLastUsageResponse, OperationError> {
-        let authorize = |authorizer: &Asked<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
-        let name = self.look(call, authorize).await?.name();
+        let authorize =
+            |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
+        let name = self.read(call, authorize).await?.name();
         let unflushed = self.unflushed_uses.newest(name, call.deadline).await;
         self.read_latest(call, |authorizer| {
             let key = authorize(authorizer)?;

@@ -26,7 +26,7 @@ impl Service {
             request.resource_owners.is_empty() || request.resource_owners.iter().any(|o| o == "SELF");
         let listing = Listing::new("ListKeys", account, request.limit, 100, 1_000)?;
         let after: Option<KeyId> = self.position(&listing, request.marker.as_deref())?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;

@@ -6,7 +6,7 @@ use crate::service::metadata::replica_metadata;
 use crate::service::policies::{SubmittedPolicy, stored_or_default};
 use crate::service::validation::{KeyForms, region_name, tags, text_within};
 use crate::service::{Call, Service};
-use kms_authz::key_policy::policy_shown;
+use kms_authz::key_policy::display_policy;
 use kms_authz::{Context, Resource};
 use kms_domain::command::ReplicateKey;
 use kms_domain::commands::rules::tags_from_list;
@@ -31,7 +31,7 @@ impl Service {
         let region = region_name("replicaRegion", &request.replica_region)?;
         let description = request.description.clone().unwrap_or_default();
         text_within("description", &description, 0, DESCRIPTION_CHARS_MAX)?;
-        let policy = SubmittedPolicy::read(request.policy.as_deref(), self.keeps_sessions_by_id())?;
+        let policy = SubmittedPolicy::read(request.policy.as_deref(), self.stores_sessions_by_id())?;
         self.check_region_enforces_policies(&region, policy.as_ref(), call)?;
         let stored_text =
             |key: &AuthorizedKey| stored_or_default(policy.as_ref(), key.state(), key.name().account);
@@ -63,10 +63,14 @@ impl Service {
                     parameters.add_replica_of(key.row());
                     // Authorize CreateKey here on behalf of the replica region, which has the same users and
                     // policies.
-                    let in_replica_region = authorizer.under(&replica_context).with_parameters(&parameters);
-                    in_replica_region.to(Operation::CreateKey).account()?;
+                    let in_replica_region = authorizer
+                        .with_call_context(&replica_context)
+                        .with_parameters(&parameters);
+                    in_replica_region.for_action(Operation::CreateKey).account()?;
                     if !tags.is_empty() {
-                        in_replica_region.to(Operation::TagResource).new_key(key.name())?;
+                        in_replica_region
+                            .for_action(Operation::TagResource)
+                            .new_key(key.name())?;
                     }
                     let bypass = request.bypass_policy_lockout_safety_check;
                     in_replica_region.check_lockout(
@@ -114,7 +118,7 @@ impl Service {
                 &description,
                 created,
             )),
-            replica_policy: policy_shown(&state, &stored_text(&changed.allowed)?, arn.account),
+            replica_policy: display_policy(&state, &stored_text(&changed.allowed)?, arn.account),
             replica_tags: request.tags,
         })
     }

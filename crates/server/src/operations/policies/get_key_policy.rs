@@ -3,7 +3,7 @@
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, policy_name};
 use crate::service::{Call, Service};
-use kms_authz::key_policy::{POLICY_NAME, policy_shown};
+use kms_authz::key_policy::{POLICY_NAME, display_policy};
 use kms_proto::kms::v1;
 
 impl Service {
@@ -13,11 +13,11 @@ impl Service {
         call: &Call,
         request: v1::GetKeyPolicyRequest,
     ) -> Result<v1::GetKeyPolicyResponse, OperationError> {
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             policy_name(request.policy_name.as_deref())?;
             Ok(v1::GetKeyPolicyResponse {
-                policy: policy_shown(key.state(), &key.row().policy, key.name().account),
+                policy: display_policy(key.state(), &key.row().policy, key.name().account),
                 policy_name: POLICY_NAME.to_owned(),
             })
         })

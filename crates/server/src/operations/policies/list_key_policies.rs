@@ -17,7 +17,7 @@ impl Service {
         let listing = Listing::new("ListKeyPolicies", call.account(), request.limit, 100, 1_000)?;
         // This listing never issues a marker, so this rejects any marker that the caller sends.
         self.position::<String>(&listing, request.marker.as_deref())?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             Ok(v1::ListKeyPoliciesResponse {
                 policy_names: vec![POLICY_NAME.to_owned()],

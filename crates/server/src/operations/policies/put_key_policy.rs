@@ -16,7 +16,7 @@ impl Service {
         request: v1::PutKeyPolicyRequest,
     ) -> Result<v1::PutKeyPolicyResponse, OperationError> {
         policy_name(request.policy_name.as_deref())?;
-        let given = SubmittedPolicy::read(Some(&request.policy), self.keeps_sessions_by_id())?;
+        let given = SubmittedPolicy::read(Some(&request.policy), self.stores_sessions_by_id())?;
         let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
         self.change(
             call,

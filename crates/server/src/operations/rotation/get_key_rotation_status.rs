@@ -15,7 +15,7 @@ impl Service {
         call: &Call,
         request: v1::GetKeyRotationStatusRequest,
     ) -> Result<v1::GetKeyRotationStatusResponse, OperationError> {
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let rotation = &key.row().rotation;
             let automatic = rotation.automatic && key.row().deletion.is_none();

@@ -31,7 +31,7 @@ impl Service {
         let listing = Listing::new("ListKeyRotations", call.account(), request.limit, 100, 1_000)?;
         let after: Option<u64> = self.position(&listing, request.marker.as_deref())?;
         let from = after.map_or(0, |sequence| sequence.saturating_add(1));
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             key.check_state()?;
             if key.row().spec != KeySpec::SymmetricDefault {

@@ -15,7 +15,7 @@ impl Service {
         request: v1::GetPublicKeyRequest,
     ) -> Result<v1::GetPublicKeyResponse, OperationError> {
         grant_tokens(&request.grant_tokens)?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::Any)?;
             let key = key.into_usable()?;
             let (spec, usage) = (key.row().spec, key.row().usage);

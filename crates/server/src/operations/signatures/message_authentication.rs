@@ -1,7 +1,7 @@
 //! Parameter validation and key lookup shared by GenerateMac and VerifyMac.
 
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::service::usable_key::CheckedKey;
 use crate::service::validation::{blob_within, one_of};
 use kms_domain::KmsError;
@@ -28,7 +28,7 @@ impl<'a> MacRequest<'a> {
     }
 
     /// Authorizes the key and checks that it supports the algorithm.
-    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<CheckedKey, OperationError> {
+    pub(super) fn key(&self, authorizer: &Authorizer<'_>) -> Result<CheckedKey, OperationError> {
         authorizer.usable_key(self.key_id, self.algorithm)
     }
 }

@@ -1,7 +1,7 @@
 //! Parameter validation and key lookup shared by Sign and Verify.
 
 use crate::errors::OperationError;
-use crate::service::authorization::Asked;
+use crate::service::authorization::Authorizer;
 use crate::service::usable_key::CheckedKey;
 use crate::service::validation::{blob_within, one_of};
 use kms_domain::KmsError;
@@ -45,7 +45,7 @@ impl<'a> SigningRequest<'a> {
 
     /// Authorizes the key and checks that it supports the algorithm. The message type and length are checked
     /// afterwards, so key errors take precedence.
-    pub(super) fn key(&self, authorizer: &Asked<'_>) -> Result<CheckedKey, OperationError> {
+    pub(super) fn key(&self, authorizer: &Authorizer<'_>) -> Result<CheckedKey, OperationError> {
         let key = authorizer.usable_key(self.key_id, self.algorithm)?;
         self.check_message()?;
         Ok(key)

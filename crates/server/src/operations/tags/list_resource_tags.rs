@@ -16,7 +16,7 @@ impl Service {
     ) -> Result<v1::ListResourceTagsResponse, OperationError> {
         let listing = Listing::new("ListResourceTags", call.account(), request.limit, 50, 1_000)?;
         let after: Option<String> = self.position(&listing, request.marker.as_deref())?;
-        self.look(call, |authorizer| {
+        self.read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let page = self.page(

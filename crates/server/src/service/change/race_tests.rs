@@ -1,8 +1,8 @@
 //! Tests a change that needs several permissions and races with a policy change.
 
-use super::{Decided, Region, Wanted, carry_out};
+use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::errors::OperationError;
-use crate::testing::{call, founded_state};
+use crate::testing::{bootstrapped_state, call};
 use kms_authz::Authorized;
 use kms_domain::command::{CreateKey, DeleteAlias, NewMaterial, PutKeyPolicy, RaiseFeatureLevel, SetAlias};
 use kms_domain::key::{KeyName, WrappedMaterial};
@@ -87,7 +87,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
     let policy =
         format!(r#"{{"Statement":{{"Effect":"{effect}","Principal":"*","Action":"kms:*","Resource":"*"}}}}"#);
     let region = RacingRegion {
-        state: Mutex::new(founded_state()),
+        state: Mutex::new(bootstrapped_state()),
         first: Command::PutKeyPolicy(PutKeyPolicy { key, policy }),
     };
     region.run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level: 7 }));
@@ -96,7 +96,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
         key,
         alias: alias.clone(),
     }));
-    let change = Wanted {
+    let change = ChangeRequest {
         call: &call,
         request: RequestKey {
             operation: "DeleteAlias".to_owned(),
@@ -110,7 +110,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
         account,
         alias: alias.clone(),
     });
-    let changed = carry_out(
+    let changed = commit_change(
         &region,
         &change,
         |authorizer| {
@@ -120,7 +120,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
             authorizer.new_key(key)?;
             authorizer.alias(&alias)
         },
-        |allowed: &Authorized| Ok(Decided::new(allowed, command.clone())),
+        |allowed: &Authorized| Ok(AuthorizedChange::new(allowed, command.clone())),
     );
     Ok(changed.await?.reply)
 }

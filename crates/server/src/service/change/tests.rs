@@ -1,8 +1,8 @@
 //! Tests the error that a caller receives when each step of a change fails.
 
-use super::{Decided, Region, Wanted, carry_out};
+use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::errors::OperationError;
-use crate::testing::{call, founded_state};
+use crate::testing::{bootstrapped_state, call};
 use kms_authz::Authorized;
 use kms_domain::proposal::RequestKey;
 use kms_domain::vocabulary::Timestamp;
@@ -30,7 +30,7 @@ fn next<T: Clone>(script: &Mutex<VecDeque<T>>) -> T {
 
 fn view(index: u64) -> Arc<View> {
     Arc::new(View {
-        state: Arc::new(founded_state()),
+        state: Arc::new(bootstrapped_state()),
         applied: Some(AppliedId { term: 1, index }),
         ..View::default()
     })
@@ -64,7 +64,7 @@ async fn run_script(
         proposals: Mutex::new(proposals.into()),
     };
     let call = call(Operation::DisableKey, Duration::from_secs(2));
-    let change = Wanted {
+    let change = ChangeRequest {
         call: &call,
         request: RequestKey {
             operation: "DisableKey".to_owned(),
@@ -75,8 +75,8 @@ async fn run_script(
         now: &|| Timestamp(1),
     };
     let command = Command::MarkAllDirty("eu-west-1".parse().expect("region"));
-    let decide = |allowed: &Authorized| Ok(Decided::new(allowed, command.clone()));
-    let changed = carry_out(&region, &change, |authorizer| authorizer.account(), decide).await?;
+    let decide = |allowed: &Authorized| Ok(AuthorizedChange::new(allowed, command.clone()));
+    let changed = commit_change(&region, &change, |authorizer| authorizer.account(), decide).await?;
     Ok(changed.reply)
 }
 

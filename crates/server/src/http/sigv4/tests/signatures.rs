@@ -258,8 +258,8 @@ async fn signature_is_valid_within_five_minutes_of_the_node_clock() {
 #[test]
 fn signature_mismatch_has_a_code_for_each_protocol() {
     let mismatch = Refusal::Mismatch("x".to_owned());
-    assert_eq!(mismatch.in_json().code, "InvalidSignatureException");
-    assert_eq!(mismatch.in_xml().code, "SignatureDoesNotMatch");
+    assert_eq!(mismatch.to_json_error().code, "InvalidSignatureException");
+    assert_eq!(mismatch.to_query_error().code, "SignatureDoesNotMatch");
 }
 
 /// The library logs the expected signature at trace level, so such calls must not be compiled in.

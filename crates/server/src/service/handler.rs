@@ -2,7 +2,7 @@
 //! response.
 
 use super::call::{Call, RequestId};
-use crate::audit::{Audit, Tell};
+use crate::audit::{Audit, AuditPayload};
 use crate::errors::OperationError;
 use kms_authz::Action;
 use std::future::Future;
@@ -13,8 +13,8 @@ use tracing::Instrument;
 /// written first. A request that could not be parsed is audited too.
 ///
 /// `execute` does not receive the state. It can reach the state only through an authorization check
-/// ([`super::authorization::Asked`]).
-pub(crate) async fn answer<A, Q, R, F>(
+/// ([`super::authorization::Authorizer`]).
+pub(crate) async fn handle_call<A, Q, R, F>(
     audit: &Audit,
     call: Result<Call<A>, OperationError>,
     request: Result<Q, OperationError>,
@@ -22,8 +22,8 @@ pub(crate) async fn answer<A, Q, R, F>(
 ) -> Result<R, OperationError>
 where
     A: Copy + Into<Action>,
-    Q: Tell + Sync,
-    R: Tell,
+    Q: AuditPayload + Sync,
+    R: AuditPayload,
     F: Future<Output = Result<R, OperationError>>,
 {
     let call = Arc::new(call?);

@@ -3,8 +3,10 @@
 use super::AdminParts;
 use crate::errors::OperationError;
 use crate::service::Call;
-use crate::service::authorization::Asked;
-use crate::service::change::{Changed, Decided, Wanted, carry_out, request_key, unique_request_key};
+use crate::service::authorization::Authorizer;
+use crate::service::change::{
+    AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key, unique_request_key,
+};
 use kms_authz::{Action, Authorized};
 use kms_domain::Command;
 use kms_raft::View;
@@ -29,19 +31,19 @@ impl From<OperatorCall> for Action {
 
 /// An authorized admin call in progress. Every admin handler is a method of this type, which dereferences to
 /// `AdminParts`.
-pub(super) struct Operating {
+pub(super) struct AdminCall {
     parts: Arc<AdminParts>,
     call: Arc<Call<OperatorCall>>,
 }
 
-impl Operating {
+impl AdminCall {
     /// Authorizes the call. An operator's permission does not depend on the replicated state, so this also
     /// works before bootstrap and without a quorum.
     pub(super) fn begin(
         parts: Arc<AdminParts>,
         call: Arc<Call<OperatorCall>>,
     ) -> Result<Self, OperationError> {
-        Asked::new(&call, &parts.raft.view().state).region()?;
+        Authorizer::new(&call, &parts.raft.view().state).region()?;
         Ok(Self { parts, call })
     }
 
@@ -61,44 +63,46 @@ impl Operating {
     pub(super) async fn change(
         &self,
         parameters: &impl Message,
-        decide: impl Fn(&Authorized) -> Result<Decided, OperationError>,
-    ) -> Result<Changed<Authorized>, OperationError> {
-        let change = Wanted {
+        decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<Authorized>, OperationError> {
+        let change = ChangeRequest {
             call: &*self.call,
             request: request_key(&self.call, parameters),
             deadline: Instant::now() + QUORUM_TIMEOUT,
             now: &|| self.clock.now(),
         };
-        carry_out(&self.raft, &change, |authorizer| authorizer.region(), decide).await
+        commit_change(&self.raft, &change, |authorizer| authorizer.region(), decide).await
     }
 
-    /// Like [`Operating::change`], for one of several proposals in a call. Steps are not deduplicated by the
+    /// Like [`AdminCall::change`], for one of several proposals in a call. Steps are not deduplicated by the
     /// caller's request id, so each must be safe to repeat.
     pub(super) async fn step(
         &self,
-        decide: impl Fn(&Authorized) -> Result<Decided, OperationError>,
-    ) -> Result<Changed<Authorized>, OperationError> {
-        let change = Wanted {
+        decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<Authorized>, OperationError> {
+        let change = ChangeRequest {
             call: &*self.call,
             request: unique_request_key(&self.call, &()),
             deadline: Instant::now() + QUORUM_TIMEOUT,
             now: &|| self.clock.now(),
         };
-        carry_out(&self.raft, &change, |authorizer| authorizer.region(), decide).await
+        commit_change(&self.raft, &change, |authorizer| authorizer.region(), decide).await
     }
 
-    /// Like [`Operating::change`], for a command that does not depend on the state.
+    /// Like [`AdminCall::change`], for a command that does not depend on the state.
     pub(super) async fn command(
         &self,
         parameters: &impl Message,
         command: Command,
-    ) -> Result<Changed<Authorized>, OperationError> {
-        self.change(parameters, |allowed| Ok(Decided::new(allowed, command.clone())))
-            .await
+    ) -> Result<AppliedChange<Authorized>, OperationError> {
+        self.change(parameters, |allowed| {
+            Ok(AuthorizedChange::new(allowed, command.clone()))
+        })
+        .await
     }
 }
 
-impl Deref for Operating {
+impl Deref for AdminCall {
     type Target = AdminParts;
 
     fn deref(&self) -> &AdminParts {

@@ -6,13 +6,13 @@ use std::future::Future;
 use std::time::Instant;
 
 /// The metrics of one operation. The handles are looked up once, because every call updates them.
-pub(crate) struct Measures {
+pub(crate) struct OperationMetrics {
     operation: &'static str,
     succeeded: Counter,
     seconds: Histogram,
 }
 
-impl Measures {
+impl OperationMetrics {
     pub(crate) fn of(operation: &'static str) -> Self {
         Self {
             operation,
