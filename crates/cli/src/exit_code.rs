@@ -35,17 +35,17 @@ pub(crate) enum ExitCode {
 pub(crate) const HELP: &str = "\
 Exit codes:
   0  success, or a dry run that would have succeeded
-  1  unexpected: internal error, unreadable answer, local file error
-  2  usage: wrong arguments or configuration; nothing was sent
+  1  unexpected error: internal error, unreadable response or local file error
+  2  invalid arguments or configuration; nothing was sent
   3  not found
-  4  denied, or not authenticated
-  5  conflict: the state of the key or region forbids it
-  6  unavailable or timed out; a change may have happened
-  7  refused: malformed or not supported
-  8  the ciphertext, signature, MAC, import token, imported material or backup is not right, or not of this
-     key, algorithm and encryption context
-  9  a limit is reached
-  10 `kmsctl status` found something failing";
+  4  access denied, or not authenticated
+  5  conflict: the state of the key or region does not allow the request
+  6  unavailable or timed out; a change may have been applied
+  7  malformed or unsupported request
+  8  invalid ciphertext, signature, MAC, import token, imported material or backup, or one that belongs to
+     another key, algorithm or encryption context
+  9  a limit or quota was exceeded
+  10 `kmsctl status` found a failing problem";
 
 impl ExitCode {
     /// The code for an AWS exception name; `None` for one that this version does not know.

@@ -19,7 +19,7 @@ pub(crate) enum Failure {
     #[error("{0}")]
     Usage(String),
     /// The operator did not agree. Nothing was sent.
-    #[error("not confirmed, nothing was changed")]
+    #[error("cancelled at the prompt; nothing was changed")]
     NotConfirmed,
     /// The service answered with an error.
     #[error("{}", named(exception, message))]
@@ -40,7 +40,7 @@ pub(crate) enum Failure {
         repeat: Repeat,
     },
     /// No node could be reached.
-    #[error("no node of context {context} could be reached\n{}", attempts.join("\n"))]
+    #[error("cannot reach any node of context {context}\n{}", attempts.join("\n"))]
     Unreachable {
         /// The context whose nodes were tried.
         context: String,
@@ -50,7 +50,7 @@ pub(crate) enum Failure {
         certificate_refused: bool,
     },
     /// The deadline passed, or the connection broke, without an answer.
-    #[error("no answer (the time limit is {timeout_ms} ms)")]
+    #[error("no response within the time limit of {timeout_ms} ms")]
     NoAnswer {
         /// The deadline that the call had, in milliseconds.
         timeout_ms: u128,
@@ -83,7 +83,7 @@ pub(crate) enum Failure {
     #[error("{0}")]
     TrailLost(String),
     /// The service's answer lacks something that it must have.
-    #[error("the answer has no {0}")]
+    #[error("the server's response has no {0}; check that kmsctl and kmsd have compatible versions")]
     Incomplete(&'static str),
     /// `kmsctl status` found something failing, and has printed it.
     #[error("something is failing")]
@@ -161,16 +161,17 @@ impl Failure {
                 }),
             },
             Self::Unreachable { certificate_refused: true, .. } => Some(
-                "check certificate, key and server_ca (admin_* for operators' commands) of this context in kmsctl.toml: each listener has a CA of its own"
+                "check certificate, key and server_ca of this context in kmsctl.toml (admin_* for operator commands); \
+                 each listener has its own CA"
                     .to_owned(),
             ),
             Self::Unreachable { .. } => {
-                Some("check that the region's nodes run, and the endpoints of this context in kmsctl.toml".to_owned())
+                Some("run `kmsctl status`, and check the endpoints of this context in kmsctl.toml".to_owned())
             }
             Self::NoAnswer { invocation_id, repeat, .. } => Some(unknown_outcome(*repeat, invocation_id)),
-            Self::NotYet(_) => Some("`kmsctl replication status` shows what it waits for".to_owned()),
-            Self::TrailLost(_) => Some("`kmsctl audit acknowledge-loss NODE --reason TEXT` records that the loss is known".to_owned()),
-            Self::Usage(_) => Some("`kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
+            Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
+            Self::TrailLost(_) => Some("run `kmsctl audit acknowledge-loss NODE --reason TEXT` to record the loss".to_owned()),
+            Self::Usage(_) => Some("see `kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
             Self::PolicyProblems(_) => Some("docs/reference/policies.md explains each kind of problem".to_owned()),
             Self::NotConfirmed | Self::PartlyDone(_) | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) | Self::Unhealthy => None,
         }
@@ -225,26 +226,31 @@ const CHECK_CERTIFICATE: &str = "check the certificate of this context in kmsctl
 fn after(exception: &str) -> Option<&'static str> {
     Some(match exception {
         "NotFoundException" => {
-            "`kmsctl keys list` and `kmsctl aliases list` show what this region has; `--context` picks another region"
+            "run `kmsctl keys list` or `kmsctl aliases list`, or select another region with `--context`"
         }
-        "DisabledException" => "`kmsctl keys enable KEY` makes it usable again",
-        "KMSInvalidStateException" => "`kmsctl keys describe KEY` shows the state",
-        "InvalidKeyUsageException" => "`kmsctl keys describe KEY` shows the key's usage and algorithms",
+        "DisabledException" => "run `kmsctl keys enable KEY` to enable the key",
+        "KMSInvalidStateException" => "run `kmsctl keys describe KEY` to see the key's state",
+        "InvalidKeyUsageException" => "run `kmsctl keys describe KEY` to see the key's usage and algorithms",
         "InvalidCiphertextException" => {
-            "check that the input is whole (`--raw` if it is not base64) and was made for this key, with the same algorithm and the same --encryption-context pairs"
+            "check that the input is complete (use `--raw` if it is not base64), and was encrypted under this \
+             key with the same algorithm and --encryption-context pairs"
         }
-        "IncorrectKeyException" => "leave the key out: a symmetric ciphertext names its key itself",
+        "IncorrectKeyException" => "omit the key: a symmetric ciphertext identifies its own key",
         "KMSInvalidSignatureException" => {
-            "the signature is not valid: check that key, message, --message-type and --algorithm are those of the signing, and the signature is whole (`--raw` if it is not base64)"
+            "the signature is not valid: check that it is complete (use `--raw` if it is not base64), and was \
+             created with the same key, message, --message-type and --algorithm"
         }
         "KMSInvalidMacException" => {
-            "the MAC is not valid: check that key, message and --algorithm are those it was made with, and that it is whole (`--raw` if it is not base64)"
+            "the MAC is not valid: check that it is complete (use `--raw` if it is not base64), and was \
+             generated with the same key, message and --algorithm"
         }
         "IncorrectKeyMaterialException" => {
-            "`kmsctl rotation list KEY --all-materials` shows what the key has: --type EXISTING imports the same bytes again, --type NEW other bytes"
+            "run `kmsctl rotation list KEY --all-materials` to see the key's material; use --type EXISTING to \
+             reimport the same bytes, or --type NEW to add different bytes"
         }
         "InvalidImportTokenException" | "ExpiredImportTokenException" => {
-            "`kmsctl import parameters KEY` gives a new token and a new public key, with which the key material must be wrapped again"
+            "run `kmsctl import parameters KEY` to get a new token and public key, and wrap the key material \
+             again with that key"
         }
         "AccessDeniedException" | "UnrecognizedClientException" => CHECK_CERTIFICATE,
         _ => return None,
@@ -266,7 +272,8 @@ fn unknown_outcome(repeat: Repeat, invocation_id: &str) -> String {
         return "try again: nothing was changed".to_owned();
     }
     format!(
-        "try again; a change may already have happened, and repeating the same command with `--invocation-id {invocation_id}` within 10 minutes does it at most once"
+        "a change may already have happened; to apply it at most once, repeat the command with \
+         `--invocation-id {invocation_id}` within 10 minutes"
     )
 }
 

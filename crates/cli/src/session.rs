@@ -129,7 +129,8 @@ impl Session {
             &context.admin_key,
         ) else {
             let message = format!(
-                "context {name} is not for operators: it has no admin_endpoints, admin_server_ca, admin_certificate and admin_key"
+                "context {name} has no operator credentials: set admin_endpoints, admin_server_ca, \
+                 admin_certificate and admin_key in kmsctl.toml"
             );
             return Err(Failure::Usage(message));
         };

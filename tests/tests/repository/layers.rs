@@ -112,7 +112,7 @@ fn no_crate_uses_another_than_the_architecture_allows() {
         .collect();
     assert_eq!(
         members, known,
-        "a crate came or went: say so in ARCHITECTURE.md and here"
+        "a crate was added or removed: update ARCHITECTURE.md and ALLOWED"
     );
     for (name, allowed) in ALLOWED {
         let edges: BTreeSet<&str> = dependencies[*name]
@@ -133,7 +133,7 @@ fn engines_are_named_by_one_crate_each() {
         for (name, uses) in dependencies.iter().filter(|(name, _)| *name != "kms-tests") {
             assert!(
                 !uses.contains(*engine) || only_in.contains(&name.as_str()),
-                "{name} must not name {engine}"
+                "{name} must not depend on {engine}"
             );
         }
     }

@@ -18,42 +18,42 @@ use crate::{json as message, output, pages};
 /// Commands on the council.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CouncilCommand {
-    /// Form the council of all regions, each paired with all others
+    /// Form the council from all regions; each must be reachable and paired with all others
     Form {
         #[command(flatten)]
         why: Why,
     },
-    /// Show the members, whether they answer, and the newest resolution
+    /// Show the members, whether they are reachable, and the newest resolution
     Status,
-    /// Admit a region, by a majority of the members and its own vote
+    /// Add a region to the council; this needs its vote and a majority of the members
     Admit {
-        /// The region, paired with every member
+        /// Region to admit; it must be paired with every member
         region: String,
         #[command(flatten)]
         why: Why,
     },
-    /// Dismiss a region, by a majority of the members
+    /// Remove a region from the council; this needs a majority of the members
     Dismiss {
-        /// The region; it need not answer
+        /// Region to dismiss; it does not have to be reachable
         region: String,
         #[command(flatten)]
         why: Why,
-        /// Where no majority is left: dismiss all regions that are lost. As with `disaster promote --break-glass`, a second operator
-        /// repeats the command with the approval
+        /// Without a majority, dismiss all lost regions. Without a value, this prints an approval with which
+        /// a second operator repeats the command
         #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
         break_glass: Option<String>,
-        /// Do not ask. Without a terminal it never asks
+        /// Do not ask for confirmation (it is never asked for without a terminal)
         #[arg(long)]
         yes: bool,
     },
-    /// Found the council anew after all its regions were restored from backups, each paired anew with all others
+    /// Re-form the council after all its regions were restored from backups and paired again
     Refound(Refound),
 }
 
 /// What stays in the resolution for ever.
 #[derive(Args, Debug)]
 pub(crate) struct Why {
-    /// Why, at most 256 characters; it is kept for ever
+    /// Reason to record permanently in the resolution, at most 256 characters
     #[arg(long, default_value = "")]
     reason: String,
 }
@@ -61,7 +61,7 @@ pub(crate) struct Why {
 const LINES: &[Column] = &[
     ("resolution", "/Resolution"),
     ("decided at", "/Time"),
-    ("asked for by", "/Operator"),
+    ("requested by", "/Operator"),
     ("reason", "/Reason"),
     ("votes needed", "/VotesNeeded"),
     ("unfinished", "/Unfinished"),
@@ -69,7 +69,7 @@ const LINES: &[Column] = &[
 
 const MEMBERS: &[Column] = &[
     ("MEMBER", "/Region"),
-    ("HEARD", "/Heard"),
+    ("LAST HEARD", "/Heard"),
     ("PROBLEM", "/Problem"),
 ];
 
@@ -142,23 +142,24 @@ fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost:
         .iter()
         .any(|member| member.region == region && member.problem.is_none());
     let live = match is_live {
-        true => format!("Warning: {region} is running and answers. "),
+        true => format!("Warning: {region} is running and reachable. "),
         false => String::new(),
     };
     let who = match dismisses_all_lost {
-        true => format!("{region} and every other lost region leave"),
-        false => format!("{region} leaves"),
+        true => format!("{region} and every other lost region"),
+        false => region.to_owned(),
     };
     format!(
-        "{live}{who} the council: a dismissed region does not vote, and its keys cannot fail over. A region that is \
-         dismissed while it is lost can never return with its old disks."
+        "{live}This removes {who} from the council. A dismissed region does not vote, and its keys cannot fail \
+         over. A region that is dismissed while it is lost can never return with its old disks."
     )
 }
 
 /// What a first operator is told where two are needed.
 pub(crate) fn to_be_repeated(approval: &str) -> String {
     format!(
-        "Nothing is changed yet. Another operator has to repeat the command within 15 minutes with\n\n  --break-glass {approval}"
+        "Nothing has changed yet. A second operator must repeat the command within 15 minutes with:\n\n  \
+         --break-glass {approval}"
     )
 }
 
@@ -167,7 +168,7 @@ fn show(session: &Session, council: Option<Council>) -> Result<(), Failure> {
     let value = message::of(&council);
     output::print(session.format(), &json!({ "Council": value }), || {
         if council.resolution == 0 {
-            return "there is no council yet: kmsctl council form".to_owned();
+            return "there is no council yet: run `kmsctl council form`".to_owned();
         }
         let members: Vec<Value> = pages::rows(&value, "Members").iter().map(with_heard).collect();
         format!(

@@ -5,6 +5,7 @@ use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AbandonReplicasRequest, DescribeReplicationRequest, ExcludeReplicasRequest, RemakeReplicasRequest,
 };
+use kms_text::count;
 use serde_json::{Value, json};
 
 use crate::commands::region::status::leader_first;
@@ -19,9 +20,9 @@ use crate::{json as message, output};
 /// Commands on replication.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReplicationCommand {
-    /// Show each peer region, and each key towards each peer region, as the region's leader knows it
+    /// Show the replication state of each peer region and each multi-Region key
     Status {
-        /// Only this key (key id or key ARN)
+        /// Show only this key (key ID or key ARN)
         key: Option<String>,
         #[command(flatten)]
         page: Page,
@@ -29,45 +30,49 @@ pub(crate) enum ReplicationCommand {
         #[arg(long, short)]
         verbose: bool,
     },
-    /// Have the replicas of a key follow its primary in aliases, policy, tags and enabled state. Ask the primary's region; each replica's
-    /// needs a context of its name. Repeat it when the key has got another replica
+    /// Make a key's replicas follow the primary's aliases, policy, tags and enabled state
+    ///
+    /// Run this in the primary's region. Each replica's region needs a context with the region's name. Repeat
+    /// the command after you add a replica.
     Link {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
-    /// End that for the copy in this region; at the primary, for all
+    /// Unlink this region's copy of a key; in the primary's region, this unlinks all copies
     Unlink {
-        /// Key id or key ARN
+        /// Key ID or key ARN
         key: String,
     },
-    /// Let rotations go on without the replicas in a region that does not answer, until it has caught up
+    /// Let rotations proceed without the replicas in an unreachable region, until it catches up
     Exclude {
-        /// Where the replicas are
+        /// Region of the replicas
         region: String,
-        /// Only this key's (ACCOUNT/KEY-ID) [default: those of all keys whose rotation waits for that region]
+        /// Exclude only this key's replica (ACCOUNT/KEY-ID) [default: all keys whose rotation waits for the
+        /// region]
         key: Option<String>,
     },
-    /// Give up the replicas in a region that will never return: their keys rotate, move and end without them
+    /// Permanently abandon the replicas in a region, so that their keys can be rotated, moved and deleted
     Abandon {
-        /// Where the replicas are
+        /// Region of the replicas
         region: String,
-        /// Only this key's (ACCOUNT/KEY-ID) [default: those of all keys whose primary is in this region]
+        /// Abandon only this key's replica (ACCOUNT/KEY-ID) [default: all keys whose primary is in this
+        /// region]
         key: Option<String>,
-        /// Go on although that region answers
+        /// Proceed even though the region is reachable
         #[arg(long)]
         although_it_answers: bool,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
-    /// Make replicas again in a region that was lost for good and made anew. They begin disabled
+    /// Re-create the replicas in a region that was lost and rebuilt; they start disabled
     Remake {
-        /// Where the replicas were
+        /// Region in which the replicas were lost
         region: String,
-        /// Enable each whose primary is enabled
+        /// Enable each replica whose primary is enabled
         #[arg(long)]
         as_primary: bool,
     },
@@ -108,8 +113,7 @@ const KEY_COUNTERS: &[Column] = &[
 ];
 
 /// Above an answer that cannot tell everything.
-const NOT_THE_LEADER: &str =
-    "no leader answered: LAST CONTACT and failures to reach a peer are not known here\n\n";
+const NOT_THE_LEADER: &str = "no leader responded, so LAST CONTACT and connection failures are unknown\n\n";
 
 impl ReplicationCommand {
     /// Runs the command.
@@ -127,7 +131,8 @@ impl ReplicationCommand {
             } => {
                 confirm(
                     &format!(
-                        "The replicas in {region} end for good. Should they be there after all, they are deleted after 30 days."
+                        "This permanently abandons the replicas in {region}. If they still exist, they are \
+                         deleted after 30 days."
                     ),
                     *yes,
                 )?;
@@ -152,8 +157,13 @@ impl ReplicationCommand {
         let value = message::of(&answer);
         output::print(session.format(), &value, || {
             let done = match answer.excluded {
-                0 => format!("no rotation goes on without {region}: ask the region of the keys' primaries"),
-                excluded => format!("{excluded} rotations go on without {region}"),
+                0 => format!(
+                    "no replica in {region} was excluded; run this command in the keys' primary region"
+                ),
+                excluded => format!(
+                    "excluded {} in {region} from pending rotations",
+                    count(excluded, "replica")
+                ),
             };
             with_refusals(done, &value)
         })
@@ -167,9 +177,9 @@ impl ReplicationCommand {
         output::print(session.format(), &value, || {
             let done = match answer.abandoned {
                 0 if answer.refused.is_empty() => {
-                    format!("no key whose primary is here has a replica in {region}")
+                    format!("no primary key in this region has a replica in {region}")
                 }
-                abandoned => format!("{abandoned} keys go on without their replica in {region}"),
+                abandoned => format!("abandoned {} in {region}", count(abandoned, "replica")),
             };
             with_refusals(done, &value)
         })
@@ -186,9 +196,9 @@ impl ReplicationCommand {
         output::print(session.format(), &value, || {
             let done = match answer.asked_for {
                 0 if answer.refused.is_empty() => {
-                    format!("no key whose primary is here has lost a replica in {region}")
+                    format!("no primary key in this region has lost a replica in {region}")
                 }
-                asked_for => format!("{asked_for} replicas are being made in {region}"),
+                requested => format!("re-creating {} in {region}", count(requested, "replica")),
             };
             with_refusals(done, &value)
         })
@@ -233,7 +243,10 @@ impl ReplicationCommand {
 pub(super) fn with_refusals(done: String, answer: &Value) -> String {
     match pages::rows(answer, "Refused") {
         [] => done,
-        refused => format!("{done}; not for these:\n\n{}", output::list(refused, REFUSED)),
+        refused => format!(
+            "{done}; these keys were skipped:\n\n{}",
+            output::list(refused, REFUSED)
+        ),
     }
 }
 

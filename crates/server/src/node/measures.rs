@@ -215,11 +215,11 @@ async fn scrape(State(scrape): State<Scrape>) -> impl IntoResponse {
     read_gauges(&scrape.node);
     let (view, now) = (scrape.node.raft.view(), scrape.node.clock.now());
     if let Err(error) = tokio::task::spawn_blocking(move || read_outbox(&view.state, now)).await {
-        tracing::warn!(%error, "figures of replication cannot be read");
+        tracing::warn!(%error, "cannot read the replication metrics");
     }
     counter!("kms_log_lines_lost_total").absolute(logging::lines_lost());
     if let Err(error) = read_process() {
-        tracing::warn!(%error, "figures of the process cannot be read");
+        tracing::warn!(%error, "cannot read the process metrics");
     }
     let headers = [(CONTENT_TYPE, "text/plain; version=0.0.4")];
     (headers, scrape.recorder.render())

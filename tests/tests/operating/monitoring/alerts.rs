@@ -76,7 +76,7 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
     }
     cluster.kmsctl(&["--context", HERE, "council", "form"])?;
     let prometheus = Prometheus::start(&programs, &cluster).await?;
-    until("regions that are well to raise no alert", SETTLED, || async {
+    until("healthy regions to raise no alert", SETTLED, || async {
         let firing = prometheus.firing().await?;
         anyhow::ensure!(firing.is_empty(), "these fire: {firing:?}");
         Ok(())
@@ -89,7 +89,11 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
     fired.extend(from_outside(&cluster, &prometheus).await?);
     fired.extend(nodes_that_fail(&cluster, &prometheus).await?);
     let fired: BTreeSet<String> = fired.into_iter().map(str::to_owned).collect();
-    assert_eq!(fired, alert_names()?, "an alert was not tried, or is not there");
+    assert_eq!(
+        fired,
+        alert_names()?,
+        "an alert is untested, or is missing from the rules"
+    );
     cluster.passed();
     Ok(())
 }
@@ -176,7 +180,7 @@ async fn from_outside(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Res
         let refused = KmsClient::new(channel)
             .list_keys(within(ListKeysRequest::default(), CALL))
             .await;
-        anyhow::ensure!(refused.is_err(), "a stranger is answered");
+        anyhow::ensure!(refused.is_err(), "a foreign certificate was accepted");
         Ok(())
     })
     .await?;
@@ -210,7 +214,7 @@ async fn nodes_that_fail(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::
     prometheus.wait_for("KmsRegionLeaderless", HERE).await?;
     provoke(prometheus, "KmsCallsFail", || async {
         let refused = create_key(&mut cluster.kms(survivor)?, false).await;
-        anyhow::ensure!(refused.is_err(), "a key was made without a majority");
+        anyhow::ensure!(refused.is_err(), "a key was created without quorum");
         Ok(())
     })
     .await?;

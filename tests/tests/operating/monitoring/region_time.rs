@@ -26,7 +26,7 @@ async fn a_node_whose_clock_is_an_hour_ahead_is_shown_and_dates_keys_by_the_regi
         let offset_ms = status(&cluster, wrong)
             .await?
             .clock_offset_ms
-            .context("it knows none")?;
+            .context("it reports no offset")?;
         anyhow::ensure!((offset_ms - HOUR_MS).abs() < 2_000, "it finds {offset_ms} ms");
         Ok(())
     })
@@ -45,14 +45,14 @@ async fn a_node_whose_clock_is_an_hour_ahead_is_shown_and_dates_keys_by_the_regi
     let shown = cluster.kmsctl(&["--context", REGION, "region", "status"])?;
     assert!(
         shown.contains("clock"),
-        "region status does not tell of the clock: {shown}"
+        "region status does not mention the clock: {shown}"
     );
     move_clock(&cluster, wrong, 0)?;
     until("the node to find its clock right", SETTLED, || async {
         let offset_ms = status(&cluster, wrong)
             .await?
             .clock_offset_ms
-            .context("it knows none")?;
+            .context("it reports no offset")?;
         anyhow::ensure!(offset_ms.abs() < 1_000, "it finds {offset_ms} ms");
         Ok(())
     })

@@ -109,7 +109,9 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
         }
     }
     let Some(best) = best_informed(&nodes) else {
-        return Err(first_failure.unwrap_or_else(|| Failure::Usage("there is no admin endpoint".to_owned())));
+        return Err(first_failure.unwrap_or_else(|| {
+            Failure::Usage("the context has no admin_endpoints in kmsctl.toml".to_owned())
+        }));
     };
     output::print(session.format(), &json!({ "Nodes": nodes }), || {
         tables(best, &nodes, verbose)
@@ -237,7 +239,7 @@ fn wrong_clock(node: &Value) -> Option<String> {
     let offset_ms = node["ClockOffsetMs"].as_i64()?;
     let side = if offset_ms < 0 { "behind" } else { "ahead of" };
     let seconds = offset_ms.unsigned_abs() / 1_000;
-    (seconds > 0).then(|| format!("its clock is {seconds} s {side} the region's: set it right"))
+    (seconds > 0).then(|| format!("its clock is {seconds} s {side} the region's time: check NTP"))
 }
 
 /// What a node is to the region. A node that was removed, or has lost its disk, is the last to know.
