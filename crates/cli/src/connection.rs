@@ -77,7 +77,7 @@ enum Attempt {
     /// The node did not answer in the time of this try.
     TimedOut,
     /// The node answered with an error.
-    Answered(Status),
+    ErrorResponse(Status),
 }
 
 impl Connection {
@@ -103,10 +103,11 @@ impl Connection {
             .identity(Identity::from_pem(read(files.certificate)?, read(files.key)?));
         let mut nodes = Vec::with_capacity(urls.len());
         for url in urls {
-            let wrong = |error: tonic::transport::Error| Failure::Usage(format!("{url}: {}", chain(&error)));
+            let invalid_endpoint =
+                |error: tonic::transport::Error| Failure::Usage(format!("{url}: {}", chain(&error)));
             let endpoint = Endpoint::from_shared(url.clone())
                 .and_then(|endpoint| endpoint.tls_config(tls.clone()))
-                .map_err(wrong)?;
+                .map_err(invalid_endpoint)?;
             nodes.push(Node {
                 url: url.clone(),
                 endpoint,
@@ -175,45 +176,45 @@ impl Connection {
         let deadline = Instant::now() + self.timeout;
         let mut pause = FIRST_PAUSE;
         let mut connect_timeout = FIRST_CONNECT_TIMEOUT;
-        let mut last_answer = None;
+        let mut last_error = None;
         let mut may_be_applied = false;
         loop {
             let mut round = Round::default();
-            for (place, node) in self.nodes.iter().enumerate() {
+            for (index, node) in self.nodes.iter().enumerate() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
                     break;
                 }
                 // Half of what is left for each node but the last, so that one that hangs does not use it all.
-                let more = place + 1 < self.nodes.len() && repeat != Repeat::Unsafe;
+                let more = index + 1 < self.nodes.len() && repeat != Repeat::Unsafe;
                 let share = if more { left / 2 } else { left };
                 match node
                     .attempt(share, connect_timeout, &id, request.clone(), &send)
                     .await
                 {
-                    Ok(answer) => return Ok(answer),
-                    Err(Attempt::Answered(status)) => {
+                    Ok(response) => return Ok(response),
+                    Err(Attempt::ErrorResponse(status)) => {
                         let failure = Failure::from_status(&status, &node.url, &id, repeat);
                         let settled = repeat == Repeat::Unsafe && status.code() != Code::Unavailable;
-                        if settled || !is_for_another_node(&failure) {
+                        if settled || !is_retryable(&failure) {
                             return Err(failure);
                         }
-                        round.worth_repeating = true;
-                        last_answer = Some(failure);
+                        round.worth_retrying = true;
+                        last_error = Some(failure);
                     }
                     Err(attempt) => {
                         may_be_applied |= attempt.may_have_happened();
-                        round.note(&node.url, attempt);
+                        round.record(&node.url, attempt);
                         if may_be_applied && repeat == Repeat::Unsafe {
                             return Err(self.timed_out(id, repeat));
                         }
                     }
                 }
             }
-            let all_rejected = !round.worth_repeating && !round.attempts.is_empty();
+            let all_rejected = !round.worth_retrying && !round.attempts.is_empty();
             if all_rejected || Instant::now() + pause >= deadline {
-                return Err(match last_answer {
-                    Some(answer) if !all_rejected => answer,
+                return Err(match last_error {
+                    Some(response) if !all_rejected => response,
                     _ if all_rejected && (round.certificate_refused || repeat == Repeat::Reads) => {
                         self.unreachable(round)
                     }
@@ -252,16 +253,16 @@ struct Round {
     attempts: Vec<String>,
     certificate_refused: bool,
     /// Whether a node was reached or was only slow, so that another round may succeed.
-    worth_repeating: bool,
+    worth_retrying: bool,
 }
 
 impl Round {
-    fn note(&mut self, url: &str, attempt: Attempt) {
-        self.worth_repeating |= attempt.may_have_happened();
+    fn record(&mut self, url: &str, attempt: Attempt) {
+        self.worth_retrying |= attempt.may_have_happened();
         match attempt {
             Attempt::NotConnected => {
                 self.attempts.push(format!("  {url}: no connection in time"));
-                self.worth_repeating = true;
+                self.worth_retrying = true;
             }
             Attempt::NotSent {
                 reason,
@@ -274,7 +275,7 @@ impl Round {
                 self.attempts.push(format!("  {url}: {reason}"));
                 self.certificate_refused |= certificate_refused;
             }
-            Attempt::TimedOut | Attempt::Answered(_) => {}
+            Attempt::TimedOut | Attempt::ErrorResponse(_) => {}
         }
     }
 }
@@ -296,7 +297,7 @@ impl Node {
             Ok(Err(error)) => {
                 return Err(Attempt::NotSent {
                     reason: chain(&error),
-                    certificate_refused: is_about_certificates(&error),
+                    certificate_refused: is_certificate_error(&error),
                 });
             }
             Err(_) => return Err(Attempt::NotConnected),
@@ -310,13 +311,13 @@ impl Node {
         request.metadata_mut().insert(INVOCATION_ID, id);
         match timeout(left, send(channel, request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(self.remember(Attempt::from_status(status))),
+            Ok(Err(status)) => Err(self.with_earlier_rejection(Attempt::from_status(status))),
             Err(_) => Err(Attempt::TimedOut),
         }
     }
 
     /// Adds to a broken try what earlier ones have shown.
-    fn remember(&self, attempt: Attempt) -> Attempt {
+    fn with_earlier_rejection(&self, attempt: Attempt) -> Attempt {
         match attempt {
             Attempt::Broken {
                 reason,
@@ -342,21 +343,21 @@ impl Attempt {
             Self::Broken {
                 certificate_refused, ..
             } => !certificate_refused,
-            Self::TimedOut | Self::Answered(_) => true,
+            Self::TimedOut | Self::ErrorResponse(_) => true,
         }
     }
 
     /// Tells what the other side answered from what the transport made up.
     fn from_status(status: Status) -> Self {
         let Some(source) = status.source() else {
-            return Self::Answered(status);
+            return Self::ErrorResponse(status);
         };
         if in_chain(source, |error| error.is::<TimeoutExpired>()) {
             return Self::TimedOut;
         }
         Self::Broken {
             reason: chain(source),
-            certificate_refused: is_about_certificates(source),
+            certificate_refused: is_certificate_error(source),
         }
     }
 }
@@ -364,7 +365,7 @@ impl Attempt {
 /// Whether another node, or the same one a little later, may be able to do what this one could not: it could not
 /// serve, or does not know how the call ended, which repeating it with its request id finds out. A key that is
 /// unavailable is so on all nodes.
-fn is_for_another_node(failure: &Failure) -> bool {
+fn is_retryable(failure: &Failure) -> bool {
     match failure {
         Failure::Service { exception, .. } if exception == "KeyUnavailableException" => false,
         Failure::Service { exception, code, .. } => {
@@ -377,18 +378,18 @@ fn is_for_another_node(failure: &Failure) -> bool {
 
 /// Whether TLS failed because one side does not accept the other's certificate. By rustls's own words: on their
 /// way through hyper its errors become texts.
-fn is_about_certificates(error: &(dyn Error + 'static)) -> bool {
+fn is_certificate_error(error: &(dyn Error + 'static)) -> bool {
     in_chain(error, |error| {
         let text = error.to_string();
         text.contains("received fatal alert") || text.contains("invalid peer certificate")
     })
 }
 
-/// Whether `wanted` holds for an error or one of its sources.
-fn in_chain(error: &(dyn Error + 'static), wanted: impl Fn(&(dyn Error + 'static)) -> bool) -> bool {
+/// Whether `predicate` holds for an error or one of its sources.
+fn in_chain(error: &(dyn Error + 'static), predicate: impl Fn(&(dyn Error + 'static)) -> bool) -> bool {
     let mut next = Some(error);
     while let Some(error) = next {
-        if wanted(error) {
+        if predicate(error) {
             return true;
         }
         next = error.source();

@@ -49,7 +49,7 @@ Exit codes:
 
 impl ExitCode {
     /// The code for an AWS exception name; `None` for one that this version does not know.
-    pub(crate) fn of_exception(name: &str) -> Option<Self> {
+    pub(crate) fn from_exception(name: &str) -> Option<Self> {
         Some(match name {
             "NotFoundException" | "CustomKeyStoreNotFoundException" => Self::NotFound,
             "AccessDeniedException"
@@ -88,7 +88,7 @@ impl ExitCode {
     }
 
     /// The code for a gRPC status that names no exception, or one that is not known.
-    pub(crate) fn of_status(code: Code) -> Self {
+    pub(crate) fn from_grpc_code(code: Code) -> Self {
         match code {
             Code::Ok => Self::Ok,
             Code::NotFound => Self::NotFound,
@@ -119,44 +119,44 @@ mod tests {
     }
 
     #[test]
-    fn an_exception_decides_before_the_grpc_code_does() {
+    fn exceptions_map_to_their_exit_codes() {
         assert_eq!(
-            ExitCode::of_exception("NotFoundException"),
+            ExitCode::from_exception("NotFoundException"),
             Some(ExitCode::NotFound)
         );
         assert_eq!(
-            ExitCode::of_exception("AccessDeniedException"),
+            ExitCode::from_exception("AccessDeniedException"),
             Some(ExitCode::Denied)
         );
         assert_eq!(
-            ExitCode::of_exception("DisabledException"),
+            ExitCode::from_exception("DisabledException"),
             Some(ExitCode::Conflict)
         );
         assert_eq!(
-            ExitCode::of_exception("KeyUnavailableException"),
+            ExitCode::from_exception("KeyUnavailableException"),
             Some(ExitCode::Unavailable)
         );
         assert_eq!(
-            ExitCode::of_exception("ValidationException"),
+            ExitCode::from_exception("ValidationException"),
             Some(ExitCode::Refused)
         );
         assert_eq!(
-            ExitCode::of_exception("InvalidCiphertextException"),
+            ExitCode::from_exception("InvalidCiphertextException"),
             Some(ExitCode::BadCiphertext)
         );
         assert_eq!(
-            ExitCode::of_exception("LimitExceededException"),
+            ExitCode::from_exception("LimitExceededException"),
             Some(ExitCode::Limit)
         );
         assert_eq!(
-            ExitCode::of_exception("KMSInternalException"),
+            ExitCode::from_exception("KMSInternalException"),
             Some(ExitCode::Unexpected)
         );
-        assert_eq!(ExitCode::of_exception("SomethingNewException"), None);
+        assert_eq!(ExitCode::from_exception("SomethingNewException"), None);
     }
 
     #[test]
-    fn whatever_is_not_what_it_is_said_to_be_has_the_one_code_for_it() {
+    fn verification_failures_share_one_exit_code() {
         for name in [
             "InvalidCiphertextException",
             "IncorrectKeyException",
@@ -167,7 +167,7 @@ mod tests {
             "ExpiredImportTokenException",
         ] {
             assert_eq!(
-                ExitCode::of_exception(name),
+                ExitCode::from_exception(name),
                 Some(ExitCode::BadCiphertext),
                 "{name}"
             );
@@ -175,10 +175,10 @@ mod tests {
     }
 
     #[test]
-    fn a_status_without_an_exception_still_has_a_meaningful_code() {
-        assert_eq!(ExitCode::of_status(Code::Unavailable), ExitCode::Unavailable);
-        assert_eq!(ExitCode::of_status(Code::Unauthenticated), ExitCode::Denied);
-        assert_eq!(ExitCode::of_status(Code::NotFound), ExitCode::NotFound);
-        assert_eq!(ExitCode::of_status(Code::Internal), ExitCode::Unexpected);
+    fn grpc_codes_map_to_their_exit_codes() {
+        assert_eq!(ExitCode::from_grpc_code(Code::Unavailable), ExitCode::Unavailable);
+        assert_eq!(ExitCode::from_grpc_code(Code::Unauthenticated), ExitCode::Denied);
+        assert_eq!(ExitCode::from_grpc_code(Code::NotFound), ExitCode::NotFound);
+        assert_eq!(ExitCode::from_grpc_code(Code::Internal), ExitCode::Unexpected);
     }
 }

@@ -22,7 +22,7 @@ pub(crate) enum Failure {
     #[error("cancelled at the prompt; nothing was changed")]
     NotConfirmed,
     /// The service answered with an error.
-    #[error("{}", named(exception, message))]
+    #[error("{}", exception_text(exception, message))]
     Service {
         /// AWS exception name, or the gRPC code's name where the service named none.
         exception: String,
@@ -122,7 +122,7 @@ impl Failure {
         match self {
             Self::Usage(_) | Self::NotConfirmed => ExitCode::Usage,
             Self::Service { exception, code, .. } => {
-                ExitCode::of_exception(exception).unwrap_or_else(|| ExitCode::of_status(*code))
+                ExitCode::from_exception(exception).unwrap_or_else(|| ExitCode::from_grpc_code(*code))
             }
             Self::Unreachable {
                 certificate_refused: true,
@@ -154,8 +154,8 @@ impl Failure {
         match self {
             Self::Service { exception, invocation_id, repeat, .. } => match exception.as_str() {
                 "KeyUnavailableException" => None,
-                exception => after(exception).map(str::to_owned).or_else(|| match self.exit_code() {
-                    ExitCode::Unavailable => Some(unknown_outcome(*repeat, invocation_id)),
+                exception => advice_for_exception(exception).map(str::to_owned).or_else(|| match self.exit_code() {
+                    ExitCode::Unavailable => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
                     ExitCode::Denied => Some(CHECK_CERTIFICATE.to_owned()),
                     _ => None,
                 }),
@@ -168,7 +168,7 @@ impl Failure {
             Self::Unreachable { .. } => {
                 Some("run `kmsctl status`, and check the endpoints of this context in kmsctl.toml".to_owned())
             }
-            Self::NoAnswer { invocation_id, repeat, .. } => Some(unknown_outcome(*repeat, invocation_id)),
+            Self::NoAnswer { invocation_id, repeat, .. } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
             Self::TrailLost(_) => Some("run `kmsctl audit acknowledge-loss NODE --reason TEXT` to record the loss".to_owned()),
             Self::Usage(_) => Some("see `kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
@@ -223,7 +223,7 @@ impl Failure {
 const CHECK_CERTIFICATE: &str = "check the certificate of this context in kmsctl.toml";
 
 /// What helps after an exception, where that is known.
-fn after(exception: &str) -> Option<&'static str> {
+fn advice_for_exception(exception: &str) -> Option<&'static str> {
     Some(match exception {
         "NotFoundException" => {
             "run `kmsctl keys list` or `kmsctl aliases list`, or select another region with `--context`"
@@ -258,7 +258,7 @@ fn after(exception: &str) -> Option<&'static str> {
 }
 
 /// An exception and its message; some never have one.
-fn named(exception: &str, message: &str) -> String {
+fn exception_text(exception: &str, message: &str) -> String {
     if message.is_empty() {
         exception.to_owned()
     } else {
@@ -267,7 +267,7 @@ fn named(exception: &str, message: &str) -> String {
 }
 
 /// What to do after a call whose outcome nobody told.
-fn unknown_outcome(repeat: Repeat, invocation_id: &str) -> String {
+fn advice_for_unknown_outcome(repeat: Repeat, invocation_id: &str) -> String {
     if repeat == Repeat::Reads {
         return "try again: nothing was changed".to_owned();
     }
@@ -295,9 +295,9 @@ mod tests {
     }
 
     #[test]
-    fn the_exception_name_and_message_are_shown_with_what_to_do_next() {
-        let answer = status(Code::NotFound, "NotFoundException", "Key 'k' does not exist");
-        let failure = Failure::from_status(&answer, "https://localhost:7101", "id-1", Repeat::Safe);
+    fn service_error_shows_exception_message_and_advice() {
+        let response = status(Code::NotFound, "NotFoundException", "Key 'k' does not exist");
+        let failure = Failure::from_status(&response, "https://localhost:7101", "id-1", Repeat::Safe);
         assert_eq!(failure.exit_code(), ExitCode::NotFound);
         let text = failure.to_text();
         assert!(
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exception_without_a_message_is_shown_by_its_name_and_what_it_means() {
+    fn exception_without_message_shows_name_and_meaning() {
         for (exception, meaning) in [
             ("KMSInvalidSignatureException", "the signature is not valid"),
             ("KMSInvalidMacException", "the MAC is not valid"),
@@ -370,14 +370,14 @@ mod tests {
 
     #[test]
     fn a_dry_run_that_would_succeed_is_a_success() {
-        let answer = status(Code::FailedPrecondition, "DryRunOperationException", "");
-        let failure = Failure::from_status(&answer, "e", "i", Repeat::Safe);
+        let response = status(Code::FailedPrecondition, "DryRunOperationException", "");
+        let failure = Failure::from_status(&response, "e", "i", Repeat::Safe);
         assert!(failure.is_dry_run_success());
         assert_eq!(failure.exit_code(), ExitCode::Ok);
     }
 
     #[test]
-    fn a_refused_certificate_is_a_denial_and_silence_is_not() {
+    fn rejected_certificate_exits_as_denied_not_unavailable() {
         let unreachable = |certificate_refused| Failure::Unreachable {
             context: "c".to_owned(),
             attempts: vec!["  e: because".to_owned()],

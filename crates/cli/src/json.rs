@@ -235,7 +235,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_member_that_a_table_shows_is_one_of_the_api() {
+    fn every_table_column_names_an_existing_member() {
         let messages = POOL.all_messages();
         let members = messages.flat_map(|message| message.fields().collect::<Vec<_>>());
         let members: BTreeSet<String> = members.map(|field| member_name(&field)).collect();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_messages_have_json_too() {
+    fn admin_messages_convert_to_json() {
         let status = of(&admin::RegionStatusResponse {
             leader_id: Some(2),
             ..Default::default()

@@ -39,8 +39,8 @@ fn main() -> process::ExitCode {
     let Arguments { options, command } = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) if error.use_stderr() && Format::is_json_requested(std::env::args_os()) => {
-            let wrong = Failure::Usage(first_words(&error));
-            return process::ExitCode::from(report(Format::Json, Err(wrong)) as u8);
+            let failure = Failure::Usage(error_summary(&error));
+            return process::ExitCode::from(report(Format::Json, Err(failure)) as u8);
         }
         // Ends the process: with 2 when the arguments are wrong, with 0 after help and version.
         Err(error) => error.exit(),
@@ -61,7 +61,7 @@ fn main() -> process::ExitCode {
 }
 
 /// What is wrong with the arguments, without the usage that follows it.
-fn first_words(error: &clap::Error) -> String {
+fn error_summary(error: &clap::Error) -> String {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         return "a command is missing".to_owned();
     }

@@ -102,7 +102,7 @@ fn dependencies(metadata: &serde_json::Value) -> BTreeMap<String, BTreeSet<Strin
 }
 
 #[test]
-fn no_crate_uses_another_than_the_architecture_allows() {
+fn crate_dependencies_match_the_architecture() {
     let dependencies = dependencies(&metadata());
     let members: BTreeSet<&str> = dependencies.keys().map(String::as_str).collect();
     let known: BTreeSet<&str> = ALLOWED
@@ -127,7 +127,7 @@ fn no_crate_uses_another_than_the_architecture_allows() {
 }
 
 #[test]
-fn engines_are_named_by_one_crate_each() {
+fn each_engine_is_used_by_one_crate() {
     let dependencies = dependencies(&metadata());
     for (engine, only_in) in ONLY_IN {
         for (name, uses) in dependencies.iter().filter(|(name, _)| *name != "kms-tests") {

@@ -21,7 +21,7 @@ pub(crate) enum CouncilCommand {
     /// Form the council from all regions; each must be reachable and paired with all others
     Form {
         #[command(flatten)]
-        why: Why,
+        why: Reason,
     },
     /// Show the members, whether they are reachable, and the newest resolution
     Status,
@@ -30,14 +30,14 @@ pub(crate) enum CouncilCommand {
         /// Region to admit; it must be paired with every member
         region: String,
         #[command(flatten)]
-        why: Why,
+        why: Reason,
     },
     /// Remove a region from the council; this needs a majority of the members
     Dismiss {
         /// Region to dismiss; it does not have to be reachable
         region: String,
         #[command(flatten)]
-        why: Why,
+        why: Reason,
         /// Without a majority, dismiss all lost regions. Without a value, this prints an approval with which
         /// a second operator repeats the command
         #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
@@ -52,7 +52,7 @@ pub(crate) enum CouncilCommand {
 
 /// What stays in the resolution for ever.
 #[derive(Args, Debug)]
-pub(crate) struct Why {
+pub(crate) struct Reason {
     /// Reason to record permanently in the resolution, at most 256 characters
     #[arg(long, default_value = "")]
     reason: String,
@@ -115,13 +115,13 @@ impl CouncilCommand {
                 };
                 let send =
                     async |channel, request| AdminClient::new(channel).dismiss_from_council(request).await;
-                let answer = connection.call(Repeat::Safe, request, send).await?;
-                if let Some(approval) = &answer.approval {
-                    return output::print(session.format(), &message::of(&answer), || {
+                let response = connection.call(Repeat::Safe, request, send).await?;
+                if let Some(approval) = &response.approval {
+                    return output::print(session.format(), &message::of(&response), || {
                         to_be_repeated(approval)
                     });
                 }
-                answer.council
+                response.council
             }
         };
         show(session, council)
@@ -170,7 +170,10 @@ fn show(session: &Session, council: Option<Council>) -> Result<(), Failure> {
         if council.resolution == 0 {
             return "there is no council yet: run `kmsctl council form`".to_owned();
         }
-        let members: Vec<Value> = pages::rows(&value, "Members").iter().map(with_heard).collect();
+        let members: Vec<Value> = pages::rows(&value, "Members")
+            .iter()
+            .map(with_last_heard)
+            .collect();
         format!(
             "{}\n\n{}",
             output::record(&value, LINES),
@@ -179,7 +182,7 @@ fn show(session: &Session, council: Option<Council>) -> Result<(), Failure> {
     })
 }
 
-fn with_heard(member: &Value) -> Value {
+fn with_last_heard(member: &Value) -> Value {
     let mut member = member.clone();
     member["Heard"] = match member["LastHeardMs"].as_u64() {
         Some(ms) => format!("{} s ago", ms / 1_000).into(),

@@ -153,10 +153,10 @@ impl ReplicationCommand {
             key: key.cloned(),
         };
         let send = async |channel, request| AdminClient::new(channel).exclude_replicas(request).await;
-        let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-        let value = message::of(&answer);
+        let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let value = message::of(&response);
         output::print(session.format(), &value, || {
-            let done = match answer.excluded {
+            let done = match response.excluded {
                 0 => format!(
                     "no replica in {region} was excluded; run this command in the keys' primary region"
                 ),
@@ -172,11 +172,11 @@ impl ReplicationCommand {
     async fn abandon(session: &Session, request: AbandonReplicasRequest) -> Result<(), Failure> {
         let region = request.region.clone();
         let send = async |channel, request| AdminClient::new(channel).abandon_replicas(request).await;
-        let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-        let value = message::of(&answer);
+        let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let value = message::of(&response);
         output::print(session.format(), &value, || {
-            let done = match answer.abandoned {
-                0 if answer.refused.is_empty() => {
+            let done = match response.abandoned {
+                0 if response.refused.is_empty() => {
                     format!("no primary key in this region has a replica in {region}")
                 }
                 abandoned => format!("abandoned {} in {region}", count(abandoned, "replica")),
@@ -191,11 +191,11 @@ impl ReplicationCommand {
             as_primary,
         };
         let send = async |channel, request| AdminClient::new(channel).remake_replicas(request).await;
-        let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-        let value = message::of(&answer);
+        let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let value = message::of(&response);
         output::print(session.format(), &value, || {
-            let done = match answer.asked_for {
-                0 if answer.refused.is_empty() => {
+            let done = match response.asked_for {
+                0 if response.refused.is_empty() => {
                     format!("no primary key in this region has lost a replica in {region}")
                 }
                 requested => format!("re-creating {} in {region}", count(requested, "replica")),
@@ -211,7 +211,7 @@ impl ReplicationCommand {
         verbose: bool,
     ) -> Result<(), Failure> {
         let connection = leader_first(session).await?;
-        let answer = page
+        let response = page
             .fetch("Keys", async |limit, marker| {
                 let request = DescribeReplicationRequest {
                     key_id: key.cloned(),
@@ -223,14 +223,14 @@ impl ReplicationCommand {
                 Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
             })
             .await?;
-        output::print(session.format(), &answer, || {
-            let peers = output::list(pages::rows(&answer, "Peers"), PEERS);
-            let keys = key_table(&answer, verbose);
-            let note = match answer["FromLeader"] == true {
+        output::print(session.format(), &response, || {
+            let peers = output::list(pages::rows(&response, "Peers"), PEERS);
+            let keys = key_table(&response, verbose);
+            let note = match response["FromLeader"] == true {
                 true => "",
                 false => NOT_THE_LEADER,
             };
-            let resolution = match answer["NewestResolution"].as_u64() {
+            let resolution = match response["NewestResolution"].as_u64() {
                 Some(newest @ 1..) if verbose => format!("\n\nnewest resolution: {newest}"),
                 _ => String::new(),
             };
@@ -240,8 +240,8 @@ impl ReplicationCommand {
 }
 
 /// What was done, and of which keys it was not.
-pub(super) fn with_refusals(done: String, answer: &Value) -> String {
-    match pages::rows(answer, "Refused") {
+pub(super) fn with_refusals(done: String, response: &Value) -> String {
+    match pages::rows(response, "Refused") {
         [] => done,
         refused => format!(
             "{done}; these keys were skipped:\n\n{}",
@@ -256,9 +256,9 @@ fn key_table(response: &Value, verbose: bool) -> String {
 }
 
 /// A row for each key and peer; one for a key that has no peer.
-fn key_rows(answer: &Value) -> Vec<Value> {
+fn key_rows(response: &Value) -> Vec<Value> {
     let mut rows = Vec::new();
-    for key in pages::rows(answer, "Keys") {
+    for key in pages::rows(response, "Keys") {
         let peers = pages::rows(key, "Peers");
         let none = [Value::Null];
         for peer in if peers.is_empty() { &none } else { peers } {
@@ -313,14 +313,14 @@ mod tests {
 
     #[test]
     fn a_key_has_a_row_for_each_peer_and_one_if_it_has_none() {
-        let answer = json!({"Keys": [
+        let response = json!({"Keys": [
             {"KeyId": "mrk-1", "Role": "PRIMARY", "SharedRevision": 4, "RotationPending": true,
              "RotationBlockedBy": ["eu-west-1"], "Epoch": {"Counter": 2, "Region": "us-east-1"},
              "Peers": [{"Region": "ap-southeast-1", "Phase": "Updating", "Excluded": true}, {"Region": "eu-west-1", "LagMs": 1500}]},
             {"KeyId": "mrk-2", "Role": "REPLICA", "Peers": []},
         ]});
-        assert!(!key_table(&answer, false).contains("EPOCH"));
-        let table = key_table(&answer, true);
+        assert!(!key_table(&response, false).contains("EPOCH"));
+        let table = key_table(&response, true);
         let lines: Vec<&str> = table.lines().collect();
         assert_eq!(lines.len(), 4, "{table}");
         assert!(

@@ -316,14 +316,14 @@ fn read_outbox(state: &kms_domain::State, now: Timestamp) {
 /// Figures of the process, under the names that all software gives them.
 fn read_process() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let figure = |name: &str| {
+    let field = |name: &str| {
         let rest = status.lines().find_map(|line| line.strip_prefix(name))?;
         rest.split_whitespace().next()?.parse::<f64>().ok()
     };
-    let memory = |name: &str| figure(name).unwrap_or_default() * 1024.0;
+    let memory = |name: &str| field(name).unwrap_or_default() * 1024.0;
     gauge!("process_resident_memory_bytes").set(memory("VmRSS:"));
     gauge!("process_virtual_memory_bytes").set(memory("VmSize:"));
-    gauge!("process_threads").set(figure("Threads:").unwrap_or_default());
+    gauge!("process_threads").set(field("Threads:").unwrap_or_default());
     gauge!("process_open_fds").set(number(fs::read_dir("/proc/self/fd")?.count() as u64));
     gauge!("process_max_fds").set(number(getrlimit(Resource::RLIMIT_NOFILE)?.0));
     let used = getrusage(UsageWho::RUSAGE_SELF)?;
@@ -367,16 +367,16 @@ mod tests {
     }
 
     #[test]
-    fn each_metric_has_a_help_text_and_each_text_a_metric() {
+    fn help_texts_match_the_metrics_in_the_sources() {
         let mut found = Vec::new();
         names(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &mut found);
         found.sort();
         found.dedup();
-        let told: Vec<&str> = HELP
+        let documented: Vec<&str> = HELP
             .lines()
             .filter_map(|line| Some(line.split_once(' ')?.0))
             .collect();
-        assert_eq!(found, told);
+        assert_eq!(found, documented);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Each alert of docs/alerts.yml fires when it should, and none on regions that are well.
 
-use super::prometheus::{MADE_UP_REGION, Prometheus, alert_names, programs};
+use super::prometheus::{Prometheus, SYNTHETIC_REGION, alert_names, binaries};
 use crate::recovery::backups::keep_backups;
 use crate::region::clocks::move_clock;
 use crate::support::{CALL, SETTLED, any_kms, create_key};
@@ -23,7 +23,7 @@ const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
 
 /// What a test cannot bring a region to within seconds is shown to Prometheus in a region's own words. `COUNT` grows.
-const MADE_UP: &[(&str, &str)] = &[
+const SYNTHETIC: &[(&str, &str)] = &[
     (
         "KmsNodeBehind",
         "kms_raft_applied_index{node=\"a\"} 5000\nkms_raft_applied_index{node=\"b\"} 10\n",
@@ -64,8 +64,8 @@ const MADE_UP: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow::Result<()> {
-    let Some(programs) = programs() else {
+async fn every_alert_fires_and_healthy_regions_raise_none() -> anyhow::Result<()> {
+    let Some(binaries) = binaries() else {
         skipped("alerts", "there is no Prometheus (CONCORD_PROMETHEUS)");
         return Ok(());
     };
@@ -75,7 +75,7 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
         cluster.region_ready(&node.region).await?;
     }
     cluster.kmsctl(&["--context", HERE, "council", "form"])?;
-    let prometheus = Prometheus::start(&programs, &cluster).await?;
+    let prometheus = Prometheus::start(&binaries, &cluster).await?;
     until("healthy regions to raise no alert", SETTLED, || async {
         let firing = prometheus.firing().await?;
         anyhow::ensure!(firing.is_empty(), "these fire: {firing:?}");
@@ -85,9 +85,9 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
     // Calls are counted from the first one on.
     create_key(&mut any_kms(&cluster, HERE)?, false).await?;
     let mut fired = BTreeSet::new();
-    fired.extend(made_up(&prometheus).await?);
-    fired.extend(from_outside(&cluster, &prometheus).await?);
-    fired.extend(nodes_that_fail(&cluster, &prometheus).await?);
+    fired.extend(synthetic(&prometheus).await?);
+    fired.extend(clock_and_credential_alerts(&cluster, &prometheus).await?);
+    fired.extend(outage_alerts(&cluster, &prometheus).await?);
     let fired: BTreeSet<String> = fired.into_iter().map(str::to_owned).collect();
     assert_eq!(
         fired,
@@ -99,12 +99,12 @@ async fn every_alert_fires_when_it_should_and_none_without_a_reason() -> anyhow:
 }
 
 #[test]
-fn a_disk_that_fills_quickly_is_warned_of_hours_before() -> anyhow::Result<()> {
-    let Some(programs) = programs() else {
+fn disk_trend_and_backup_age_alerts_fire_in_time() -> anyhow::Result<()> {
+    let Some(binaries) = binaries() else {
         skipped("alerts over hours", "there is no Prometheus (CONCORD_PROMETHEUS)");
         return Ok(());
     };
-    let tried = std::process::Command::new(programs.join("promtool"))
+    let tried = std::process::Command::new(binaries.join("promtool"))
         .args([
             "test",
             "rules",
@@ -118,14 +118,17 @@ fn a_disk_that_fills_quickly_is_warned_of_hours_before() -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn made_up(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
+async fn synthetic(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
     let mut fired = Vec::new();
-    prometheus.make_up(&MADE_UP.iter().map(|(_, metrics)| *metrics).collect::<String>());
-    for (alert, metrics) in MADE_UP {
+    prometheus.set_synthetic_metrics(&SYNTHETIC.iter().map(|(_, metrics)| *metrics).collect::<String>());
+    for (alert, metrics) in SYNTHETIC {
         for metric in metrics.lines().filter_map(|line| line.split(['{', ' ']).next()) {
-            anyhow::ensure!(prometheus.knows(metric).await?, "no node has the metric {metric}");
+            anyhow::ensure!(
+                prometheus.has_real_metric(metric).await?,
+                "no node has the metric {metric}"
+            );
         }
-        prometheus.wait_for(alert, MADE_UP_REGION).await?;
+        prometheus.wait_for(alert, SYNTHETIC_REGION).await?;
         fired.push(*alert);
     }
     // These exclude each other and KmsBackupOld.
@@ -133,23 +136,26 @@ async fn made_up(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
         ("KmsBackupsNotConfigured", "kms_region_fenced 0\n"),
         ("KmsBackupMissing", "kms_backup_age_seconds inf\n"),
     ] {
-        prometheus.make_up(metrics);
-        prometheus.wait_for(alert, MADE_UP_REGION).await?;
+        prometheus.set_synthetic_metrics(metrics);
+        prometheus.wait_for(alert, SYNTHETIC_REGION).await?;
         fired.push(alert);
     }
-    prometheus.make_up("");
+    prometheus.set_synthetic_metrics("");
     Ok(fired)
 }
 
 /// Wrong clocks, certificates and signatures.
-async fn from_outside(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
+async fn clock_and_credential_alerts(
+    cluster: &Cluster,
+    prometheus: &Prometheus,
+) -> anyhow::Result<Vec<&'static str>> {
     let node = &cluster.nodes_of(HERE)[2];
     move_clock(cluster, node, 3_600_000)?;
     prometheus.wait_for("KmsClockOff", HERE).await?;
     move_clock(cluster, node, 0)?;
 
     let tls = cluster.node(node).folder.join("tls");
-    let ends_soon = Subject {
+    let expires_soon = Subject {
         dns: "localhost",
         uri: format!(
             "spiffe://{}/region/{HERE}/node/{}",
@@ -158,7 +164,9 @@ async fn from_outside(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Res
         ),
         valid_for: Duration::from_secs(3 * 86_400),
     };
-    cluster.authority("client")?.issue(&tls, "client", &ends_soon)?;
+    cluster
+        .authority("client")?
+        .issue(&tls, "client", &expires_soon)?;
     prometheus.wait_for("KmsCertificateExpires", HERE).await?;
 
     let stranger = Subject {
@@ -194,7 +202,7 @@ async fn from_outside(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Res
 }
 
 /// First the other region is gone, then this one's majority.
-async fn nodes_that_fail(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
+async fn outage_alerts(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
     cluster.kill_all(&cluster.nodes_of(THERE))?;
     prometheus.wait_for("KmsNodeDown", THERE).await?;
     prometheus.wait_for("KmsRegionDown", THERE).await?;
@@ -257,8 +265,8 @@ async fn sign_wrongly(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> 
     );
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    anyhow::ensure!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    anyhow::ensure!(response.starts_with("HTTP/1.1 400"), "{response}");
     Ok(())
 }

@@ -15,16 +15,16 @@ use tokio::task::JoinHandle;
 
 /// Ports of a cluster's block that no node has: Prometheus's own, and that of the made-up node.
 const PORT: u16 = 399;
-const MADE_UP_PORT: u16 = 398;
+const SYNTHETIC_PORT: u16 = 398;
 
 /// The region of a node whose metrics the test makes up.
-pub(super) const MADE_UP_REGION: &str = "made-up";
+pub(super) const SYNTHETIC_REGION: &str = "made-up";
 
 /// How long Prometheus may take to see a change: some scrapes on a busy machine.
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// The folder of Prometheus's programs, if `scripts/install-test-tools` has unpacked them.
-pub(super) fn programs() -> Option<PathBuf> {
+pub(super) fn binaries() -> Option<PathBuf> {
     std::env::var_os("CONCORD_PROMETHEUS").map(PathBuf::from)
 }
 
@@ -45,24 +45,24 @@ pub(super) fn alert_names() -> anyhow::Result<BTreeSet<String>> {
 /// A running Prometheus; it ends with this value.
 pub(super) struct Prometheus {
     address: String,
-    made_up: Arc<Mutex<String>>,
+    synthetic: Arc<Mutex<String>>,
     _process: Child,
     serving: JoinHandle<()>,
 }
 
 impl Prometheus {
     /// Starts it in the cluster's folder, and waits until it has seen every node.
-    pub(super) async fn start(programs: &Path, cluster: &Cluster) -> anyhow::Result<Self> {
+    pub(super) async fn start(binaries: &Path, cluster: &Cluster) -> anyhow::Result<Self> {
         let folder = cluster.folder().join("prometheus");
         std::fs::create_dir_all(&folder)?;
         std::fs::write(
             folder.join("alerts.yml"),
-            without_patience(&std::fs::read_to_string(rules())?),
+            without_delays(&std::fs::read_to_string(rules())?),
         )?;
         std::fs::write(folder.join("prometheus.yml"), configuration(cluster))?;
         let address = format!("127.0.0.1:{}", cluster.plan().port_base + PORT);
         let log = std::fs::File::create(folder.join("prometheus.log"))?;
-        let process = Command::new(programs.join("prometheus"))
+        let process = Command::new(binaries.join("prometheus"))
             .arg(format!(
                 "--config.file={}",
                 folder.join("prometheus.yml").display()
@@ -75,12 +75,12 @@ impl Prometheus {
             .kill_on_drop(true)
             .spawn()
             .context("prometheus cannot be started")?;
-        let made_up = Arc::<Mutex<String>>::default();
-        let listener = TcpListener::bind(("127.0.0.1", cluster.plan().port_base + MADE_UP_PORT)).await?;
-        let serving = tokio::spawn(serve_made_up(listener, Arc::clone(&made_up)));
+        let synthetic = Arc::<Mutex<String>>::default();
+        let listener = TcpListener::bind(("127.0.0.1", cluster.plan().port_base + SYNTHETIC_PORT)).await?;
+        let serving = tokio::spawn(serve_synthetic(listener, Arc::clone(&synthetic)));
         let started = Self {
             address,
-            made_up,
+            synthetic,
             _process: process,
             serving,
         };
@@ -95,27 +95,29 @@ impl Prometheus {
     }
 
     /// Lets the made-up node show these metrics from now on. `COUNT` grows with each look at them.
-    pub(super) fn make_up(&self, metrics: &str) {
-        *self.made_up.lock().unwrap() = metrics.to_owned();
+    pub(super) fn set_synthetic_metrics(&self, metrics: &str) {
+        *self.synthetic.lock().unwrap() = metrics.to_owned();
     }
 
     /// Whether a real node has a metric of that name.
-    pub(super) async fn knows(&self, metric: &str) -> anyhow::Result<bool> {
-        let query = format!("count({metric}%7Bregion!=%22{MADE_UP_REGION}%22%7D)");
+    pub(super) async fn has_real_metric(&self, metric: &str) -> anyhow::Result<bool> {
+        let query = format!("count({metric}%7Bregion!=%22{SYNTHETIC_REGION}%22%7D)");
         Ok(self.value(&query).await?.is_some())
     }
 
     async fn value(&self, query: &str) -> anyhow::Result<Option<String>> {
-        let answer = self.ask(&format!("/api/v1/query?query={query}")).await?;
-        Ok(answer["data"]["result"][0]["value"][1]
+        let response = self.get_json(&format!("/api/v1/query?query={query}")).await?;
+        Ok(response["data"]["result"][0]["value"][1]
             .as_str()
             .map(str::to_owned))
     }
 
     /// The alerts that fire now, each with the region it fires for.
     pub(super) async fn firing(&self) -> anyhow::Result<Vec<(String, String)>> {
-        let answer = self.ask("/api/v1/alerts").await?;
-        let alerts = answer["data"]["alerts"].as_array().context("no list of alerts")?;
+        let response = self.get_json("/api/v1/alerts").await?;
+        let alerts = response["data"]["alerts"]
+            .as_array()
+            .context("no list of alerts")?;
         let firing = alerts.iter().filter(|alert| alert["state"] == "firing");
         let label = |alert: &serde_json::Value, name: &str| {
             alert["labels"][name].as_str().unwrap_or_default().to_owned()
@@ -136,14 +138,14 @@ impl Prometheus {
         .await
     }
 
-    async fn ask(&self, path: &str) -> anyhow::Result<serde_json::Value> {
+    async fn get_json(&self, path: &str) -> anyhow::Result<serde_json::Value> {
         let mut stream = TcpStream::connect(&self.address).await?;
         // HTTP/1.0, so that the body comes as it is and ends with the connection.
         let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address);
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        let (_, body) = answer.split_once("\r\n\r\n").context("no body")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        let (_, body) = response.split_once("\r\n\r\n").context("no body")?;
         serde_json::from_str(body).with_context(|| format!("no JSON: {body}"))
     }
 }
@@ -155,7 +157,7 @@ impl Drop for Prometheus {
 }
 
 /// The rules without the time for which a condition must last; what they look for stays as it is.
-fn without_patience(rules: &str) -> String {
+fn without_delays(rules: &str) -> String {
     let lines = rules
         .lines()
         .map(|line| match line.trim_start().starts_with("for: ") {
@@ -177,26 +179,26 @@ fn configuration(cluster: &Cluster) -> String {
             "      - {{ targets: [\"127.0.0.1:{port}\"], labels: {{ region: {region} }} }}\n"
         ));
     }
-    let port = cluster.plan().port_base + MADE_UP_PORT;
+    let port = cluster.plan().port_base + SYNTHETIC_PORT;
     text.push_str(&format!(
-        "      - {{ targets: [\"127.0.0.1:{port}\"], labels: {{ region: {MADE_UP_REGION} }} }}\n"
+        "      - {{ targets: [\"127.0.0.1:{port}\"], labels: {{ region: {SYNTHETIC_REGION} }} }}\n"
     ));
     text
 }
 
-async fn serve_made_up(listener: TcpListener, metrics: Arc<Mutex<String>>) {
-    for look in 1_u64.. {
+async fn serve_synthetic(listener: TcpListener, metrics: Arc<Mutex<String>>) {
+    for scrape in 1_u64.. {
         let Ok((mut stream, _)) = listener.accept().await else {
             return;
         };
-        let body = metrics.lock().unwrap().replace("COUNT", &look.to_string());
+        let body = metrics.lock().unwrap().replace("COUNT", &scrape.to_string());
         let mut request = [0; 4_096];
         // A look that breaks off is repeated by Prometheus.
         let _ = stream.read(&mut request).await;
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        let _ = stream.write_all(answer.as_bytes()).await;
+        let _ = stream.write_all(response.as_bytes()).await;
     }
 }

@@ -26,21 +26,21 @@ fn fit(table: &str) -> String {
 fn wrap(line: &str) -> Vec<String> {
     // Columns are two spaces apart, and words one.
     let start = line.rfind("  ").map_or(0, |at| line[..at].chars().count() + 2);
-    let room = WIDTH.saturating_sub(start).max(1);
+    let width = WIDTH.saturating_sub(start).max(1);
     let head: String = line.chars().take(start).collect();
     let mut rest: Vec<char> = line.chars().skip(start).collect();
     let mut lines = Vec::new();
-    while rest.len() > room {
-        let space = rest[..=room].iter().rposition(|letter| *letter == ' ');
-        let cut = space.filter(|at| *at > 0).unwrap_or(room);
+    while rest.len() > width {
+        let space = rest[..=width].iter().rposition(|letter| *letter == ' ');
+        let cut = space.filter(|at| *at > 0).unwrap_or(width);
         let after = rest.split_off(cut);
         lines.push(rest.into_iter().collect::<String>());
         rest = after.into_iter().skip_while(|letter| *letter == ' ').collect();
     }
     lines.push(rest.into_iter().collect());
     let indent = " ".repeat(start);
-    let with_head = |(place, text): (usize, &String)| {
-        let before = if place == 0 { &head } else { &indent };
+    let with_head = |(index, text): (usize, &String)| {
+        let before = if index == 0 { &head } else { &indent };
         format!("{before}{text}")
     };
     lines.iter().enumerate().map(with_head).collect()
@@ -53,7 +53,7 @@ mod tests {
     use super::{WIDTH, list};
 
     #[test]
-    fn what_is_long_goes_on_below_itself_and_nothing_is_lost() {
+    fn long_last_column_wraps_without_losing_text() {
         let words = "a word ".repeat(30).trim_end().to_owned();
         let unbroken = "x".repeat(100);
         let rows = [

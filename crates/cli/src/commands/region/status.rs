@@ -96,8 +96,8 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let verbose = false;
     let mut nodes = Vec::new();
     let mut first_failure = None;
-    for (url, answer) in ask_all(session.admin(TIMEOUT)?).await {
-        match answer {
+    for (url, response) in query_all_nodes(session.admin(TIMEOUT)?).await {
+        match response {
             Ok(mut status) => {
                 status["Endpoint"] = json!(url);
                 nodes.push(status);
@@ -122,7 +122,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
 fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
     let rows: Vec<Value> = nodes.iter().map(|node| with_summary(node, best)).collect();
     let pick = |keep: fn(&Value) -> bool| rows.iter().filter(|row| keep(row)).cloned().collect::<Vec<_>>();
-    let (answering, noted) = (
+    let (responding, noted) = (
         pick(|row| row.get("Error").is_none()),
         pick(|row| row["Note"].is_string()),
     );
@@ -132,8 +132,8 @@ fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
         tables.push(narrow::list(&noted, NOTES));
     }
     if verbose {
-        tables.push(narrow::list(&answering, LOGS));
-        tables.push(narrow::list(&answering, STATES));
+        tables.push(narrow::list(&responding, LOGS));
+        tables.push(narrow::list(&responding, STATES));
         tables.push(members(best));
     } else {
         tables.push(narrow::list(pages::rows(best, "Members"), ADDRESSES));
@@ -144,10 +144,10 @@ fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
 /// Why no node of the region serves, one line a node: without a leader that a majority confirms nothing can be changed.
 /// `None` if one does, and if none answers, which a call finds out by itself.
 pub(super) async fn why_nobody_serves(session: &Session) -> Result<Option<Vec<String>>, Failure> {
-    let answers = ask_all(session.admin(TIMEOUT)?).await;
-    let answered = answers.into_iter().filter_map(|(_, answer)| answer.ok());
+    let responses = query_all_nodes(session.admin(TIMEOUT)?).await;
+    let statuses = responses.into_iter().filter_map(|(_, response)| response.ok());
     let mut reasons = Vec::new();
-    for status in answered {
+    for status in statuses {
         match status["NotServingReason"].as_str() {
             Some(reason) => reasons.push(format!("node {}: {reason}", status["NodeId"])),
             None => return Ok(None),
@@ -157,7 +157,7 @@ pub(super) async fn why_nobody_serves(session: &Session) -> Result<Option<Vec<St
 }
 
 /// Asks all nodes at once, so that one that hangs delays nobody; answers in the order of the configuration.
-async fn ask_all(connection: Connection) -> Vec<(String, Result<Value, Failure>)> {
+async fn query_all_nodes(connection: Connection) -> Vec<(String, Result<Value, Failure>)> {
     let queries = connection
         .split()
         .into_iter()
@@ -179,10 +179,10 @@ pub(in crate::commands) async fn query_node(
 /// The admin listener of the region's leader, so that what only the leader knows is asked of it. Without a leader that
 /// answers, or with an endpoint of the caller's own, all listeners that there are.
 pub(in crate::commands) async fn leader_first(session: &Session) -> Result<Connection, Failure> {
-    let answers = ask_all(session.admin(TIMEOUT)?).await;
-    let found: Vec<Value> = (answers.into_iter())
-        .filter_map(|(url, answer)| {
-            let mut status = answer.ok()?;
+    let responses = query_all_nodes(session.admin(TIMEOUT)?).await;
+    let found: Vec<Value> = (responses.into_iter())
+        .filter_map(|(url, response)| {
+            let mut status = response.ok()?;
             status["Endpoint"] = json!(url);
             Some(status)
         })
@@ -230,12 +230,12 @@ fn with_summary(node: &Value, best: &Value) -> Value {
         .as_str()
         .map(|error| error.lines().last().unwrap_or_default().trim().to_owned());
     let reason = || node["NotServingReason"].as_str().map(str::to_owned);
-    row["Note"] = json!(error.or_else(reason).or_else(|| wrong_clock(node)));
+    row["Note"] = json!(error.or_else(reason).or_else(|| clock_warning(node)));
     row
 }
 
 /// What is to be said of a clock that its node does not go by any more.
-fn wrong_clock(node: &Value) -> Option<String> {
+fn clock_warning(node: &Value) -> Option<String> {
     let offset_ms = node["ClockOffsetMs"].as_i64()?;
     let side = if offset_ms < 0 { "behind" } else { "ahead of" };
     let seconds = offset_ms.unsigned_abs() / 1_000;
@@ -267,7 +267,7 @@ mod tests {
     use super::{best_informed, role, tables, with_summary};
 
     #[test]
-    fn the_leader_of_the_highest_term_speaks_for_the_region() {
+    fn best_informed_node_is_leader_of_highest_term() {
         let nodes = [
             json!({"Endpoint": "a", "Error": "no node could be reached\n  a: connection refused"}),
             json!({"NodeId": 1, "LeaderId": 1, "Term": 3, "AppliedIndex": 90}),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_what_the_region_says_whatever_it_thinks_itself() {
+    fn role_follows_the_membership_of_the_best_node() {
         let members = json!([
             {"NodeId": 1, "StoreId": "a", "Voter": true},
             {"NodeId": 2, "StoreId": "b", "Voter": false},
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_of_a_large_region_at_long_addresses_fits_80_columns() {
+    fn large_region_with_long_addresses_fits_80_columns() {
         let member = |id: u64| {
             json!({
                 "NodeId": id, "StoreId": "0123456789abcdef".repeat(2), "Voter": true, "Leader": false,
