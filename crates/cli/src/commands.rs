@@ -1,4 +1,4 @@
-//! The commands, one file for each that stands alone and one for each group.
+//! The commands, with one file for each command or group of subcommands.
 
 pub(crate) mod access_keys;
 pub(crate) mod accounts;
@@ -46,7 +46,7 @@ use crate::arguments::Command;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Runs any command. Completions, manual pages and setup need no configuration, and are run without a session.
+/// Runs a command. The status commands of one region also print the problems that affect it.
 pub(crate) async fn run(session: &Session, command: &Command) -> Result<(), Failure> {
     let running = Box::pin(dispatch(session, command));
     let name = match command {

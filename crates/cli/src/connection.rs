@@ -1,5 +1,5 @@
-//! Calls to the nodes of one region: mutual TLS, one deadline for the whole call, and the next node when one is
-//! not available. Every try of a call carries the same request id, so that a change happens at most once.
+//! Calls the nodes of one region over mutual TLS, and moves on to the next node when one is unavailable. All
+//! attempts of a call share one deadline and one request id, so that a change is applied at most once.
 
 use std::cell::Cell;
 use std::error::Error;
@@ -13,22 +13,22 @@ use tonic::{Code, Request, Response, Status, TimeoutExpired};
 
 use crate::failure::Failure;
 
-/// The metadata entry with the request id.
+/// The gRPC metadata key of the request id.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 /// How long the first round waits for a node's connection and handshake. It doubles with each round.
 const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// The pause after all nodes were tried; doubled each round up to the longest.
+/// The pause after a round over all nodes. It doubles with each round, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// What may be done when a node did not answer a call that it may have received.
+/// Whether a call may be retried after a node may have received it but did not respond.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Repeat {
-    /// Ask the next node: the call changes nothing.
+    /// Retry on the next node, because the call changes nothing.
     Reads,
-    /// Ask the next node: the call's request id makes a change happen once.
+    /// Retry on the next node, because the request id deduplicates the change.
     Safe,
-    /// Report it: the call changes something and is not covered by a request id.
+    /// Do not retry, because the call makes a change that the request id does not deduplicate.
     Unsafe,
 }
 
@@ -36,13 +36,13 @@ pub(crate) enum Repeat {
 pub(crate) struct TlsFiles<'a> {
     /// The CA that signed the servers' certificates.
     pub(crate) server_ca: &'a Path,
-    /// Our certificate and chain.
+    /// The client's certificate and chain.
     pub(crate) certificate: &'a Path,
-    /// Our private key.
+    /// The client's private key.
     pub(crate) key: &'a Path,
 }
 
-/// The nodes of one region's client or admin listeners.
+/// A connection to the client or admin listeners of one region's nodes.
 pub(crate) struct Connection {
     context: String,
     nodes: Vec<Node>,
@@ -55,34 +55,34 @@ struct Node {
     url: String,
     endpoint: Endpoint,
     channel: OnceCell<Channel>,
-    /// Whether it was seen to refuse our certificate. It says so after the handshake, and a call may learn only
-    /// that the connection was closed, so this is remembered from one try to the next.
+    /// Whether the node has rejected the client's certificate. The rejection arrives after the handshake, and
+    /// a later attempt may see only a closed connection, so it is remembered across attempts.
     certificate_refused: Cell<bool>,
 }
 
-/// How one try of a call ended, when it did not succeed.
+/// The reason why one attempt of a call failed.
 enum Attempt {
-    /// Connection or handshake failed: the node has not seen the call.
+    /// The connection or handshake failed, so the node has not received the call.
     NotSent {
         reason: String,
         certificate_refused: bool,
     },
-    /// Connection or handshake timed out: the node has not seen the call, and may only be slow.
+    /// The connection or handshake timed out. The node has not received the call, and may only be slow.
     NotConnected,
     /// The connection broke during the call.
     Broken {
         reason: String,
         certificate_refused: bool,
     },
-    /// The node did not answer in the time of this try.
+    /// The node did not respond within the time limit of this attempt.
     TimedOut,
-    /// The node answered with an error.
+    /// The node returned an error.
     ErrorResponse(Status),
 }
 
 impl Connection {
-    /// Prepares connections to `urls`; nothing is sent yet. Each call may take `timeout` in all. With
-    /// `invocation_id` every call carries that request id, otherwise a fresh one.
+    /// Prepares connections to `urls` without connecting. `timeout` limits each call, including its retries.
+    /// Every call carries `invocation_id` as its request id, or a new random id if that is `None`.
     pub(crate) fn new(
         context: &str,
         urls: &[String],
@@ -123,7 +123,8 @@ impl Connection {
         })
     }
 
-    /// The same with each node alone, for questions that are put to every node.
+    /// Splits the connection into one for each node, paired with the node's URL, so that every node can be
+    /// queried.
     pub(crate) fn split(self) -> Vec<(String, Self)> {
         let Self {
             context,
@@ -149,8 +150,8 @@ impl Connection {
             .collect()
     }
 
-    /// The same for one step of a command that has several. Where the command has a request id, each step has one that follows from it, so that
-    /// the whole can be repeated.
+    /// Derives the request id for the step `name` from `--invocation-id`, if that was given. A command with
+    /// several steps can then be repeated safely as a whole.
     pub(crate) fn step(self, name: &str) -> Self {
         Self {
             invocation_id: self.invocation_id.map(|id| format!("{id}/{name}")),
@@ -158,8 +159,9 @@ impl Connection {
         }
     }
 
-    /// Sends `request` with `send` to the first node that can serve it. Goes round the nodes until the deadline
-    /// while they are slow or unavailable, but stops after a round in which all of them reject the connection.
+    /// Sends `request` with `send` to the first node that can serve it. Cycles through the nodes until the
+    /// deadline while they are slow or unavailable, but stops after a round in which all of them reject the
+    /// connection.
     pub(crate) async fn call<Q, R>(
         &self,
         repeat: Repeat,
@@ -185,7 +187,8 @@ impl Connection {
                 if left.is_zero() {
                     break;
                 }
-                // Half of what is left for each node but the last, so that one that hangs does not use it all.
+                // Each node except the last gets half of the remaining time, so that one hanging node cannot
+                // use it all.
                 let more = index + 1 < self.nodes.len() && repeat != Repeat::Unsafe;
                 let share = if more { left / 2 } else { left };
                 match node
@@ -246,7 +249,7 @@ impl Connection {
     }
 }
 
-/// What one round over the nodes has shown.
+/// The results of trying every node once.
 #[derive(Default)]
 struct Round {
     /// One line for each node that could not be reached.
@@ -281,7 +284,7 @@ impl Round {
 }
 
 impl Node {
-    /// Tries a call once, for `share` at most.
+    /// Makes one attempt that takes at most `share`, including the connection.
     async fn attempt<Q, R>(
         &self,
         share: Duration,
@@ -316,7 +319,7 @@ impl Node {
         }
     }
 
-    /// Adds to a broken try what earlier ones have shown.
+    /// Marks a broken connection as a certificate rejection if this or an earlier attempt saw one.
     fn with_earlier_rejection(&self, attempt: Attempt) -> Attempt {
         match attempt {
             Attempt::Broken {
@@ -336,7 +339,7 @@ impl Node {
 }
 
 impl Attempt {
-    /// Whether the node may have received the call, and done it. A refused certificate means that it has not.
+    /// Whether the node may have received and applied the call. It has not if it rejected the certificate.
     fn may_have_happened(&self) -> bool {
         match self {
             Self::NotSent { .. } | Self::NotConnected => false,
@@ -347,7 +350,7 @@ impl Attempt {
         }
     }
 
-    /// Tells what the other side answered from what the transport made up.
+    /// Distinguishes an error that the node returned from one that the local transport generated.
     fn from_status(status: Status) -> Self {
         let Some(source) = status.source() else {
             return Self::ErrorResponse(status);
@@ -362,9 +365,9 @@ impl Attempt {
     }
 }
 
-/// Whether another node, or the same one a little later, may be able to do what this one could not: it could not
-/// serve, or does not know how the call ended, which repeating it with its request id finds out. A key that is
-/// unavailable is so on all nodes.
+/// Whether a retry, on any node, may succeed. That is so if the node could not serve the call, or does not
+/// know its outcome, which a retry with the same request id determines. An unavailable key is unavailable on
+/// all nodes.
 fn is_retryable(failure: &Failure) -> bool {
     match failure {
         Failure::Service { exception, .. } if exception == "KeyUnavailableException" => false,
@@ -376,8 +379,8 @@ fn is_retryable(failure: &Failure) -> bool {
     }
 }
 
-/// Whether TLS failed because one side does not accept the other's certificate. By rustls's own words: on their
-/// way through hyper its errors become texts.
+/// Whether TLS failed because one side rejected the other's certificate. This matches the messages of rustls,
+/// because hyper turns its errors into text.
 fn is_certificate_error(error: &(dyn Error + 'static)) -> bool {
     in_chain(error, |error| {
         let text = error.to_string();
@@ -385,7 +388,7 @@ fn is_certificate_error(error: &(dyn Error + 'static)) -> bool {
     })
 }
 
-/// Whether `predicate` holds for an error or one of its sources.
+/// Whether `predicate` holds for an error or for any of its sources.
 fn in_chain(error: &(dyn Error + 'static), predicate: impl Fn(&(dyn Error + 'static)) -> bool) -> bool {
     let mut next = Some(error);
     while let Some(error) = next {
@@ -397,7 +400,7 @@ fn in_chain(error: &(dyn Error + 'static), predicate: impl Fn(&(dyn Error + 'sta
     false
 }
 
-/// An error and its sources on one line, each said once.
+/// Formats an error and its sources on one line, without repetitions.
 fn chain(error: &(dyn Error + 'static)) -> String {
     let mut parts: Vec<String> = Vec::new();
     let mut next = Some(error);

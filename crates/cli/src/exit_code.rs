@@ -1,31 +1,32 @@
-//! What a script can learn from kmsctl's exit code: one table, shown by `kmsctl --help` and tested here.
+//! The exit codes of kmsctl, and their mapping from AWS exceptions and gRPC codes.
 
 use tonic::Code;
 
-/// Why kmsctl ended. The numbers are part of its interface and never change.
+/// The exit code of the process. Scripts rely on the numbers, so they never change.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[repr(u8)]
 pub(crate) enum ExitCode {
-    /// The call succeeded (a dry run: it would have).
+    /// The request succeeded, or a dry run found that it would.
     Ok = 0,
-    /// Something unexpected: an internal error of the service, an answer nobody can read, a local file error.
+    /// An internal error of the service, an unreadable response, or a local file error.
     Unexpected = 1,
-    /// Wrong arguments or configuration; nothing was sent.
+    /// The arguments or the configuration are invalid. Nothing was sent.
     Usage = 2,
     /// The key, alias or node does not exist.
     NotFound = 3,
-    /// The caller is not known or not allowed.
+    /// The caller is not authenticated or not authorized.
     Denied = 4,
-    /// The object's state forbids it: disabled, pending deletion, exists already, changed meanwhile.
+    /// The resource's state does not allow the request: it is disabled, is pending deletion, already exists,
+    /// or was changed concurrently.
     Conflict = 5,
-    /// No node answered in time, or those that did cannot serve now. A change may have happened.
+    /// No node responded in time, or none could serve the request. A change may have been applied.
     Unavailable = 6,
-    /// The service refuses the request as malformed or not supported.
+    /// The service rejected the request as malformed or unsupported.
     Refused = 7,
-    /// The ciphertext, signature, MAC, import token, imported material or backup is not right, or not of this key,
-    /// algorithm and encryption context.
+    /// A ciphertext, signature, MAC, import token, imported material or backup is invalid, or belongs to
+    /// another key, algorithm or encryption context.
     BadCiphertext = 8,
-    /// A limit or quota is reached.
+    /// A limit or quota was exceeded.
     Limit = 9,
     /// `kmsctl status` found a problem that is more than a warning.
     Unhealthy = 10,
@@ -48,7 +49,7 @@ Exit codes:
   10 `kmsctl status` found a failing problem";
 
 impl ExitCode {
-    /// The code for an AWS exception name; `None` for one that this version does not know.
+    /// Returns the exit code for an AWS exception name, or `None` if this version does not know the name.
     pub(crate) fn from_exception(name: &str) -> Option<Self> {
         Some(match name {
             "NotFoundException" | "CustomKeyStoreNotFoundException" => Self::NotFound,
@@ -87,7 +88,7 @@ impl ExitCode {
         })
     }
 
-    /// The code for a gRPC status that names no exception, or one that is not known.
+    /// Returns the exit code for a gRPC status that carries no known exception name.
     pub(crate) fn from_grpc_code(code: Code) -> Self {
         match code {
             Code::Ok => Self::Ok,

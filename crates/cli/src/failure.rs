@@ -1,5 +1,5 @@
-//! Everything that can go wrong in kmsctl, with what to print and what to do next. No variant ever holds
-//! plaintext: messages come from the service, the configuration or the operating system.
+//! The errors of kmsctl, with their messages, exit codes and advice. No variant holds plaintext: messages
+//! come from the service, the configuration or the operating system.
 
 use std::io;
 
@@ -12,19 +12,19 @@ use tonic_types::StatusExt;
 use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 
-/// A command's failure.
+/// The reason why a command failed.
 #[derive(Debug, Error)]
 pub(crate) enum Failure {
-    /// Wrong arguments or configuration. Nothing was sent.
+    /// The arguments or the configuration are invalid. Nothing was sent.
     #[error("{0}")]
     Usage(String),
-    /// The operator did not agree. Nothing was sent.
+    /// The operator declined the confirmation prompt. Nothing was sent.
     #[error("cancelled at the prompt; nothing was changed")]
     NotConfirmed,
-    /// The service answered with an error.
+    /// The service returned an error.
     #[error("{}", exception_text(exception, message))]
     Service {
-        /// AWS exception name, or the gRPC code's name where the service named none.
+        /// The AWS exception name, or the name of the gRPC code if the service sent none.
         exception: String,
         /// The service's message.
         message: String,
@@ -32,7 +32,7 @@ pub(crate) enum Failure {
         cause: Option<String>,
         /// The gRPC code.
         code: Code,
-        /// The node that answered.
+        /// The node that returned the error.
         endpoint: String,
         /// The call's request id.
         invocation_id: String,
@@ -44,36 +44,36 @@ pub(crate) enum Failure {
     Unreachable {
         /// The context whose nodes were tried.
         context: String,
-        /// One line for each node tried: its endpoint and why.
+        /// One line for each node, with its endpoint and the reason.
         attempts: Vec<String>,
-        /// Whether a node ended the TLS handshake because of our certificate, or we because of its.
+        /// Whether a TLS handshake failed because either side rejected the other's certificate.
         certificate_refused: bool,
     },
-    /// The deadline passed, or the connection broke, without an answer.
+    /// The deadline passed or the connection broke before a response arrived.
     #[error("no response within the time limit of {timeout_ms} ms")]
     NoAnswer {
-        /// The deadline that the call had, in milliseconds.
+        /// The time limit of the call, in milliseconds.
         timeout_ms: u128,
         /// The call's request id.
         invocation_id: String,
         /// Whether the call could change something.
         repeat: Repeat,
     },
-    /// A condition that `--wait` waited for did not come true in time.
+    /// The condition that `--wait` waited for was not met in time.
     #[error("{0}")]
     NotYet(String),
-    /// The command ran, but the state of some keys kept it from doing all that was asked.
+    /// The command ran, but could not process some keys because of their state.
     #[error("{0}")]
     PartlyDone(String),
     /// A local file, or standard input or output, could not be used.
     #[error("{doing}: {source}")]
     Local {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
         /// The operating system's error.
         source: io::Error,
     },
-    /// A file is not what was written.
+    /// A file failed its integrity check.
     #[error("{0}")]
     Damaged(String),
     /// `policy check` found this many problems, and has printed them.
@@ -82,7 +82,7 @@ pub(crate) enum Failure {
     /// Audit trails were lost with the disks of former nodes.
     #[error("{0}")]
     TrailLost(String),
-    /// The service's answer lacks something that it must have.
+    /// The service's response lacks the named required member.
     #[error("the server's response has no {0}; check that kmsctl and kmsd have compatible versions")]
     Incomplete(&'static str),
     /// `kmsctl status` found something failing, and has printed it.
@@ -91,7 +91,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Reads an error that a node answered.
+    /// Converts the error status that the node at `endpoint` returned.
     pub(crate) fn from_status(status: &Status, endpoint: &str, invocation_id: &str, repeat: Repeat) -> Self {
         let info = status.get_details_error_info();
         let cause = info
@@ -109,7 +109,7 @@ impl Failure {
         }
     }
 
-    /// A closure for `map_err` on file operations.
+    /// Returns a closure for `map_err` that wraps an I/O error with the description `doing`.
     pub(crate) fn local(doing: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Local {
             doing: doing.into(),
@@ -138,7 +138,7 @@ impl Failure {
         }
     }
 
-    /// Whether the service answered that a dry run would have succeeded.
+    /// Whether the service reported that a dry run would have succeeded.
     pub(crate) fn is_dry_run_success(&self) -> bool {
         matches!(self, Self::Service { exception, .. } if exception == "DryRunOperationException")
     }
@@ -149,35 +149,60 @@ impl Failure {
             if exception == "DependencyTimeoutException" && is_unconfirmed_change(cause.as_deref(), message))
     }
 
-    /// What the caller can do about it, if anything is known to help.
+    /// Returns advice for the user, if there is any for this failure.
     fn next_step(&self) -> Option<String> {
         match self {
-            Self::Service { exception, invocation_id, repeat, .. } => match exception.as_str() {
-                "KeyUnavailableException" => None,
-                exception => advice_for_exception(exception).map(str::to_owned).or_else(|| match self.exit_code() {
-                    ExitCode::Unavailable => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
-                    ExitCode::Denied => Some(CHECK_CERTIFICATE.to_owned()),
-                    _ => None,
-                }),
-            },
-            Self::Unreachable { certificate_refused: true, .. } => Some(
-                "check certificate, key and server_ca of this context in kmsctl.toml (admin_* for operator commands); \
-                 each listener has its own CA"
+            Self::Service {
+                exception,
+                invocation_id,
+                repeat,
+                ..
+            } => {
+                match exception.as_str() {
+                    "KeyUnavailableException" => None,
+                    exception => advice_for_exception(exception).map(str::to_owned).or_else(|| {
+                        match self.exit_code() {
+                            ExitCode::Unavailable => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
+                            ExitCode::Denied => Some(CHECK_CERTIFICATE.to_owned()),
+                            _ => None,
+                        }
+                    }),
+                }
+            }
+            Self::Unreachable {
+                certificate_refused: true,
+                ..
+            } => Some(
+                "check certificate, key and server_ca of this context in kmsctl.toml (admin_* for operator \
+                 commands); each listener has its own CA"
                     .to_owned(),
             ),
             Self::Unreachable { .. } => {
                 Some("run `kmsctl status`, and check the endpoints of this context in kmsctl.toml".to_owned())
             }
-            Self::NoAnswer { invocation_id, repeat, .. } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
+            Self::NoAnswer {
+                invocation_id,
+                repeat,
+                ..
+            } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
-            Self::TrailLost(_) => Some("run `kmsctl audit acknowledge-loss NODE --reason TEXT` to record the loss".to_owned()),
+            Self::TrailLost(_) => {
+                Some("record the loss with `kmsctl audit acknowledge-loss NODE --reason TEXT`".to_owned())
+            }
             Self::Usage(_) => Some("see `kmsctl --help` or `kmsctl COMMAND --help`".to_owned()),
-            Self::PolicyProblems(_) => Some("docs/reference/policies.md explains each kind of problem".to_owned()),
-            Self::NotConfirmed | Self::PartlyDone(_) | Self::Local { .. } | Self::Damaged(_) | Self::Incomplete(_) | Self::Unhealthy => None,
+            Self::PolicyProblems(_) => {
+                Some("docs/reference/policies.md explains each kind of problem".to_owned())
+            }
+            Self::NotConfirmed
+            | Self::PartlyDone(_)
+            | Self::Local { .. }
+            | Self::Damaged(_)
+            | Self::Incomplete(_)
+            | Self::Unhealthy => None,
         }
     }
 
-    /// The text for a person: what happened, where, and what to do next.
+    /// Formats the error, the node that returned it, and the advice.
     pub(crate) fn to_text(&self) -> String {
         let mut text = format!("error: {self}");
         if let Self::Service {
@@ -194,7 +219,7 @@ impl Failure {
         text
     }
 
-    /// The same for a program.
+    /// Formats the same information as `to_text` for `--output json`.
     pub(crate) fn to_json(&self) -> Value {
         let mut error = json!({ "ExitCode": self.exit_code() as u8, "Message": self.to_string() });
         if let Self::Service {
@@ -222,7 +247,6 @@ impl Failure {
 
 const CHECK_CERTIFICATE: &str = "check the certificate of this context in kmsctl.toml";
 
-/// What helps after an exception, where that is known.
 fn advice_for_exception(exception: &str) -> Option<&'static str> {
     Some(match exception {
         "NotFoundException" => {
@@ -232,21 +256,21 @@ fn advice_for_exception(exception: &str) -> Option<&'static str> {
         "KMSInvalidStateException" => "run `kmsctl keys describe KEY` to see the key's state",
         "InvalidKeyUsageException" => "run `kmsctl keys describe KEY` to see the key's usage and algorithms",
         "InvalidCiphertextException" => {
-            "check that the input is complete (use `--raw` if it is not base64), and was encrypted under this \
-             key with the same algorithm and --encryption-context pairs"
+            "check that the input is complete (use `--raw` if it is not base64), and was encrypted under \
+             this key with the same algorithm and --encryption-context pairs"
         }
         "IncorrectKeyException" => "omit the key: a symmetric ciphertext identifies its own key",
         "KMSInvalidSignatureException" => {
-            "the signature is not valid: check that it is complete (use `--raw` if it is not base64), and was \
-             created with the same key, message, --message-type and --algorithm"
+            "the signature is not valid: check that it is complete (use `--raw` if it is not base64), and \
+             was created with the same key, message, --message-type and --algorithm"
         }
         "KMSInvalidMacException" => {
             "the MAC is not valid: check that it is complete (use `--raw` if it is not base64), and was \
              generated with the same key, message and --algorithm"
         }
         "IncorrectKeyMaterialException" => {
-            "run `kmsctl rotation list KEY --all-materials` to see the key's material; use --type EXISTING to \
-             reimport the same bytes, or --type NEW to add different bytes"
+            "run `kmsctl rotation list KEY --all-materials` to see the key's material; use --type EXISTING \
+             to reimport the same bytes, or --type NEW to add different bytes"
         }
         "InvalidImportTokenException" | "ExpiredImportTokenException" => {
             "run `kmsctl import parameters KEY` to get a new token and public key, and wrap the key material \
@@ -257,7 +281,7 @@ fn advice_for_exception(exception: &str) -> Option<&'static str> {
     })
 }
 
-/// An exception and its message; some never have one.
+/// Joins an exception name and its message, which is empty for some exceptions.
 fn exception_text(exception: &str, message: &str) -> String {
     if message.is_empty() {
         exception.to_owned()
@@ -266,7 +290,7 @@ fn exception_text(exception: &str, message: &str) -> String {
     }
 }
 
-/// What to do after a call whose outcome nobody told.
+/// Returns the advice for a call that may or may not have been applied.
 fn advice_for_unknown_outcome(repeat: Repeat, invocation_id: &str) -> String {
     if repeat == Repeat::Reads {
         return "try again: nothing was changed".to_owned();

@@ -1,5 +1,6 @@
-//! Messages as JSON with AWS's member names, made from the API's own descriptors: a field that is added to the
-//! API appears here by itself. Blobs are base64, times are RFC 3339 in UTC, absent members are left out.
+//! Converts API messages to JSON with AWS's member names. The conversion uses the protobuf descriptors, so
+//! new fields appear automatically. Blobs are base64, times are RFC 3339 in UTC, and absent members are
+//! omitted.
 
 use std::sync::LazyLock;
 
@@ -22,7 +23,7 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     pool
 });
 
-/// The JSON of a message of the public API.
+/// Converts a message of the public API to JSON.
 pub(crate) fn of<M: Message + Name>(message: &M) -> Value {
     let descriptor = POOL
         .get_message_by_name(&M::full_name())
@@ -32,7 +33,7 @@ pub(crate) fn of<M: Message + Name>(message: &M) -> Value {
     of_dynamic(&dynamic)
 }
 
-/// The text of a time as it appears in the JSON.
+/// Formats a time as in the JSON output.
 pub(crate) fn time(seconds: i64, nanoseconds: i32) -> String {
     match jiff::Timestamp::new(seconds, nanoseconds) {
         Ok(time) => format!("{time:.3}"),
@@ -44,7 +45,7 @@ fn of_dynamic(message: &DynamicMessage) -> Value {
     let mut members = Map::new();
     for field in message.descriptor().fields() {
         let absent = !message.has_field(&field);
-        // AWS leaves the lists of algorithms out where a key has none, and shows all other lists.
+        // AWS omits empty lists of algorithms, but includes all other empty lists.
         let left_out = field.supports_presence() || field.name().ends_with("_algorithms");
         if !(absent && left_out) {
             members.insert(member_name(&field), of_field(&message.get_field(&field)));
@@ -75,7 +76,7 @@ fn of_field(field: &Field) -> Value {
     }
 }
 
-/// The JSON of a google.protobuf.Timestamp; `None` for every other message.
+/// Converts a google.protobuf.Timestamp to JSON. Returns `None` for any other message.
 fn of_time(message: &DynamicMessage) -> Option<Value> {
     if message.descriptor().full_name() != "google.protobuf.Timestamp" {
         return None;
@@ -85,7 +86,7 @@ fn of_time(message: &DynamicMessage) -> Option<Value> {
     Some(json!(time(seconds, nanoseconds)))
 }
 
-/// A member's name: what `proto/` declares, which is AWS's spelling but for the first letter.
+/// Returns the field's JSON name from `proto/` with its first letter in upper case, which is AWS's spelling.
 fn member_name(field: &FieldDescriptor) -> String {
     let mut letters = field.json_name().chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
@@ -185,7 +186,7 @@ mod tests {
         assert!(checked > 200, "only {checked} members");
     }
 
-    /// What commands add to answers, or make of them, before they show them.
+    /// Members that commands add to responses, or derive from them, before printing them.
     const OWN_MEMBERS: &[&str] = &[
         "AdminEndpoints",
         "Behind",
@@ -249,7 +250,7 @@ mod tests {
                     continue;
                 }
                 let source = fs::read_to_string(&path).unwrap();
-                // Pointers into an answer are texts that begin with a slash and a capital.
+                // A JSON pointer is a string literal that starts with a slash and contains no space.
                 let texts = source
                     .split("#[cfg(test)]")
                     .next()

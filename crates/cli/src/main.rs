@@ -1,4 +1,4 @@
-//! `kmsctl`, the command line of Concord KMS. It sees only the public API (proto/kms/v1).
+//! `kmsctl`, the command line of Concord KMS. It uses only the public APIs in proto/kms/v1.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -42,7 +42,7 @@ fn main() -> process::ExitCode {
             let failure = Failure::Usage(error_summary(&error));
             return process::ExitCode::from(report(Format::Json, Err(failure)) as u8);
         }
-        // Ends the process: with 2 when the arguments are wrong, with 0 after help and version.
+        // Exits with status 2 for invalid arguments, and with 0 after printing help or the version.
         Err(error) => error.exit(),
     };
     let format = options.output;
@@ -60,7 +60,7 @@ fn main() -> process::ExitCode {
     process::ExitCode::from(report(format, result) as u8)
 }
 
-/// What is wrong with the arguments, without the usage that follows it.
+/// Returns the first paragraph of a clap error, without the usage text.
 fn error_summary(error: &clap::Error) -> String {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         return "a command is missing".to_owned();
@@ -70,7 +70,7 @@ fn error_summary(error: &clap::Error) -> String {
     first.trim_start_matches("error: ").to_owned()
 }
 
-/// Runs a command on a runtime of its own.
+/// Runs a command on a new single-threaded runtime.
 fn run(session: &Session, command: &Command) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -79,7 +79,7 @@ fn run(session: &Session, command: &Command) -> Result<(), Failure> {
     runtime.block_on(Box::pin(commands::run(session, command)))
 }
 
-/// Prints what a command's end has to tell and gives its exit code.
+/// Prints the error or the dry-run result of a command, if any, and returns the exit code.
 fn report(format: Format, result: Result<(), Failure>) -> ExitCode {
     let failure = match result {
         Ok(()) => return ExitCode::Ok,

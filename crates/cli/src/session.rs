@@ -1,4 +1,4 @@
-//! One run of kmsctl: its options, its configuration, and connections to regions made from both.
+//! The options and configuration of one kmsctl invocation, from which commands create their connections.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::failure::Failure;
 use crate::options::Options;
 use crate::output::Format;
 
-/// The time limit of a call when nobody says otherwise.
+/// The default time limit of a call.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What commands work with.
+/// The options and the configuration that a command runs with.
 pub(crate) struct Session {
     options: Options,
     config_path: PathBuf,
@@ -20,7 +20,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Reads the configuration that the options name.
+    /// Reads the configuration file that the options name, or the default one.
     pub(crate) fn open(options: Options) -> Result<Self, Failure> {
         let config_path = match &options.config {
             Some(path) => path.clone(),
@@ -34,17 +34,16 @@ impl Session {
         })
     }
 
-    /// How to print.
+    /// The output format.
     pub(crate) fn format(&self) -> Format {
         self.options.output
     }
 
-    /// The configuration.
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
-    /// The file that the configuration came from.
+    /// The path of the configuration file.
     pub(crate) fn config_path(&self) -> &PathBuf {
         &self.config_path
     }
@@ -67,35 +66,35 @@ impl Session {
         self.options.context.is_some() || self.has_endpoint()
     }
 
-    /// The name of the context in use.
+    /// The name of the selected context.
     pub(crate) fn context_name(&self) -> Result<&str, Failure> {
         self.context().map(|(name, _)| name)
     }
 
-    /// The context in use, and its name.
+    /// The selected context and its name.
     pub(crate) fn context(&self) -> Result<(&str, &Context), Failure> {
         self.config.context(self.options.context.as_deref())
     }
 
-    /// The client listeners of the context in use.
+    /// Returns a connection to the client listeners of the selected context.
     pub(crate) fn kms(&self) -> Result<Connection, Failure> {
         let (name, context) = self.context()?;
         self.kms_at(name, context, self.options.endpoint.as_ref())
     }
 
-    /// The client listeners of the context called `name`.
+    /// Returns a connection to the client listeners of the context called `name`.
     pub(crate) fn kms_of(&self, name: &str) -> Result<Connection, Failure> {
         let (name, context) = self.config.context(Some(name))?;
         self.kms_at(name, context, None)
     }
 
-    /// The admin listeners of the context in use, for calls that take `timeout` unless the options say otherwise.
+    /// Returns a connection to the admin listeners of the selected context. `--timeout` overrides `timeout`.
     pub(crate) fn admin(&self, timeout: Duration) -> Result<Connection, Failure> {
         let (name, context) = self.context()?;
         self.admin_at(name, context, self.options.endpoint.as_ref(), timeout)
     }
 
-    /// The admin listeners of the context called `name`.
+    /// Returns a connection to the admin listeners of the context called `name`, ignoring `--endpoint`.
     pub(crate) fn admin_of(&self, name: &str, timeout: Duration) -> Result<Connection, Failure> {
         let (name, context) = self.config.context(Some(name))?;
         self.admin_at(name, context, None, timeout)

@@ -1,11 +1,12 @@
 //! Turns the status responses of a cluster's nodes into one summary per region and a list of problems.
 //!
-//! The crate is pure: the caller queries the nodes, passes the [`Observations`] to [`diagnose`], and presents the
-//! [`Report`]. `kmsctl status` is such a caller. Strings in a report can contain text from servers, so the
-//! caller must escape them for its medium.
+//! The crate is pure: the caller queries the nodes, passes the [`Observations`] to [`diagnose`], and presents
+//! the [`Report`]. `kmsctl status` is such a caller. Strings in a report can contain text from servers, so
+//! the caller must escape them for its medium.
 //!
-//! To add a problem, list it in `catalog.rs`, detect it in `rules/`, and add its alert to `docs/alerts.yml`, its
-//! row to `docs/operations/monitoring.md` and a scenario to `tests/tests/operating/status/`. Tests check all three.
+//! To add a problem, list it in `catalog.rs`, detect it in `rules/`, and add its alert to `docs/alerts.yml`,
+//! its row to `docs/operations/monitoring.md` and a scenario to `tests/tests/operating/status/`. Tests check
+//! all three.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod catalog;

@@ -65,8 +65,9 @@ pub struct LegacyResponses {
 }
 
 impl ContextObservation {
-    /// Whether the region serves requests, but all of its nodes are too old to report their health. The caller
-    /// should then fill in [`legacy`](Self::legacy). Without it, the region's view of its peers is unknown.
+    /// Whether the region serves requests, but all of its nodes are too old to report their health. The
+    /// caller should then fill in [`legacy`](Self::legacy). Without it, the region's view of its peers is
+    /// unknown.
     pub fn needs_legacy_responses(&self) -> bool {
         self.responses().all(|node| node.health.is_none())
             && self.responses().any(|node| node.not_serving_reason.is_none())

@@ -1,4 +1,5 @@
-//! The output of the diagnosis. Its serialized form is the JSON of `kmsctl status`, so members may only be added.
+//! The output of the diagnosis. Its serialized form is the JSON of `kmsctl status`, so members may only be
+//! added.
 
 use serde::Serialize;
 

@@ -68,8 +68,8 @@ impl Problem {
         self
     }
 
-    /// Sets the commands that achieve `purpose`. If one of them has no context to run in, it sets none, because
-    /// the remaining ones would be an incomplete procedure.
+    /// Sets the commands that achieve `purpose`. If one of them has no context to run in, it sets none,
+    /// because the remaining ones would be an incomplete procedure.
     fn run(mut self, purpose: &str, commands: impl IntoIterator<Item = Option<String>>) -> Self {
         match commands.into_iter().collect::<Option<Vec<String>>>() {
             Some(commands) => {

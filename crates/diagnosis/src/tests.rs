@@ -539,7 +539,7 @@ fn clock_skew_blames_the_region_that_differs_from_most() {
 }
 
 #[test]
-fn region_outside_an_existing_council_is_told_to_join() {
+fn region_outside_an_existing_council_should_be_admitted() {
     let mut world = World::healthy();
     world.health(AP, |health| health.council_resolution = 0);
     let report = world.expect(&[(Kind::NoCouncil, Warning, AP)]);

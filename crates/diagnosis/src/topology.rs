@@ -45,8 +45,8 @@ pub(crate) enum LinkState {
     Up,
     /// No heartbeat has completed since the node started.
     Unknown,
-    /// The last heartbeat failed, but the peer responded recently. It has just stopped, or it responds with an
-    /// identity or a log position that the sender rejects.
+    /// The last heartbeat failed, but the peer responded recently. It has just stopped, or it responds with
+    /// an identity or a log position that the sender rejects.
     Faulty,
     /// The peer has stopped responding.
     Silent,

@@ -1,4 +1,4 @@
-//! What a region says of itself: clocks, metrics, alerts.
+//! Clock monitoring, metrics and alert rules.
 
 mod alerts;
 mod prometheus;

@@ -1,5 +1,5 @@
-//! `kmsctl status` on real clusters. The tests produce every problem that it knows, check the exit status, and run
-//! the commands that it prints. They share clusters between problems to save time.
+//! `kmsctl status` on real clusters. The tests produce every problem that it knows, check the exit status,
+//! and run the commands that it prints. They share clusters between problems to save time.
 
 mod disks;
 mod nodes;

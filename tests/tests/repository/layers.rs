@@ -1,9 +1,9 @@
-//! The house: which crate may use which, and nothing else.
+//! Enforces which crates may depend on which.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-/// The table of ARCHITECTURE.md.
+/// The allowed dependencies of each crate, as ARCHITECTURE.md shows them.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-domain", &["kms-policy"]),
     ("kms-policy", &[]),
@@ -58,7 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-local-cluster", &["kms-proto", "kms-setup"]),
 ];
 
-/// Crates that only one other may name.
+/// Third-party crates that only the listed members may depend on.
 const ONLY_IN: &[(&str, &[&str])] = &[
     ("openraft", &["kms-raft"]),
     ("sled", &["kms-storage"]),
@@ -87,7 +87,7 @@ fn metadata() -> serde_json::Value {
     serde_json::from_str(&cargo(&["metadata", "--format-version", "1", "--no-deps"])).unwrap()
 }
 
-/// Normal and build dependencies of each member; tests of a crate may use what they like.
+/// Returns the normal and build dependencies of each member. Dev-dependencies are not restricted.
 fn dependencies(metadata: &serde_json::Value) -> BTreeMap<String, BTreeSet<String>> {
     let packages = metadata["packages"].as_array().unwrap();
     let of = |package: &serde_json::Value| {
@@ -158,7 +158,8 @@ fn pure_crates_have_no_io_among_their_dependencies() {
     }
 }
 
-/// Features only add up, so what holds for this package alone holds for it together with any other package.
+/// Cargo features are additive, so checking this package alone also covers it together with any other
+/// package.
 #[test]
 fn partial_builds_use_the_features_of_the_full_build() {
     let crates_with_features = |selection: &[&str]| -> BTreeSet<String> {
@@ -173,7 +174,8 @@ fn partial_builds_use_the_features_of_the_full_build() {
     let different: Vec<_> = partial.difference(&full).collect();
     assert!(
         different.is_empty(),
-        "the full build enables more features in {different:#?}; find the dependency that enables them with `cargo tree \
-         --workspace --edges features --invert CRATE`, and add it to tests/dependency-features/Cargo.toml"
+        "the full build enables more features in {different:#?}; find the dependency that enables them \
+         with `cargo tree --workspace --edges features --invert CRATE`, and add it to \
+         tests/dependency-features/Cargo.toml"
     );
 }

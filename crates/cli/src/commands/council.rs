@@ -1,4 +1,4 @@
-//! `kmsctl council`: the regions that decide together.
+//! `kmsctl council`: manages the set of regions that vote on membership and failover.
 
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1::admin_client::AdminClient;
@@ -50,7 +50,7 @@ pub(crate) enum CouncilCommand {
     Refound(Refound),
 }
 
-/// What stays in the resolution for ever.
+/// The reason that is recorded in the resolution.
 #[derive(Args, Debug)]
 pub(crate) struct Reason {
     /// Reason to record permanently in the resolution, at most 256 characters
@@ -74,7 +74,6 @@ const MEMBERS: &[Column] = &[
 ];
 
 impl CouncilCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         if let Self::Refound(refound) = self {
             return refound.run(session).await;
@@ -150,12 +149,12 @@ fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost:
         false => region.to_owned(),
     };
     format!(
-        "{live}This removes {who} from the council. A dismissed region does not vote, and its keys cannot fail \
-         over. A region that is dismissed while it is lost can never return with its old disks."
+        "{live}This removes {who} from the council. A dismissed region does not vote, and its keys cannot \
+         fail over. A region that is dismissed while it is lost can never return with its old disks."
     )
 }
 
-/// What a first operator is told where two are needed.
+/// The instructions for the first of the two operators that break-glass requires.
 pub(crate) fn to_be_repeated(approval: &str) -> String {
     format!(
         "Nothing has changed yet. A second operator must repeat the command within 15 minutes with:\n\n  \

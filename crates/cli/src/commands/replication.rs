@@ -1,4 +1,4 @@
-//! `kmsctl replication`: how multi-Region keys stand towards other regions.
+//! `kmsctl replication`: shows and repairs the replication of multi-Region keys.
 
 use clap::Subcommand;
 use kms_proto::admin::v1::admin_client::AdminClient;
@@ -78,7 +78,7 @@ pub(crate) enum ReplicationCommand {
     },
 }
 
-/// Keys for which something was not done.
+/// The columns of the table of keys that a command skipped.
 pub(super) const REFUSED: &[Column] = &[("KEY", "/Key"), ("REASON", "/Reason")];
 
 const PEERS: &[Column] = &[
@@ -112,11 +112,10 @@ const KEY_COUNTERS: &[Column] = &[
     ("DIRTY SINCE", "/Peer/DirtySince"),
 ];
 
-/// Above an answer that cannot tell everything.
+/// The note above a response from a follower, which lacks what only the leader knows.
 const NOT_THE_LEADER: &str = "no leader responded, so LAST CONTACT and connection failures are unknown\n\n";
 
 impl ReplicationCommand {
-    /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Status { key, page, verbose } => Self::status(session, key.as_ref(), page, *verbose).await,
@@ -239,7 +238,7 @@ impl ReplicationCommand {
     }
 }
 
-/// What was done, and of which keys it was not.
+/// Appends the table of skipped keys in `response`, if there are any, to the summary `done`.
 pub(super) fn with_refusals(done: String, response: &Value) -> String {
     match pages::rows(response, "Refused") {
         [] => done,
@@ -255,7 +254,7 @@ fn key_table(response: &Value, verbose: bool) -> String {
     output::list(&key_rows(response), &columns)
 }
 
-/// A row for each key and peer; one for a key that has no peer.
+/// Returns one row for each key and peer, and one row for each key without peers.
 fn key_rows(response: &Value) -> Vec<Value> {
     let mut rows = Vec::new();
     for key in pages::rows(response, "Keys") {
@@ -275,7 +274,7 @@ fn key_rows(response: &Value) -> Vec<Value> {
     rows
 }
 
-/// `counter@region`.
+/// Formats an epoch as `counter@region`.
 fn epoch(epoch: &Value) -> Option<String> {
     Some(format!(
         "{}@{}",
@@ -284,7 +283,7 @@ fn epoch(epoch: &Value) -> Option<String> {
     ))
 }
 
-/// Where the key is on its way to a peer, and whether rotations wait for that.
+/// Formats the key's replication phase for a peer, and whether the replica is excluded from rotations.
 fn phase(peer: &Value) -> Option<String> {
     let phase = peer["Phase"].as_str()?;
     Some(match peer["Excluded"] == true {
@@ -293,7 +292,7 @@ fn phase(peer: &Value) -> Option<String> {
     })
 }
 
-/// Whether a rotation waits, and for whom.
+/// Names the regions that a pending rotation waits for. Returns `None` if no rotation is pending.
 fn rotation(key: &Value) -> Option<String> {
     if key["RotationPending"] != true {
         return None;

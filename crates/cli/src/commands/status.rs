@@ -105,7 +105,8 @@ async fn watch(session: &Session, pause: Duration) -> Result<(), Failure> {
 
 /// Runs `command`, the status command called `name`, and then prints the problems that affect its region.
 ///
-/// The result of `command` is returned unchanged, and JSON output is left as it is, because scripts rely on both.
+/// The result of `command` is returned unchanged, and JSON output is left as it is, because scripts rely on
+/// both.
 pub(super) async fn with_problems(
     session: &Session,
     name: &str,

@@ -182,8 +182,8 @@ fn not_bootstrapped(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<
             link.from.name
         )),
         None => problem.advice(
-            "If the region is new, finish its setup. If it had data, do not bootstrap it: check that its data \
-             folders are mounted, or restore it from a backup.",
+            "If the region is new, finish its setup. If it had data, do not bootstrap it: check that its \
+             data folders are mounted, or restore it from a backup.",
         ),
     }
 }

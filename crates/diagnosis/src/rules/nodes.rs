@@ -44,7 +44,8 @@ fn nodes_where(region: &Region<'_>, test: impl Fn(&NodeHealth) -> bool) -> Optio
     Some(matching.map(|(id, _)| id).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
 }
 
-/// The members that responded neither to the observer nor to the leader. This finds nodes that no context lists.
+/// The members that responded neither to the observer nor to the leader. This finds nodes that no context
+/// lists.
 fn silent_members(region: &Region<'_>) -> Vec<u64> {
     let leader = region
         .best_node()
@@ -118,8 +119,8 @@ fn disk_full(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         .failing_if(rejects_changes)
         .effect(match rejects_changes {
             true => {
-                "All changes except revocations are rejected. Encrypt and Decrypt work until the space that is \
-                 reserved for the audit trail runs out."
+                "All changes except revocations are rejected. Encrypt and Decrypt work until the space \
+                 that is reserved for the audit trail runs out."
             }
             false => "Requests still succeed, but changes are rejected once a majority of the disks is full.",
         })
@@ -228,8 +229,8 @@ fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         return None;
     }
     let name = &region.name;
-    let effect = "Callers are not affected. If the region loses its disks, keys that have no replica and are in \
-                  no backup are lost.";
+    let effect = "Callers are not affected. If the region loses its disks, keys that have no replica and \
+                  are in no backup are lost.";
     let (kind, summary) = match backup_state(region)? {
         (BackupState::Ok, _) => return None,
         (BackupState::NotConfigured, _) => {

@@ -20,8 +20,8 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     problems.into_iter().flatten().collect()
 }
 
-/// The region in the cluster of `region` that made the newest break-glass failover. `disaster settle` can only
-/// keep the decisions of such a region.
+/// The region in the cluster of `region` that made the newest break-glass failover. `disaster settle` can
+/// only keep the decisions of such a region.
 fn region_to_keep<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Option<&'t Region<'a>> {
     let cluster = topology
         .regions
@@ -69,8 +69,8 @@ pub(crate) fn is_in_split_brain(topology: &Topology<'_>, region: &Region<'_>) ->
 
 fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let name = &region.name;
-    let effect = "Both sides can act as primary for the same keys and accounts. New ciphertexts may not decrypt \
-                  on the other side, and revocations do not reach it.";
+    let effect = "Both sides can act as primary for the same keys and accounts. New ciphertexts may not \
+                  decrypt on the other side, and revocations do not reach it.";
     let Some(kept) = region_to_keep(topology, region) else {
         let opponents: Vec<_> = region.peers().filter(|peer| peer.split_brain).collect();
         let opponents = (!opponents.is_empty()).then(|| list(opponents.iter().map(|peer| &peer.region)))?;
@@ -112,8 +112,8 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
         "--break-glass",
     ];
     let advice = format!(
-        "Both sides have failed over, so you must choose one. {advice} A second operator must repeat the first \
-         command with the approval that it prints."
+        "Both sides have failed over, so you must choose one. {advice} A second operator must repeat the \
+         first command with the approval that it prints."
     );
     Some(
         problem
@@ -127,8 +127,8 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let reason = region.best_node().and_then(|node| node.fenced_reason.as_deref());
     let problem = |cause: &str| {
         Problem::failing(ProblemKind::Fenced, region, format!("{name} is fenced: {cause}.")).effect(format!(
-            "Every cryptographic request to {name} fails with KeyUnavailableException. You can still disable keys \
-             and revoke access there."
+            "Every cryptographic request to {name} fails with KeyUnavailableException. You can still \
+             disable keys and revoke access there."
         ))
     };
     let cause = region
@@ -210,8 +210,8 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
             .to_owned();
     if up.len() * 2 <= up.len() + down.len() + 1 {
         arguments.push("--break-glass");
-        advice += " The other regions are not a majority, so a second operator must repeat the last command with \
-                   the approval that it prints.";
+        advice += "The other regions are not a majority, so a second operator must repeat the last command \
+                   with the approval that it prints.";
     }
     commands.push(topology.command(voter.from, &arguments));
     problem.advice(advice).run("readmit the region", commands)
@@ -233,8 +233,8 @@ fn keys_without_primary(topology: &Topology<'_>, region: &Region<'_>) -> Option<
     let problem = Problem::warning(ProblemKind::KeysWithoutPrimary, region, summary)
         .effect("Such a key cannot be rotated, replicated or moved. Its enabled replicas still work.")
         .advice(
-            "This is normal while a failover runs. If it lasts, no copy can become primary: cancel the deletion \
-             of a copy, or import its key material.",
+            "This is normal while a failover runs. If it lasts, no copy can become primary: cancel the \
+             deletion of a copy, or import its key material.",
         );
     let lost = region.peers().find(|peer| peer.lost && peer.council_member);
     Some(match lost {

@@ -132,10 +132,13 @@ fn region_clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
         (!skews.is_empty()).then(|| format!("The clocks of {} are {}.", region.name, list(&skews)))?;
     let problem = Problem::warning(ProblemKind::RegionClockSkew, region, summary)
         .effect(
-            "Deletions and rotations happen at the wrong time. A region that is more than 5 minutes off rejects \
-             the signatures of AWS clients.",
+            "Deletions and rotations happen at the wrong time. A region that is more than 5 minutes off \
+             rejects the signatures of AWS clients.",
         )
         .advice("Check NTP on the nodes of these regions.")
-        .run("see the offsets", [topology.command(region, &["region", "peers"])]);
+        .run(
+            "see the offsets",
+            [topology.command(region, &["region", "peers"])],
+        );
     Some(problem)
 }

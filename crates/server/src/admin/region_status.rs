@@ -1,4 +1,4 @@
-//! RegionStatus: what the node knows, without asking anybody.
+//! RegionStatus: reports the node's own view, without contacting any other node.
 
 mod health;
 
@@ -12,7 +12,7 @@ use kms_storage::{DATA_FORMAT_VERSION, DataFolder};
 use std::path::{Path, PathBuf};
 
 impl AdminCall {
-    /// The node's own account. Reads memory, and the sizes of its files.
+    /// Returns the node's status from its memory and the sizes of its files. This works without quorum.
     pub(super) async fn region_status(
         &self,
         _: v1::RegionStatusRequest,
@@ -84,7 +84,7 @@ fn file_bytes(path: &Path) -> u64 {
     std::fs::metadata(path).map_or(0, |metadata| metadata.len())
 }
 
-/// Bytes of all files below a folder. Files that vanish meanwhile count nothing.
+/// Returns the total size of the files below `folder`. Files that are deleted during the scan count as empty.
 fn folder_bytes(folder: PathBuf) -> u64 {
     let mut total = 0;
     let mut folders = vec![folder];

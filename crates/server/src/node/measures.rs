@@ -1,4 +1,5 @@
-//! Prometheus: `/metrics` in plain HTTP on loopback. Values that the node knows anyway are read when asked for.
+//! The Prometheus endpoint `/metrics`, served over plain HTTP on loopback. Gauges that mirror the node's
+//! state are set at each scrape.
 
 use super::listeners::bind;
 use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, Running};
@@ -24,15 +25,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
-/// Bounds of latency histograms, in seconds: from a cached read to the longest call.
+/// The bucket bounds of latency histograms, in seconds. They range from a cached read to the longest call.
 const LATENCY_BUCKETS_S: [f64; 14] = [
     0.0005, 0.001, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0,
 ];
 
-/// How often histograms are tidied, so that they do not grow between two scrapes.
+/// How often the recorder drains its histograms, which would otherwise grow until the next scrape.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What `/metrics` says of each metric: its name, then a sentence.
+/// The help text of each metric, sorted by name. Each line has the name, a space and the text.
 const HELP: &str = "\
 kms_audit_bytes Disk space that the node's audit trail uses.
 kms_audit_files_damaged_total Audit files that were found deleted, replaced or truncated.
@@ -137,7 +138,7 @@ struct Scrape {
     node: Arc<MetricSources>,
 }
 
-/// Starts to collect. Must come before anything counts.
+/// Installs the global recorder. Call this first: metrics that are recorded earlier are lost.
 pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
     let failed = |error: metrics_exporter_prometheus::BuildError| NodeError::Metrics(error.to_string());
     let recorder = PrometheusBuilder::new()
@@ -145,7 +146,7 @@ pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
         .map_err(failed)?
         .install_recorder()
         .map_err(failed)?;
-    // The recorder keeps a text for a name, whatever the metric's type.
+    // The recorder stores descriptions by name, so `describe_gauge!` works for every type of metric.
     for (name, text) in HELP.lines().filter_map(|line| line.split_once(' ')) {
         describe_gauge!(name, text);
     }
@@ -155,10 +156,11 @@ pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
     Ok(RECORDER.get_or_init(|| recorder).clone())
 }
 
-/// Returns the value of `kms_backup_age_seconds`: infinite if there is no backup, `None` before it is first set.
+/// Returns the value of `kms_backup_age_seconds`: infinite if there is no backup, `None` before it is first
+/// set.
 ///
-/// Reading the gauge keeps `kmsctl status` in agreement with the alerts, and avoids a second access to a backup
-/// folder whose mount may hang.
+/// Reading the gauge keeps `kmsctl status` in agreement with the alerts, and avoids a second access to a
+/// backup folder whose mount may hang.
 pub(crate) fn backup_age_s() -> Option<f64> {
     let text = RECORDER.get()?.render();
     let value = text
@@ -185,7 +187,7 @@ pub(crate) fn is_split_brain(
     response.disagrees(state) || (is_break_glass && ignores_loss)
 }
 
-/// Serves `/metrics` until the process ends.
+/// Binds `address`, and serves `/metrics` in the background until the process exits.
 pub(super) async fn serve(
     recorder: PrometheusHandle,
     address: SocketAddr,
@@ -289,7 +291,7 @@ fn read_gauges(node: &MetricSources) {
     }
 }
 
-/// Goes through all that waits for other regions, which is much while one is down.
+/// Sets the replication gauges. This scans the whole outbox, which grows large while a peer region is down.
 fn read_outbox(state: &kms_domain::State, now: Timestamp) {
     let (mut lag_ms, mut excluded, mut blocked) = (0, 0, BTreeSet::new());
     for row in state.peers().flat_map(|peer| state.outbox_of(&peer.name, None)) {
@@ -313,7 +315,7 @@ fn read_outbox(state: &kms_domain::State, now: Timestamp) {
     gauge!("kms_rotations_blocked").set(number(blocked.len() as u64));
 }
 
-/// Figures of the process, under the names that all software gives them.
+/// Sets the process metrics, under their standard Prometheus names.
 fn read_process() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     let field = |name: &str| {
@@ -336,7 +338,7 @@ const fn flag(set: bool) -> f64 {
     if set { 1.0 } else { 0.0 }
 }
 
-/// Prometheus has floating point only; indexes stay exact up to 2^53.
+/// Converts to Prometheus's only number type. Values up to 2^53 stay exact.
 #[allow(clippy::cast_precision_loss)]
 const fn number(value: u64) -> f64 {
     value as f64
@@ -347,7 +349,7 @@ mod tests {
     use super::*;
     use std::path::Path;
 
-    /// Names of metrics in the sources below a folder.
+    /// Collects the metric names that the sources below `folder` use.
     fn names(folder: &Path, found: &mut Vec<String>) {
         for entry in folder.read_dir().unwrap() {
             let path = entry.unwrap().path();

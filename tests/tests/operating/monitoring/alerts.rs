@@ -1,4 +1,4 @@
-//! Each alert of docs/alerts.yml fires when it should, and none on regions that are well.
+//! Each alert of docs/alerts.yml fires under its condition, and none fires for healthy regions.
 
 use super::prometheus::{Prometheus, SYNTHETIC_REGION, alert_names, binaries};
 use crate::recovery::backups::keep_backups;
@@ -22,7 +22,8 @@ use tokio::net::TcpStream;
 const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
 
-/// What a test cannot bring a region to within seconds is shown to Prometheus in a region's own words. `COUNT` grows.
+/// Synthetic metrics for the alerts whose conditions take too long to produce here. `COUNT` stands for a
+/// growing number.
 const SYNTHETIC: &[(&str, &str)] = &[
     (
         "KmsNodeBehind",
@@ -82,7 +83,7 @@ async fn every_alert_fires_and_healthy_regions_raise_none() -> anyhow::Result<()
         Ok(())
     })
     .await?;
-    // Calls are counted from the first one on.
+    // The request metrics exist only after the first request.
     create_key(&mut any_kms(&cluster, HERE)?, false).await?;
     let mut fired = BTreeSet::new();
     fired.extend(synthetic(&prometheus).await?);
@@ -131,7 +132,7 @@ async fn synthetic(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>>
         prometheus.wait_for(alert, SYNTHETIC_REGION).await?;
         fired.push(*alert);
     }
-    // These exclude each other and KmsBackupOld.
+    // These alerts exclude each other and KmsBackupOld, so they are tested one at a time.
     for (alert, metrics) in [
         ("KmsBackupsNotConfigured", "kms_region_fenced 0\n"),
         ("KmsBackupMissing", "kms_backup_age_seconds inf\n"),
@@ -144,7 +145,7 @@ async fn synthetic(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>>
     Ok(fired)
 }
 
-/// Wrong clocks, certificates and signatures.
+/// Produces a skewed clock, an expiring certificate, a foreign certificate and invalid signatures.
 async fn clock_and_credential_alerts(
     cluster: &Cluster,
     prometheus: &Prometheus,
@@ -201,7 +202,7 @@ async fn clock_and_credential_alerts(
     ])
 }
 
-/// First the other region is gone, then this one's majority.
+/// Kills the peer region, and then the majority of this region.
 async fn outage_alerts(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>> {
     cluster.kill_all(&cluster.nodes_of(THERE))?;
     prometheus.wait_for("KmsNodeDown", THERE).await?;
@@ -236,7 +237,7 @@ async fn outage_alerts(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Re
     ])
 }
 
-/// Does something again and again until its alert fires: Prometheus sees a counter grow only between two looks.
+/// Repeats `act` until `alert` fires. Prometheus detects an increase only between two scrapes.
 async fn provoke<F>(prometheus: &Prometheus, alert: &str, act: impl Fn() -> F) -> anyhow::Result<()>
 where
     F: Future<Output = anyhow::Result<()>>,

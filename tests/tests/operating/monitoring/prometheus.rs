@@ -1,4 +1,4 @@
-//! A real Prometheus that watches a test's cluster with the alerts that operators are given.
+//! Runs a real Prometheus that scrapes a test cluster and evaluates docs/alerts.yml.
 
 use anyhow::Context;
 use kms_tests::cluster::{Cluster, Endpoint};
@@ -13,27 +13,27 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 
-/// Ports of a cluster's block that no node has: Prometheus's own, and that of the made-up node.
+/// Unused ports in the cluster's block, for Prometheus and for the synthetic target.
 const PORT: u16 = 399;
 const SYNTHETIC_PORT: u16 = 398;
 
-/// The region of a node whose metrics the test makes up.
+/// The region label of the target whose metrics the test supplies.
 pub(super) const SYNTHETIC_REGION: &str = "made-up";
 
-/// How long Prometheus may take to see a change: some scrapes on a busy machine.
+/// How long Prometheus may take to detect a change. It allows for several scrapes on a busy machine.
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 
-/// The folder of Prometheus's programs, if `scripts/install-test-tools` has unpacked them.
+/// Returns the folder of the Prometheus binaries, if `scripts/install-test-tools` has installed them.
 pub(super) fn binaries() -> Option<PathBuf> {
     std::env::var_os("CONCORD_PROMETHEUS").map(PathBuf::from)
 }
 
-/// The rules that operators are given.
+/// Returns the path of the alert rules.
 pub(super) fn rules() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/alerts.yml")
 }
 
-/// The names of the alerts in the rules.
+/// Returns the names of all alerts in the rules.
 pub(super) fn alert_names() -> anyhow::Result<BTreeSet<String>> {
     let rules = std::fs::read_to_string(rules())?;
     let names = rules
@@ -42,7 +42,7 @@ pub(super) fn alert_names() -> anyhow::Result<BTreeSet<String>> {
     Ok(names.map(str::to_owned).collect())
 }
 
-/// A running Prometheus; it ends with this value.
+/// A running Prometheus, which is killed on drop.
 pub(super) struct Prometheus {
     address: String,
     synthetic: Arc<Mutex<String>>,
@@ -51,7 +51,7 @@ pub(super) struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts it in the cluster's folder, and waits until it has seen every node.
+    /// Starts Prometheus in the cluster's folder, and waits until it has scraped every node.
     pub(super) async fn start(binaries: &Path, cluster: &Cluster) -> anyhow::Result<Self> {
         let folder = cluster.folder().join("prometheus");
         std::fs::create_dir_all(&folder)?;
@@ -94,12 +94,12 @@ impl Prometheus {
         Ok(started)
     }
 
-    /// Lets the made-up node show these metrics from now on. `COUNT` grows with each look at them.
+    /// Replaces the metrics of the synthetic target. `COUNT` becomes a number that grows with each scrape.
     pub(super) fn set_synthetic_metrics(&self, metrics: &str) {
         *self.synthetic.lock().unwrap() = metrics.to_owned();
     }
 
-    /// Whether a real node has a metric of that name.
+    /// Whether any real node exports `metric`.
     pub(super) async fn has_real_metric(&self, metric: &str) -> anyhow::Result<bool> {
         let query = format!("count({metric}%7Bregion!=%22{SYNTHETIC_REGION}%22%7D)");
         Ok(self.value(&query).await?.is_some())
@@ -112,7 +112,7 @@ impl Prometheus {
             .map(str::to_owned))
     }
 
-    /// The alerts that fire now, each with the region it fires for.
+    /// Returns the name and region of each alert that is firing.
     pub(super) async fn firing(&self) -> anyhow::Result<Vec<(String, String)>> {
         let response = self.get_json("/api/v1/alerts").await?;
         let alerts = response["data"]["alerts"]
@@ -140,7 +140,7 @@ impl Prometheus {
 
     async fn get_json(&self, path: &str) -> anyhow::Result<serde_json::Value> {
         let mut stream = TcpStream::connect(&self.address).await?;
-        // HTTP/1.0, so that the body comes as it is and ends with the connection.
+        // With HTTP/1.0 the body is not chunked, and ends when the connection closes.
         let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address);
         stream.write_all(request.as_bytes()).await?;
         let mut response = String::new();
@@ -156,7 +156,7 @@ impl Drop for Prometheus {
     }
 }
 
-/// The rules without the time for which a condition must last; what they look for stays as it is.
+/// Sets the `for` duration of every rule to zero, and leaves the expressions unchanged.
 fn without_delays(rules: &str) -> String {
     let lines = rules
         .lines()
@@ -193,7 +193,7 @@ async fn serve_synthetic(listener: TcpListener, metrics: Arc<Mutex<String>>) {
         };
         let body = metrics.lock().unwrap().replace("COUNT", &scrape.to_string());
         let mut request = [0; 4_096];
-        // A look that breaks off is repeated by Prometheus.
+        // Errors can be ignored, because Prometheus scrapes again.
         let _ = stream.read(&mut request).await;
         let response = format!(
             "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",

@@ -1,4 +1,4 @@
-//! A node whose clock is wrong is noticed, and dates by its region's time.
+//! A node with a skewed clock reports the offset, and takes timestamps from its region's time.
 
 use crate::region::clocks::move_clock;
 use crate::support::{CALL, SETTLED, status};
@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 const REGION: &str = "us-east-1";
 const HOUR_MS: i64 = 3_600_000;
 
-/// Dates may differ by what the test itself takes, and by what a clock may be off unnoticed.
+/// The tolerance for timestamps. It covers the duration of the test and clock offsets below the limit.
 const SAME_TIME: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,18 +1,18 @@
-//! Tables that fit a terminal of 80 columns. The last column takes what is long: it goes on below itself.
+//! Tables that fit a terminal of 80 columns, by wrapping their last column.
 
 use serde_json::Value;
 
 use crate::output::{self, Column};
 
-/// Columns of a terminal that nobody has made wider.
+/// The default width of a terminal.
 const WIDTH: usize = 80;
 
-/// [`output::list`], no line longer than a terminal.
+/// Like [`output::list`], with wrapped lines.
 pub(super) fn list(rows: &[Value], columns: &[Column]) -> String {
     fit(&output::list(rows, columns))
 }
 
-/// [`output::record`], no line longer than a terminal.
+/// Like [`output::record`], with wrapped lines.
 pub(super) fn record(record: &Value, lines: &[Column]) -> String {
     fit(&output::record(record, lines))
 }
@@ -22,9 +22,9 @@ fn fit(table: &str) -> String {
     lines.join("\n")
 }
 
-/// A line, broken where its last column reaches the edge: between two words if there are any.
+/// Wraps the last column of `line`, between words where possible.
 fn wrap(line: &str) -> Vec<String> {
-    // Columns are two spaces apart, and words one.
+    // Columns are separated by two spaces, and words by one.
     let start = line.rfind("  ").map_or(0, |at| line[..at].chars().count() + 2);
     let width = WIDTH.saturating_sub(start).max(1);
     let head: String = line.chars().take(start).collect();

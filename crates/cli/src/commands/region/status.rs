@@ -1,4 +1,4 @@
-//! `kmsctl region status`: every node of the region is asked, and none speaks for another.
+//! `kmsctl region status`: queries every node of one region, and shows what each reports about itself.
 
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
@@ -13,7 +13,7 @@ use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output, pages};
 
-/// Hex digits of the state hash that a table shows.
+/// The number of hex digits of the state hash that a table shows.
 const HASH_DIGITS: usize = 12;
 
 const REGION: &[Column] = &[
@@ -33,7 +33,7 @@ const REGION_DETAILS: &[Column] = &[
     ("log time", "/LogTime"),
 ];
 
-/// Which node is what, and where it answers.
+/// The role and endpoint of each node. BEHIND counts the log entries that it has yet to apply.
 const NODES: &[Column] = &[
     ("NODE", "/NodeId"),
     ("ROLE", "/Role"),
@@ -44,10 +44,10 @@ const NODES: &[Column] = &[
     ("ENDPOINT", "/Endpoint"),
 ];
 
-/// What is wrong with a node.
+/// The nodes that have a problem.
 const NOTES: &[Column] = &[("NODE", "/NodeId"), ("NOTE", "/Note")];
 
-/// How far each node's log goes.
+/// The Raft log positions of each node, for `--verbose`.
 const LOGS: &[Column] = &[
     ("NODE", "/NodeId"),
     ("TERM", "/Term"),
@@ -58,7 +58,7 @@ const LOGS: &[Column] = &[
     ("PURGED", "/PurgedIndex"),
 ];
 
-/// What each node has made of it, and the room that it takes.
+/// The disk usage and state hash of each node, for `--verbose`.
 const STATES: &[Column] = &[
     ("NODE", "/NodeId"),
     ("BOOTS", "/BootCount"),
@@ -68,7 +68,7 @@ const STATES: &[Column] = &[
     ("STATE HASH", "/ShortStateHash"),
 ];
 
-/// What the answering node knows of the members.
+/// The membership, as one node sees it.
 const MEMBERS: &[Column] = &[
     ("MEMBER", "/NodeId"),
     ("VOTER", "/Voter"),
@@ -78,10 +78,10 @@ const MEMBERS: &[Column] = &[
     ("STORE", "/StoreId"),
 ];
 
-/// Where the members are.
+/// The Raft addresses of the members.
 const ADDRESSES: &[Column] = &[("MEMBER", "/NodeId"), ("RAFT ADDRESS", "/RaftAddress")];
 
-/// The tables of the members in an answer.
+/// Formats the tables for the `Members` of a response.
 pub(super) fn members(value: &Value) -> String {
     let members = pages::rows(value, "Members");
     format!(
@@ -91,7 +91,7 @@ pub(super) fn members(value: &Value) -> String {
     )
 }
 
-/// Fails, with the first node's failure, only if no node answers.
+/// Prints the status. Fails, with the first node's error, only if no node responds.
 pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let verbose = false;
     let mut nodes = Vec::new();
@@ -118,7 +118,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     })
 }
 
-/// All that people are shown: `best` speaks for the region, and each node for itself.
+/// Formats the text output. The values of the region as a whole come from `best`.
 fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
     let rows: Vec<Value> = nodes.iter().map(|node| with_summary(node, best)).collect();
     let pick = |keep: fn(&Value) -> bool| rows.iter().filter(|row| keep(row)).cloned().collect::<Vec<_>>();
@@ -141,8 +141,8 @@ fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
     tables.join("\n\n")
 }
 
-/// Why no node of the region serves, one line a node: without a leader that a majority confirms nothing can be changed.
-/// `None` if one does, and if none answers, which a call finds out by itself.
+/// Returns one line for each responding node with the reason why it is not serving. Returns `None` if a node
+/// is serving, or if none responds, which the caller's next request reports anyway.
 pub(super) async fn why_nobody_serves(session: &Session) -> Result<Option<Vec<String>>, Failure> {
     let responses = query_all_nodes(session.admin(TIMEOUT)?).await;
     let statuses = responses.into_iter().filter_map(|(_, response)| response.ok());
@@ -156,7 +156,8 @@ pub(super) async fn why_nobody_serves(session: &Session) -> Result<Option<Vec<St
     Ok(Some(reasons).filter(|reasons| !reasons.is_empty()))
 }
 
-/// Asks all nodes at once, so that one that hangs delays nobody; answers in the order of the configuration.
+/// Queries all nodes concurrently, so that one that hangs does not delay the others. The results keep the
+/// order of the configuration.
 async fn query_all_nodes(connection: Connection) -> Vec<(String, Result<Value, Failure>)> {
     let queries = connection
         .split()
@@ -176,8 +177,9 @@ pub(in crate::commands) async fn query_node(
     connection.call(Repeat::Reads, RegionStatusRequest {}, send).await
 }
 
-/// The admin listener of the region's leader, so that what only the leader knows is asked of it. Without a leader that
-/// answers, or with an endpoint of the caller's own, all listeners that there are.
+/// Returns a connection to the leader's admin listener, for queries that only the leader can answer in full.
+/// If no leader responds, it returns a connection to all nodes of the context, or to the node of
+/// `--endpoint`.
 pub(in crate::commands) async fn leader_first(session: &Session) -> Result<Connection, Failure> {
     let responses = query_all_nodes(session.admin(TIMEOUT)?).await;
     let found: Vec<Value> = (responses.into_iter())
@@ -197,7 +199,8 @@ pub(in crate::commands) async fn leader_first(session: &Session) -> Result<Conne
     session.admin(TIMEOUT)
 }
 
-/// The answer of the leader, else of the node that has applied most; `None` if none answered.
+/// Returns the status of the leader of the highest term, or else that of the node that has applied the most.
+/// Returns `None` if no node responded.
 fn best_informed(nodes: &[Value]) -> Option<&Value> {
     nodes
         .iter()
@@ -215,7 +218,7 @@ fn is_leader(node: &Value) -> bool {
     node["LeaderId"].is_u64() && node["LeaderId"] == node["NodeId"]
 }
 
-/// A node's row, with what its tables sum up.
+/// Adds the derived members that the tables show to a node's status.
 fn with_summary(node: &Value, best: &Value) -> Value {
     let mut row = node.clone();
     row["Role"] = json!(role(node, best));
@@ -234,7 +237,7 @@ fn with_summary(node: &Value, best: &Value) -> Value {
     row
 }
 
-/// What is to be said of a clock that its node does not go by any more.
+/// Returns a warning if the node's clock is a second or more off, so that it uses the region's time instead.
 fn clock_warning(node: &Value) -> Option<String> {
     let offset_ms = node["ClockOffsetMs"].as_i64()?;
     let side = if offset_ms < 0 { "behind" } else { "ahead of" };
@@ -242,7 +245,8 @@ fn clock_warning(node: &Value) -> Option<String> {
     (seconds > 0).then(|| format!("its clock is {seconds} s {side} the region's time: check NTP"))
 }
 
-/// What a node is to the region. A node that was removed, or has lost its disk, is the last to know.
+/// Returns the node's role according to the membership of `best`. The node's own view would be wrong if it
+/// was removed or has lost its disk.
 fn role(node: &Value, best: &Value) -> &'static str {
     let own = pages::rows(best, "Members")
         .iter()
@@ -325,7 +329,7 @@ mod tests {
                 "Storage": {"LogBytes": 99_999_999_999_u64, "ImageBytes": 99_999_999_999_u64, "SnapshotBytes": 99_999_999_999_u64},
                 "ClockOffsetMs": -3_600_000, "SoftwareVersion": "0.10.0",
                 "Endpoint": format!("https://kms-{id}.a-data-centre.example.com:7102"),
-                "NotServingReason": "nothing is heard of node 1, the leader, and this goes on in many more words than fit",
+                "NotServingReason": "the leader is silent, and this reason has many more words than fit on a line",
                 "Members": (1..=7).map(member).collect::<Vec<_>>(),
             })
         };

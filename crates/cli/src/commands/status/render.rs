@@ -128,8 +128,8 @@ fn short_duration(seconds: u64) -> String {
     }
 }
 
-/// One paragraph for each problem. A suggestion that ends with `running`, the command whose output the operator
-/// is reading, is left out.
+/// One paragraph for each problem. A suggestion that ends with `running`, the command whose output the
+/// operator is reading, is left out.
 pub(super) fn problems<'a>(problems: impl IntoIterator<Item = &'a Problem>, running: Option<&str>) -> String {
     let paragraphs = problems.into_iter().map(|problem| {
         let severity = match problem.severity {
