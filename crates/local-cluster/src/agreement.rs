@@ -18,8 +18,11 @@ impl Cluster {
                 seen.push((status.state_hash_index, status.state_hash));
             }
         }
-        let first = seen.first().cloned().context("no node runs")?;
-        anyhow::ensure!(seen.iter().all(|other| *other == first), "they differ: {seen:?}");
+        let first = seen.first().cloned().context("no node is running")?;
+        anyhow::ensure!(
+            seen.iter().all(|other| *other == first),
+            "the state hashes differ: {seen:?}"
+        );
         Ok(first)
     }
 

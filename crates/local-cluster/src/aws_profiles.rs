@@ -102,14 +102,16 @@ impl Cluster {
     pub(crate) async fn wait_for_access_key(&self, account: &str, id: &str) -> anyhow::Result<()> {
         for region in self.regions() {
             let node = self.nodes_of(region).into_iter().next();
-            let node = node.context("a region has at least one node")?;
+            let node = node.context("the region has no node")?;
             let what = format!("{region} to know the access key of account {account}");
             until(&what, KNOWN_WITHIN, || self.knows_access_key(&node, account, id)).await?;
         }
         // The user whom it proves comes by itself, and a second later to a region that was paired a moment ago.
-        until("all regions to know its user", KNOWN_WITHIN, || {
-            self.has_told_everything()
-        })
+        until(
+            "the access key's user to reach every region",
+            KNOWN_WITHIN,
+            || self.has_told_everything(),
+        )
         .await
     }
 
@@ -118,9 +120,9 @@ impl Cluster {
     /// # Errors
     /// When the first region refuses.
     pub async fn make_administrator_at_home(&self, account: &str) -> anyhow::Result<AwsCredentials> {
-        let home = self.regions().first().context("a cluster has a region")?;
+        let home = self.regions().first().context("the cluster has no region")?;
         let nodes = self.nodes_of(home);
-        let first = nodes.first().context("a region has at least one node")?;
+        let first = nodes.first().context("the region has no node")?;
         let mut admin = self.admin(first)?;
         let made = admin
             .create_account(CreateAccountRequest {
@@ -148,7 +150,9 @@ impl Cluster {
     ) -> anyhow::Result<AwsCredentials> {
         let request = within(CreateAccessKeyRequest { principal }, CALL_WITHIN);
         let made = self.admin(node)?.create_access_key(request).await?.into_inner();
-        let access_key = made.access_key.context("an access key that was made is shown")?;
+        let access_key = made
+            .access_key
+            .context("CreateAccessKey returned no access key")?;
         Ok(AwsCredentials {
             access_key_id: access_key.access_key_id,
             secret_access_key: made.secret_access_key,
@@ -157,13 +161,13 @@ impl Cluster {
 
     /// Whether the first region has told all others what it knows.
     async fn has_told_everything(&self) -> anyhow::Result<()> {
-        let home = self.regions().first().context("a cluster has a region")?;
+        let home = self.regions().first().context("the cluster has no region")?;
         let first = self.nodes_of(home).into_iter().next();
-        let mut admin = self.admin(&first.context("a region has at least one node")?)?;
+        let mut admin = self.admin(&first.context("the region has no node")?)?;
         let request = within(DescribeReplicationRequest::default(), CALL_WITHIN);
         let known = admin.describe_replication(request).await?.into_inner();
         let untold: u64 = known.peers.iter().map(|peer| peer.outbox_depth).sum();
-        anyhow::ensure!(untold == 0, "{home} has {untold} records to tell");
+        anyhow::ensure!(untold == 0, "{home} has unreplicated records: {untold}");
         Ok(())
     }
 

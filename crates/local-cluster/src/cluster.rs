@@ -82,8 +82,12 @@ impl Cluster {
     pub fn open_or_make(folder: &Path, binaries: Binaries, plan: Plan) -> anyhow::Result<Self> {
         if Self::is_in(folder) {
             let there = Self::open(folder, binaries)?;
-            plan.must_be(&there.plan)
-                .with_context(|| format!("{} holds another cluster", folder.display()))?;
+            plan.must_be(&there.plan).with_context(|| {
+                format!(
+                    "{} holds a cluster with other settings; use those settings, or another folder",
+                    folder.display()
+                )
+            })?;
             there.renew_certificates()?;
             return Ok(there);
         }

@@ -36,7 +36,7 @@ impl Cluster {
             consensus += &format!("boot_count_interval_ms = {interval}\n");
         }
         let mut text = format!(
-            "# Written by the local cluster; described in cluster-configs/.\ncluster = \"{cluster}\"\n\
+            "# Generated for a local cluster. See docs/reference/configuration.md.\ncluster = \"{cluster}\"\n\
              region = \"{region}\"\nnode_id = {id}\nmode = \"{mode}\"\ndata_dir = \"data\"\n\n\
              [log]\nformat = \"text\"\nfilter = \"{filter}\"\n\n\
              [seal]\nprovider = \"file\"\npath = \"../root.key\"\n\n"
@@ -99,7 +99,7 @@ impl Cluster {
                  admin_server_ca = \"{}\"\nadmin_certificate = \"{}\"\nadmin_key = \"{}\"\n",
                 list(Endpoint::Client),
                 list(Endpoint::Admin),
-                self.http_endpoint(region).context("a region has nodes")?,
+                self.http_endpoint(region).context("the region has no node")?,
                 self.client_ca().display(),
                 caller.certificate.display(),
                 caller.key.display(),

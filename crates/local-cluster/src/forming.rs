@@ -57,12 +57,12 @@ impl Cluster {
     pub async fn form_region(&self, region: &str) -> anyhow::Result<()> {
         let nodes = self.nodes_of(region);
         for node in &nodes {
-            until(&format!("node {node} to answer operators"), READY_WITHIN, || {
+            until(&format!("the admin API of node {node}"), READY_WITHIN, || {
                 self.status(node)
             })
             .await?;
         }
-        let first = nodes.first().context("a region has at least one node")?;
+        let first = nodes.first().context("the region has no node")?;
         if !self.status(first).await?.incarnation.is_empty() || self.leader(region).await.is_ok() {
             return Ok(());
         }
@@ -87,7 +87,7 @@ impl Cluster {
     pub async fn region_ready(&self, region: &str) -> anyhow::Result<()> {
         for node in self.nodes_of(region) {
             if self.node(&node).running().is_some() {
-                until(&format!("node {node} to answer callers"), READY_WITHIN, || {
+                until(&format!("node {node} to serve requests"), READY_WITHIN, || {
                     self.answers(&node)
                 })
                 .await?;
@@ -102,10 +102,10 @@ impl Cluster {
             .nodes_of(region)
             .into_iter()
             .find(|node| self.node(node).running().is_some());
-        let node = node.with_context(|| format!("no node of {region} runs"))?;
-        until(&format!("log time to run in {region}"), READY_WITHIN, || async {
+        let node = node.with_context(|| format!("no node of {region} is running"))?;
+        until(&format!("the first pulse in {region}"), READY_WITHIN, || async {
             let log_time = self.status(&node).await?.log_time.unwrap_or_default();
-            anyhow::ensure!(log_time.seconds > 0, "no Pulse yet");
+            anyhow::ensure!(log_time.seconds > 0, "log time is not set yet");
             Ok(())
         })
         .await
@@ -121,7 +121,7 @@ impl Cluster {
                 .nodes_of(here)
                 .into_iter()
                 .next()
-                .context("a region has at least one node")?;
+                .context("the region has no node")?;
             let pairs = self
                 .admin(&first)?
                 .list_region_pairs(ListRegionPairsRequest {})
@@ -144,9 +144,7 @@ impl Cluster {
     /// Has one region trust another one.
     async fn pin(&self, here: &str, there: &str) -> anyhow::Result<()> {
         let first = |region| self.nodes_of(region).into_iter().next();
-        let (here, there) = first(here)
-            .zip(first(there))
-            .context("a region has at least one node")?;
+        let (here, there) = first(here).zip(first(there)).context("the region has no node")?;
         let mut peer = self.admin(&there)?;
         let identity = peer.get_region_identity(GetRegionIdentityRequest {}).await?;
         let identity = identity.into_inner();
@@ -198,7 +196,7 @@ impl Cluster {
         let name = NodeName::new(region, leader);
         anyhow::ensure!(
             self.node(&name).running().is_some(),
-            "{region} still names {name}, which does not run"
+            "{region} still names {name}, which is not running, as its leader"
         );
         Ok(name)
     }

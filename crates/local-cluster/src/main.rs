@@ -15,14 +15,14 @@ const NODES: u64 = 3;
 /// First port, unless told otherwise.
 const PORT_BASE: u16 = 7_100;
 
-/// A Concord KMS cluster on this machine: three regions of three nodes unless told otherwise.
+/// Run a Concord KMS cluster on this machine: by default, three regions of three nodes
 #[derive(Parser)]
 #[command(name = "local-cluster", version)]
 struct Arguments {
-    /// The cluster's folder: certificates, root keys, data and logs.
+    /// The cluster's folder, which holds its certificates, root keys, data and logs
     #[arg(long, global = true, default_value = ".state/local-cluster")]
     state: PathBuf,
-    /// Folder with the programs kmsd and kmsctl.
+    /// The folder that contains the kmsd and kmsctl binaries
     #[arg(long, global = true, hide = true)]
     binaries: Option<PathBuf>,
     #[command(subcommand)]
@@ -31,57 +31,58 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Make what is missing, start what does not run, wait until all answers, and run the demo. Safe to repeat: a
-    /// folder that holds a cluster is taken as it is, and refused if another shape is asked for.
+    /// Create and start the cluster, then run the failover demo
+    ///
+    /// Safe to repeat: an existing cluster is reused, unless the options request another shape.
     Up {
         #[command(flatten)]
         shape: Shape,
-        /// Do not run the demo.
+        /// Skip the demo
         #[arg(long)]
         no_demo: bool,
     },
-    /// Show every node and what its region says.
+    /// List every node with its process id and Raft state
     Status,
-    /// Show the last lines of a node's log.
+    /// Print the last lines of a node's log
     Logs {
-        /// The node, such as us-east-1/1.
+        /// The node, such as us-east-1/1
         node: NodeName,
-        /// Lines from the end.
+        /// The number of lines
         #[arg(long, default_value_t = 40)]
         lines: usize,
     },
-    /// kill -9 a node.
+    /// Kill a node with SIGKILL
     Kill {
-        /// The node, such as us-east-1/1.
+        /// The node, such as us-east-1/1
         node: NodeName,
     },
-    /// Stop a node in good order: a leader hands over first.
+    /// Stop a node gracefully. A leader transfers leadership first
     Stop {
-        /// The node, such as us-east-1/1.
+        /// The node, such as us-east-1/1
         node: NodeName,
     },
-    /// Start a node.
+    /// Start a node
     Start {
-        /// The node, such as us-east-1/1.
+        /// The node, such as us-east-1/1
         node: NodeName,
     },
-    /// Run the demo on a cluster that is up.
+    /// Run the demo on an existing cluster
     Demo,
-    /// Stop every node. The folder stays; remove it for a fresh start.
+    /// Stop every node and keep the data. Delete the folder to start over
     Down,
 }
 
 /// What the cluster is to be.
 #[derive(clap::Args)]
 struct Shape {
-    /// Regions, the first of which the demo begins in [default: what the folder holds, else
-    /// us-east-1,eu-west-1,ap-southeast-1]
+    /// Regions, comma-separated. The first is the accounts' home region [default: those of the existing
+    /// cluster, or us-east-1,eu-west-1,ap-southeast-1]
     #[arg(long, value_delimiter = ',')]
     regions: Option<Vec<String>>,
-    /// Nodes in each region, 1 to 9 [default: what the folder holds, else 3]
+    /// Nodes in each region, 1 to 9 [default: as in the existing cluster, or 3]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     nodes: Option<u64>,
-    /// First port; each region takes 100 from it [default: what the folder holds, else 7100]
+    /// First port; each region takes 100 [default: as in the existing cluster, or 7100]
     #[arg(long)]
     port_base: Option<u16>,
 }
@@ -133,7 +134,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             known(&cluster, &node)?;
             cluster.kill(&node)?;
             say(&format!(
-                "{node} is dead; start it again with: scripts/local-cluster start {node}"
+                "Killed {node}. To restart it, run: scripts/local-cluster start {node}"
             ))
         }
         Command::Stop { node } => {
@@ -141,7 +142,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             known(&cluster, &node)?;
             cluster.stop(&node)?;
             say(&format!(
-                "{node} has stopped; start it again with: scripts/local-cluster start {node}"
+                "Stopped {node}. To restart it, run: scripts/local-cluster start {node}"
             ))
         }
         Command::Start { node } => {
@@ -149,14 +150,14 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             known(&cluster, &node)?;
             cluster.start(&node)?;
             cluster.region_ready(&node.region).await?;
-            say(&format!("{node} runs and answers"))
+            say(&format!("{node} is serving."))
         }
         Command::Demo => demo::run(&Cluster::open(&state, binaries)?, &mut std::io::stdout()).await,
         Command::Down => {
             let cluster = Cluster::open(&state, binaries)?;
             cluster.stop_all()?;
             say(&format!(
-                "every node has stopped; data stays in {}",
+                "Stopped all nodes. Their data is kept in {}",
                 cluster.folder().display()
             ))
         }
@@ -167,17 +168,19 @@ async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> an
     let cluster = Cluster::open_or_make(state, binaries, plan)?;
     let (regions, nodes) = (cluster.regions().len(), cluster.nodes().len());
     say(&format!(
-        "starting {nodes} nodes in {regions} regions, in {}",
+        "Starting {nodes} node{} in {regions} region{}, in {}",
+        if nodes == 1 { "" } else { "s" },
+        if regions == 1 { "" } else { "s" },
         cluster.folder().display()
     ))?;
     cluster.bring_up().await.with_context(|| {
         format!(
-            "the cluster did not come up; its logs are {}/*/node-*/kmsd.log",
+            "the cluster did not start; see {}/*/node-*/kmsd.log",
             cluster.folder().display()
         )
     })?;
     cluster.make_aws_profiles().await?;
-    say("every region has a leader, every node answers, AWS clients have their profiles\n")?;
+    say("All nodes are serving, and the AWS profiles are ready.\n")?;
     if with_demo {
         demo::run(&cluster, &mut std::io::stdout()).await?;
     }
@@ -239,7 +242,10 @@ fn known(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(", ");
-    anyhow::ensure!(nodes.contains(node), "there is no node {node}; there are {names}");
+    anyhow::ensure!(
+        nodes.contains(node),
+        "there is no node {node}; choose one of {names}"
+    );
     Ok(())
 }
 
@@ -249,7 +255,9 @@ fn binaries(folder: Option<PathBuf>) -> anyhow::Result<Binaries> {
         Some(folder) => folder,
         None => {
             let own = std::env::current_exe()?;
-            own.parent().context("this program lies in a folder")?.to_owned()
+            own.parent()
+                .context("cannot find the folder of this binary")?
+                .to_owned()
         }
     };
     Ok(Binaries {

@@ -36,10 +36,10 @@ impl FromStr for NodeName {
     fn from_str(text: &str) -> anyhow::Result<Self> {
         let (region, id) = text
             .rsplit_once('/')
-            .context("a node is written REGION/ID, such as us-east-1/1")?;
+            .context("expected REGION/ID, such as us-east-1/1")?;
         Ok(Self {
             region: region.to_owned(),
-            id: id.parse().context("a node's id is a number")?,
+            id: id.parse().context("the node id must be a number")?,
         })
     }
 }

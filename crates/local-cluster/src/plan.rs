@@ -65,7 +65,7 @@ impl Plan {
         let mut differences = Vec::new();
         let mut compare = |what: &str, asked: String, has: String| {
             if asked != has {
-                differences.push(format!("{what}: {asked} asked for, {has} there"));
+                differences.push(format!("{what}: requested {asked}, found {has}"));
             }
         };
         compare("cluster", self.cluster.clone(), there.cluster.clone());
@@ -111,12 +111,12 @@ mod tests {
         let regions = refused(Plan::new("local", &["us-east-1"], 3, 7_100));
         assert_eq!(
             regions,
-            "--regions: us-east-1 asked for, us-east-1,eu-west-1 there"
+            "--regions: requested us-east-1, found us-east-1,eu-west-1"
         );
         let nodes = refused(Plan::new("local", &["us-east-1", "eu-west-1"], 1, 7_100));
-        assert_eq!(nodes, "--nodes: 1 asked for, 3 there");
+        assert_eq!(nodes, "--nodes: requested 1, found 3");
         let ports = refused(Plan::new("local", &["us-east-1", "eu-west-1"], 3, 8_100));
-        assert_eq!(ports, "--port-base: 8100 asked for, 7100 there");
+        assert_eq!(ports, "--port-base: requested 8100, found 7100");
     }
 
     #[test]

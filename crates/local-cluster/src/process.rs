@@ -93,7 +93,7 @@ impl NodeFiles {
         let mut command = Command::new(kmsd);
         command.stdout(log.try_clone()?).stderr(log);
         let (_, line) = self.launch(command, &["--while-stdin"], Stdio::piped())?;
-        line.context("the node has standard input")
+        line.context("the node process has no standard input")
     }
 
     fn launch(
@@ -103,7 +103,7 @@ impl NodeFiles {
         stdin: Stdio,
     ) -> anyhow::Result<(u32, Option<ChildStdin>)> {
         if let Some(pid) = self.running() {
-            anyhow::bail!("{} runs already as process {pid}", self.folder.display());
+            anyhow::bail!("{} is already running as process {pid}", self.folder.display());
         }
         self.wait_gone(ENDED_WITHIN)?;
         let mut child = command
@@ -129,10 +129,7 @@ impl NodeFiles {
         while self.running().is_none() {
             if Instant::now() > deadline {
                 let log = self.log();
-                anyhow::bail!(
-                    "process {pid} ended as soon as it was started: see {}",
-                    log.display()
-                );
+                anyhow::bail!("process {pid} exited immediately: see {}", log.display());
             }
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -159,7 +156,7 @@ impl NodeFiles {
     pub fn wait_gone(&self, within: Duration) -> anyhow::Result<()> {
         let Some(pid) = self.last_pid() else { return Ok(()) };
         let raw = i32::try_from(pid)?;
-        let id = rustix::process::Pid::from_raw(raw).context("a process id is never 0")?;
+        let id = rustix::process::Pid::from_raw(raw).context("the recorded process id is 0")?;
         let process = match pidfd_open(id, PidfdFlags::empty()) {
             Err(rustix::io::Errno::SRCH) => return Ok(()),
             opened => opened.with_context(|| format!("cannot watch process {pid}"))?,
@@ -171,7 +168,7 @@ impl NodeFiles {
         let ended = retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&within_spec)))?;
         anyhow::ensure!(
             ended > 0,
-            "process {pid} of {} did not end within {within:?}",
+            "process {pid} of {} did not exit within {within:?}",
             self.folder.display()
         );
         Ok(())

@@ -20,7 +20,7 @@ where
         let last = match tokio::time::timeout(left.max(POLL), condition()).await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(reason)) => reason,
-            Err(_) => anyhow::anyhow!("the check itself did not answer"),
+            Err(_) => anyhow::anyhow!("the check itself timed out"),
         };
         if Instant::now() >= deadline {
             return Err(last.context(format!("waited {within:?} for {what}")));
@@ -47,7 +47,7 @@ where
             if holds.await {
                 Ok(())
             } else {
-                anyhow::bail!("it does not hold yet")
+                anyhow::bail!("the condition is still false")
             }
         }
     })

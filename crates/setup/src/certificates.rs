@@ -122,7 +122,7 @@ impl Authority {
         } else {
             anyhow::ensure!(
                 !certificate.exists(),
-                "{} is there without its key: put {} back, nobody trusts what another key signs",
+                "the private key of the CA {} is missing. Put {} back: nodes would not trust certificates signed by a new key",
                 certificate.display(),
                 key_file.display()
             );

@@ -47,7 +47,7 @@ pub fn private_folder(path: &Path) -> anyhow::Result<()> {
         .recursive(true)
         .mode(0o700)
         .create(path)
-        .with_context(|| format!("cannot make {}", path.display()))
+        .with_context(|| format!("cannot create {}", path.display()))
 }
 
 /// Like [`write_private`], and also syncs the folder, so that the file survives a power failure.

@@ -15,8 +15,8 @@ pub fn make_root_key(kmsd: &Path, path: &Path, for_development: bool) -> anyhow:
         command.arg("--development");
     }
     let made = command.output();
-    let made = made.with_context(|| format!("cannot run {} to make a root key", kmsd.display()))?;
+    let made = made.with_context(|| format!("cannot run {} to generate a root key", kmsd.display()))?;
     let refusal = String::from_utf8_lossy(&made.stderr);
-    anyhow::ensure!(made.status.success(), "no root key was made: {refusal}");
+    anyhow::ensure!(made.status.success(), "cannot generate the root key: {refusal}");
     Ok(())
 }

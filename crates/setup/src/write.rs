@@ -93,8 +93,8 @@ impl Writer<'_> {
             ] {
                 anyhow::ensure!(
                     has_key(&authority) || !tls.join(format!("{listener}-ca.pem")).exists(),
-                    "node {} of {region} trusts an authority whose key, {authority}-ca-key.pem, is not in {}: put it \
-                     there, or say with --authorities where it is",
+                    "node {} in {region} trusts a CA whose private key, {authority}-ca-key.pem, is not in {}. Put it \
+                     back, or pass its folder with --authorities",
                     node.id,
                     self.paths.authorities.display()
                 );
@@ -103,8 +103,8 @@ impl Writer<'_> {
         let root_key = folder.join("root.key");
         anyhow::ensure!(
             root_key.exists() || !has_key(&own("raft")),
-            "the root key of {region} was made before and is not in {}: put it there (each node has it as root.key); \
-             another would open nothing",
+            "the root key of {region} is missing from {}. Copy root.key from one of the region's nodes: a new \
+             key could not decrypt the region's data",
             root_key.display()
         );
         Ok(())
@@ -154,7 +154,8 @@ impl Writer<'_> {
         if own_key.exists() {
             anyhow::ensure!(
                 std::fs::read(&own_key)?.trim_ascii_end() == std::fs::read(root_key)?.trim_ascii_end(),
-                "{} is another root key than {}: if the region is made anew, move the folders of its nodes aside",
+                "{} differs from the region's root key {}. If you are recreating the region, move its old node \
+                 folders elsewhere first",
                 own_key.display(),
                 root_key.display()
             );
@@ -235,7 +236,7 @@ impl Writer<'_> {
             let trusted = kms_text::read(self.authority(authority)?.certificate())?;
             self.put(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
         }
-        let mut text = "# Written by `kmsctl setup`.\n".to_owned();
+        let mut text = "# Written by `kmsctl setup`. Each context is one region.\n".to_owned();
         writeln!(text, "default_context = \"{}\"", self.topology.home_region())?;
         for region in self.topology.regions.keys() {
             let nodes = self.topology.nodes_of(region)?;

@@ -25,7 +25,7 @@ const LAST_WORDS_PATIENCE: Duration = Duration::from_secs(1);
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
-#[command(name = "kmsd", version, about = "One node of Concord KMS")]
+#[command(name = "kmsd", version, about = "The Concord KMS server: runs one node")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -33,46 +33,47 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs the node until SIGTERM or SIGINT.
+    /// Run the node until SIGTERM or SIGINT. SIGHUP reloads its certificates
     Run {
-        /// The node's configuration file.
+        /// The node's configuration file
         #[arg(long)]
         config: PathBuf,
-        /// Ends when standard input does.
+        /// Exit when standard input is closed
         #[arg(long, hide = true)]
         while_stdin: bool,
     },
-    /// For development: regions of one node each, with an access key for AWS clients, until Ctrl-C
+    /// Run a development server for AWS clients, with no configuration, until Ctrl-C
     Dev(dev::Dev),
     /// Install the fixed access key of `kmsd dev` in a stopped node
     #[command(hide = true)]
     InstallDevKey(install_dev_key::InstallDevKey),
-    /// Reads and checks a configuration file.
+    /// Validate a configuration file
     CheckConfig {
-        /// The configuration file.
+        /// The configuration file
         #[arg(long)]
         config: PathBuf,
-        /// Also checks the certificates and the root key that it names, as the node's user on the node's machine.
+        /// Also check its certificates, root key and data folder. Run this on the node, as the node's user
         #[arg(long)]
         files: bool,
     },
-    /// Begins a region anew in the empty data folder of one node: from a backup, or from the disk of a node that is left. Other nodes
-    /// are added to it.
+    /// Restore a region into one node's empty data folder, from a backup or from a surviving node's disk
+    ///
+    /// Add the other nodes afterwards. See docs/runbooks/lost-disks.md.
     Restore(Restore),
-    /// Opens a backup with the region's root key, and everything in it.
+    /// Verify a backup by decrypting every key in it with the region's root key
     VerifyBackup {
-        /// The configuration file of a node of that region.
+        /// The configuration file of any node in the backup's region
         #[arg(long)]
         config: PathBuf,
-        /// The backup.
+        /// The backup file
         file: PathBuf,
     },
-    /// Writes manual pages into an existing folder.
+    /// Write the manual pages into an existing folder
     ManPages {
-        /// Such as /usr/local/share/man/man1.
+        /// The folder, such as /usr/local/share/man/man1
         folder: PathBuf,
     },
-    /// The root key.
+    /// Manage the region's root key
     Seal {
         #[command(subcommand)]
         command: SealCommand,
@@ -81,12 +82,12 @@ enum Command {
 
 #[derive(Args)]
 struct Restore {
-    /// The node's configuration file. Its id must be above all that the region's nodes ever had.
+    /// The node's configuration file. Its node id must be higher than any that the region has ever used
     #[arg(long)]
     config: PathBuf,
     #[command(flatten)]
     source: RestoreSource,
-    /// HOST:PORT where other nodes reach this one's raft listener [default: the address that it listens on]
+    /// The address at which other nodes reach this node's Raft listener [default: raft.listen]
     #[arg(long, value_name = "HOST:PORT")]
     raft_address: Option<String>,
 }
@@ -94,27 +95,28 @@ struct Restore {
 #[derive(Args)]
 #[group(required = true, multiple = false, id = "source")]
 struct RestoreSource {
-    /// The backup.
+    /// The backup file
     #[arg(long, value_name = "BACKUP")]
     from: Option<PathBuf>,
-    /// The data folder of a node of the region that does not run: the one that was last in touch with the others. It is only read.
+    /// The data folder of a stopped node of the region, which is only read. Choose the node that was in
+    /// contact with the others most recently
     #[arg(long, value_name = "FOLDER")]
     from_survivor: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
 enum SealCommand {
-    /// Makes a region's root key file, once; never overwrites one.
+    /// Generate a region's root key file. Run this once per region; it never overwrites a file
     Init(SealInit),
 }
 
 #[derive(Args)]
 #[group(required = true, multiple = false, id = "place")]
 struct SealPlace {
-    /// Where the configuration says, for a node that has no data yet.
+    /// Write the key to the seal.path of this configuration file. The node must have no data yet
     #[arg(long)]
     config: Option<PathBuf>,
-    /// In this file, to be copied to all nodes of the region by a safe way.
+    /// Write the key to this file. Copy it to every node of the region over a secure channel
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -123,7 +125,7 @@ struct SealPlace {
 struct SealInit {
     #[command(flatten)]
     place: SealPlace,
-    /// With --out: marks the root key as made for development; production refuses it.
+    /// With --out: mark the key as a development key, which production nodes refuse
     #[arg(long, requires = "out")]
     development: bool,
 }
@@ -165,7 +167,7 @@ fn run_command() -> anyhow::Result<()> {
         Command::Restore(restore) => run_restore(&restore),
         Command::VerifyBackup { config, file } => verify_backup(&load(&config)?, &file),
         Command::ManPages { folder } => {
-            clap_mangen::generate_to(Arguments::command(), folder).context("no manual pages")
+            clap_mangen::generate_to(Arguments::command(), folder).context("cannot write the manual pages")
         }
         Command::CheckConfig { config, files: false } => load(&config).map(drop),
         Command::CheckConfig { config, files: true } => check_files(&load(&config)?),
@@ -188,18 +190,21 @@ fn end_with_stdin() {
 }
 
 fn load(path: &std::path::Path) -> anyhow::Result<Config> {
-    Config::load(path).context("the configuration cannot be used")
+    Config::load(path).context("cannot load the configuration")
 }
 
 fn check_files(config: &Config) -> anyhow::Result<()> {
     memory::protect(Mode::Development)?;
-    let found = config.look_at_files();
+    let found = config.check_files();
     let mut out = std::io::stdout().lock();
     for warning in &found.warnings {
         writeln!(out, "warning: {warning}")?;
     }
     if found.is_running {
-        writeln!(out, "the node runs: its root key was not tried on its data")?;
+        writeln!(
+            out,
+            "the node is running, so its root key was not checked against its data"
+        )?;
     }
     anyhow::ensure!(found.problems.is_empty(), "{}", found.problems.join("\n"));
     Ok(())
@@ -212,7 +217,9 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
     let address = match &wanted.raft_address {
         Some(address) => address.clone(),
         None if listens.ip().is_unspecified() => {
-            anyhow::bail!("raft.listen is no address that other nodes reach: give --raft-address")
+            anyhow::bail!(
+                "raft.listen is {listens}, which other nodes cannot connect to: pass --raft-address HOST:PORT"
+            )
         }
         None => listens.to_string(),
     };
@@ -220,7 +227,7 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
     let source = match (&wanted.source.from, &wanted.source.from_survivor) {
         (Some(file), _) => Source::Backup(file.clone()),
         (None, Some(folder)) => Source::Survivor(folder.clone()),
-        (None, None) => anyhow::bail!("--from or --from-survivor is needed"),
+        (None, None) => anyhow::bail!("--from or --from-survivor is required"),
     };
     let restoring = backup::restore(&config, &source, &address, now);
     let restored = runtime()?.block_on(restoring).context("nothing was restored")?;
@@ -237,9 +244,10 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
     let as_of = jiff::Timestamp::from_millisecond(i64::try_from(as_of.0)?)?;
     writeln!(
         out,
-        "{} as of {as_of}: {keys} keys. It is fenced: it uses none of them yet.\nStart this node (`kmsd run`), add the others \
-         (`kmsctl region add-node`; ids from {} on), and then",
+        "Restored {} as of {as_of}, with {}. It is fenced, so it does not use its keys yet.\nStart this node with \
+         `kmsd run`, and add the other nodes with `kmsctl region add-node`, using ids from {} up. Then run:",
         config.region,
+        kms_text::count(keys, "key"),
         node_id + 1
     )?;
     let region = &config.region;
@@ -247,9 +255,9 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
         false => writeln!(out, "  kmsctl --context {region} region unfence")?,
         true => writeln!(
             out,
-            "  kmsctl --context OTHER region pair --with {region} --mutual      in every other region\n  kmsctl --context OTHER \
-             disaster readmit {region}      in one of them\nWere all regions restored: `kmsctl council refound` in one of them, instead of \
-             readmit"
+            "  kmsctl --context OTHER region pair --with {region} --mutual    # in every other region\n  kmsctl \
+             --context OTHER disaster readmit {region}    # in one of them\nIf all regions were restored, run \
+             `kmsctl council refound` in one region instead of `disaster readmit`."
         )?,
     }
     writeln!(out, "\n{access_warning}")?;
@@ -263,10 +271,10 @@ fn verify_backup(config: &Config, file: &std::path::Path) -> anyhow::Result<()> 
     let mut out = std::io::stdout().lock();
     writeln!(
         out,
-        "{}: whole, and all {} keys and {} access keys in it open",
+        "{} is intact: decrypted {} and {}",
         file.display(),
-        contents.state.key_count(),
-        contents.state.access_key_count()
+        kms_text::count(contents.state.key_count(), "key"),
+        kms_text::count(contents.state.access_key_count(), "access key")
     )?;
     Ok(())
 }
@@ -278,10 +286,10 @@ fn run(config: Config) -> anyhow::Result<()> {
         .map_err(node::NodeError::from)
         .and_then(|()| run_protected(config));
     if let Err(error) = &outcome {
-        tracing::error!(%error, "the node ends");
+        tracing::error!(%error, "the node is exiting");
     }
     logging::flush();
-    outcome.context("the node could not go on")
+    outcome.context("the node failed")
 }
 
 fn run_protected(config: Config) -> Result<(), node::NodeError> {
@@ -317,7 +325,7 @@ fn seal_init(init: &SealInit) -> anyhow::Result<()> {
             memory::protect(Mode::Development)?;
             seal::init_file(out, mode)?;
         }
-        (None, None) => anyhow::bail!("--config or --out is needed"),
+        (None, None) => anyhow::bail!("--config or --out is required"),
     }
     Ok(())
 }
@@ -335,8 +343,8 @@ mod tests {
             address: ([127, 0, 0, 1], 7101).into(),
             source: refused(),
         };
-        let told = in_words(&anyhow::Error::from(error).context("the node could not go on"));
-        let expected = "the node could not go on: client: cannot listen on 127.0.0.1:7101: address in use";
+        let told = in_words(&anyhow::Error::from(error).context("the node failed"));
+        let expected = "the node failed: client: cannot listen on 127.0.0.1:7101: address in use";
         assert_eq!(told, expected);
         // A cause that its error does not name is not lost.
         let silent = anyhow::Error::from(refused()).context("no log");

@@ -74,8 +74,8 @@ async fn must_be_led(session: &Session) -> Result<(), Failure> {
                 ),
                 cause: None,
                 code: Code::FailedPrecondition,
-                endpoint: "every node that answers".to_owned(),
-                invocation_id: "none was sent".to_owned(),
+                endpoint: "every reachable node".to_owned(),
+                invocation_id: "not sent".to_owned(),
                 repeat: Repeat::Reads,
             });
         }
@@ -116,7 +116,9 @@ pub(super) async fn set_address(session: &Session, node: &NodeAddress) -> Result
 
 pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result<(), Failure> {
     confirm(
-        &format!("Node {node_id} will be removed for good; neither its id nor its disk can come back."),
+        &format!(
+            "Node {node_id} will be removed permanently. Neither its id nor its disk can rejoin the region."
+        ),
         yes,
     )?;
     must_be_led(session).await?;

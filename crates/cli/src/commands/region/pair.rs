@@ -33,11 +33,11 @@ pub(super) async fn pair(session: &Session, with: &str, mutual: bool, yes: bool)
             "\n\nand that region will trust:\n{}",
             describe(own_identity)?
         )
-        .expect("a string takes all that is written to it");
+        .expect("writing to a String cannot fail");
     }
     confirm(&question, yes)?;
     if yes {
-        output::tell(&question);
+        output::print_stderr(&question);
     }
     let pinned_here = pin(&here, &their_identity).await?;
     let mut pairs = vec![message::of(&pinned_here)["Pair"].take()];
@@ -54,13 +54,13 @@ pub(super) async fn pair(session: &Session, with: &str, mutual: bool, yes: bool)
 }
 
 pub(super) async fn unpair(session: &Session, region: &str, yes: bool) -> Result<(), Failure> {
-    confirm(&format!("This region will not trust {region} any more."), yes)?;
+    confirm(&format!("This region will stop trusting {region}."), yes)?;
     let request = UnpairRegionRequest {
         region: region.to_owned(),
     };
     let send = async |channel, request| AdminClient::new(channel).unpair_region(request).await;
     session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    output::done(session.format(), &format!("{region} is not a peer any more"))
+    output::done(session.format(), &format!("{region} is no longer a peer"))
 }
 
 pub(super) async fn identity(session: &Session) -> Result<(), Failure> {
@@ -114,7 +114,7 @@ fn heard(greeting: &RegionGreeting) -> String {
     let seconds = greeting.last_heard_ms / 1_000;
     match greeting.last_heard_at {
         Some(_) => format!("{seconds} s ago"),
-        None => format!("not for {seconds} s"),
+        None => format!("no response for {seconds} s"),
     }
 }
 
@@ -159,7 +159,7 @@ fn describe(answer: &GetRegionIdentityResponse) -> Result<String, Failure> {
         ("signing key (SHA-256)", "/SigningKey"),
         ("sealing key (SHA-256)", "/SealingKey"),
         ("sealing key id", "/Identity/SealingKey/Id"),
-        ("sealing key until", "/Identity/SealingKey/NotAfter"),
+        ("sealing key expires", "/Identity/SealingKey/NotAfter"),
         ("issuing CA (SPKI SHA-256)", "/IssuingCa"),
     ];
     Ok(output::record(&value, &lines))
