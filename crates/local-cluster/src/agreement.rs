@@ -11,17 +11,17 @@ impl Cluster {
     /// # Errors
     /// When one does not answer, or they differ.
     pub async fn state_hash(&self, region: &str) -> anyhow::Result<(u64, String)> {
-        let mut seen: Vec<(u64, String)> = Vec::new();
+        let mut hashes: Vec<(u64, String)> = Vec::new();
         for node in self.nodes_of(region) {
             if self.node(&node).running().is_some() {
                 let status = self.status(&node).await?;
-                seen.push((status.state_hash_index, status.state_hash));
+                hashes.push((status.state_hash_index, status.state_hash));
             }
         }
-        let first = seen.first().cloned().context("no node is running")?;
+        let first = hashes.first().cloned().context("no node is running")?;
         anyhow::ensure!(
-            seen.iter().all(|other| *other == first),
-            "the state hashes differ: {seen:?}"
+            hashes.iter().all(|other| *other == first),
+            "the state hashes differ: {hashes:?}"
         );
         Ok(first)
     }

@@ -110,7 +110,7 @@ impl Cluster {
         until(
             "the access key's user to reach every region",
             KNOWN_WITHIN,
-            || self.has_told_everything(),
+            || self.check_outbox_is_empty(),
         )
         .await
     }
@@ -124,16 +124,16 @@ impl Cluster {
         let nodes = self.nodes_of(home);
         let first = nodes.first().context("the region has no node")?;
         let mut admin = self.admin(first)?;
-        let made = admin
+        let created = admin
             .create_account(CreateAccountRequest {
                 account_id: account.to_owned(),
                 name: format!("local-{account}"),
             })
             .await;
-        match made {
+        match created {
             // Made by a run that did not get as far as the credentials.
             Err(status) if status.code() == tonic::Code::AlreadyExists => {}
-            made => drop(made.with_context(|| format!("account {account}"))?),
+            created => drop(created.with_context(|| format!("account {account}"))?),
         }
         let principal = format!("arn:aws:iam::{account}:user/administrator");
         self.make_access_key(first, principal).await
@@ -149,25 +149,25 @@ impl Cluster {
         principal: String,
     ) -> anyhow::Result<AwsCredentials> {
         let request = within(CreateAccessKeyRequest { principal }, CALL_WITHIN);
-        let made = self.admin(node)?.create_access_key(request).await?.into_inner();
-        let access_key = made
+        let created = self.admin(node)?.create_access_key(request).await?.into_inner();
+        let access_key = created
             .access_key
             .context("CreateAccessKey returned no access key")?;
         Ok(AwsCredentials {
             access_key_id: access_key.access_key_id,
-            secret_access_key: made.secret_access_key,
+            secret_access_key: created.secret_access_key,
         })
     }
 
     /// Whether the first region has told all others what it knows.
-    async fn has_told_everything(&self) -> anyhow::Result<()> {
+    async fn check_outbox_is_empty(&self) -> anyhow::Result<()> {
         let home = self.regions().first().context("the cluster has no region")?;
         let first = self.nodes_of(home).into_iter().next();
         let mut admin = self.admin(&first.context("the region has no node")?)?;
         let request = within(DescribeReplicationRequest::default(), CALL_WITHIN);
         let known = admin.describe_replication(request).await?.into_inner();
-        let untold: u64 = known.peers.iter().map(|peer| peer.outbox_depth).sum();
-        anyhow::ensure!(untold == 0, "{home} has unreplicated records: {untold}");
+        let pending: u64 = known.peers.iter().map(|peer| peer.outbox_depth).sum();
+        anyhow::ensure!(pending == 0, "{home} has unreplicated records: {pending}");
         Ok(())
     }
 

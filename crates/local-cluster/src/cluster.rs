@@ -17,7 +17,7 @@ use crate::names::NodeName;
 pub use crate::plan::Plan;
 use crate::process::NodeFiles;
 use anyhow::Context;
-use kms_setup::make_root_key;
+use kms_setup::generate_root_key;
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -81,15 +81,15 @@ impl Cluster {
     /// When the folder holds another cluster, with what is asked for and what is there, or when it cannot be written.
     pub fn open_or_make(folder: &Path, binaries: Binaries, plan: Plan) -> anyhow::Result<Self> {
         if Self::is_in(folder) {
-            let there = Self::open(folder, binaries)?;
-            plan.must_be(&there.plan).with_context(|| {
+            let existing = Self::open(folder, binaries)?;
+            plan.check_matches(&existing.plan).with_context(|| {
                 format!(
                     "{} holds a cluster with other settings; use those settings, or another folder",
                     folder.display()
                 )
             })?;
-            there.renew_certificates()?;
-            return Ok(there);
+            existing.renew_certificates()?;
+            return Ok(existing);
         }
         private_folder(folder)?;
         let folder = folder.canonicalize()?;
@@ -99,13 +99,13 @@ impl Cluster {
             plan,
             environment: BTreeMap::new(),
         };
-        cluster.make_callers()?;
+        cluster.issue_caller_certificates()?;
         for region in &cluster.plan.region_order {
             private_folder(&cluster.folder.join(region))?;
-            cluster.make_root_key(region)?;
+            cluster.generate_root_key(region)?;
         }
         for node in cluster.nodes() {
-            cluster.make_node(&node)?;
+            cluster.create_node_files(&node)?;
         }
         cluster.write_kmsctl_config()?;
         cluster.write_endpoints()?;
@@ -303,7 +303,7 @@ impl Cluster {
         let id = ids.last().copied().unwrap_or(0) + 1;
         ids.insert(id);
         let node = NodeName::new(region, id);
-        self.make_node(&node)?;
+        self.create_node_files(&node)?;
         self.save_plan()?;
         self.write_kmsctl_config()?;
         Ok(node)
@@ -389,7 +389,7 @@ impl Cluster {
         } else {
             DEVELOPMENT_MARK
         };
-        Authority::open_or_make(&self.folder.join("ca"), name, mark)
+        Authority::open_or_create(&self.folder.join("ca"), name, mark)
     }
 
     fn save_plan(&self) -> anyhow::Result<()> {
@@ -401,7 +401,7 @@ impl Cluster {
 
     /// Makes all certificates again when a third of their time is left. Nodes that run take them over.
     fn renew_certificates(&self) -> anyhow::Result<()> {
-        let end = certificates::ends(&self.caller_files().certificate);
+        let end = certificates::expiry(&self.caller_files().certificate);
         if end.is_some_and(|end| end > SystemTime::now() + VALID_FOR / 3) {
             return Ok(());
         }
@@ -409,10 +409,10 @@ impl Cluster {
             self.issue_listeners(&node)?;
         }
         // Last: theirs say when all were made.
-        self.make_callers()
+        self.issue_caller_certificates()
     }
 
-    fn make_callers(&self) -> anyhow::Result<()> {
+    fn issue_caller_certificates(&self) -> anyhow::Result<()> {
         let cluster = &self.plan.cluster;
         let folder = self.folder.join("callers");
         let issue = |authority: &str, name: &str, uri: String| -> anyhow::Result<()> {
@@ -436,15 +436,15 @@ impl Cluster {
         )
     }
 
-    fn make_root_key(&self, region: &str) -> anyhow::Result<()> {
+    fn generate_root_key(&self, region: &str) -> anyhow::Result<()> {
         let path = self.folder.join(region).join("root.key");
         if path.exists() {
             return Ok(());
         }
-        make_root_key(&self.binaries.kmsd, &path, self.plan.mode != "production")
+        generate_root_key(&self.binaries.kmsd, &path, self.plan.mode != "production")
     }
 
-    fn make_node(&self, node: &NodeName) -> anyhow::Result<()> {
+    fn create_node_files(&self, node: &NodeName) -> anyhow::Result<()> {
         self.issue_listeners(node)?;
         write_private(&self.node(node).config(), self.node_config(node).as_bytes())
     }

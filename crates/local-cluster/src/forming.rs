@@ -30,7 +30,7 @@ impl Cluster {
         }
         for region in self.regions() {
             self.region_ready(region).await?;
-            self.log_time_runs(region).await?;
+            self.wait_for_first_pulse(region).await?;
         }
         self.pair_regions().await?;
         self.write_endpoints()
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     /// Waits for a new region's first Pulse: before it, nothing that needs log time can be scheduled.
-    async fn log_time_runs(&self, region: &str) -> anyhow::Result<()> {
+    async fn wait_for_first_pulse(&self, region: &str) -> anyhow::Result<()> {
         let node = self
             .nodes_of(region)
             .into_iter()

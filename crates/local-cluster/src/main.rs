@@ -98,10 +98,10 @@ impl Shape {
             plan.port_base = self.port_base.unwrap_or(plan.port_base);
             return Ok(plan);
         }
-        let there = plan.regions.values().map(BTreeSet::len).max();
+        let existing = plan.regions.values().map(BTreeSet::len).max();
         let nodes = match self.nodes {
             Some(nodes) => nodes,
-            None => u64::try_from(there.unwrap_or_default())?,
+            None => u64::try_from(existing.unwrap_or_default())?,
         };
         let regions = self.regions.unwrap_or(plan.region_order);
         let names: Vec<&str> = regions.iter().map(String::as_str).collect();
@@ -131,32 +131,32 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Logs { node, lines } => logs(&Cluster::open(&state, binaries)?, &node, lines),
         Command::Kill { node } => {
             let cluster = Cluster::open(&state, binaries)?;
-            known(&cluster, &node)?;
+            check_node_exists(&cluster, &node)?;
             cluster.kill(&node)?;
-            say(&format!(
+            print_line(&format!(
                 "Killed {node}. To restart it, run: scripts/local-cluster start {node}"
             ))
         }
         Command::Stop { node } => {
             let cluster = Cluster::open(&state, binaries)?;
-            known(&cluster, &node)?;
+            check_node_exists(&cluster, &node)?;
             cluster.stop(&node)?;
-            say(&format!(
+            print_line(&format!(
                 "Stopped {node}. To restart it, run: scripts/local-cluster start {node}"
             ))
         }
         Command::Start { node } => {
             let cluster = Cluster::open(&state, binaries)?;
-            known(&cluster, &node)?;
+            check_node_exists(&cluster, &node)?;
             cluster.start(&node)?;
             cluster.region_ready(&node.region).await?;
-            say(&format!("{node} is serving."))
+            print_line(&format!("{node} is serving."))
         }
         Command::Demo => demo::run(&Cluster::open(&state, binaries)?, &mut std::io::stdout()).await,
         Command::Down => {
             let cluster = Cluster::open(&state, binaries)?;
             cluster.stop_all()?;
-            say(&format!(
+            print_line(&format!(
                 "Stopped all nodes. Their data is kept in {}",
                 cluster.folder().display()
             ))
@@ -167,7 +167,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
 async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> anyhow::Result<()> {
     let cluster = Cluster::open_or_make(state, binaries, plan)?;
     let (regions, nodes) = (cluster.regions().len(), cluster.nodes().len());
-    say(&format!(
+    print_line(&format!(
         "Starting {nodes} node{} in {regions} region{}, in {}",
         if nodes == 1 { "" } else { "s" },
         if regions == 1 { "" } else { "s" },
@@ -180,11 +180,11 @@ async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> an
         )
     })?;
     cluster.make_aws_profiles().await?;
-    say("All nodes are serving, and the AWS profiles are ready.\n")?;
+    print_line("All nodes are serving, and the AWS profiles are ready.\n")?;
     if with_demo {
         demo::run(&cluster, &mut std::io::stdout()).await?;
     }
-    say(&demo::next_steps(&cluster))
+    print_line(&demo::next_steps(&cluster))
 }
 
 async fn status(cluster: &Cluster) -> anyhow::Result<()> {
@@ -220,22 +220,22 @@ async fn status(cluster: &Cluster) -> anyhow::Result<()> {
             node.to_string()
         );
     }
-    say(text.trim_end())
+    print_line(text.trim_end())
 }
 
 fn logs(cluster: &Cluster, node: &NodeName, lines: usize) -> anyhow::Result<()> {
-    known(cluster, node)?;
+    check_node_exists(cluster, node)?;
     let path = cluster.node(node).log();
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let all: Vec<&str> = text.lines().collect();
-    say(&format!(
+    print_line(&format!(
         "{}\n{}",
         path.display(),
         all[all.len().saturating_sub(lines)..].join("\n")
     ))
 }
 
-fn known(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
+fn check_node_exists(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     let nodes = cluster.nodes();
     let names = nodes
         .iter()
@@ -266,7 +266,7 @@ fn binaries(folder: Option<PathBuf>) -> anyhow::Result<Binaries> {
     })
 }
 
-fn say(text: &str) -> anyhow::Result<()> {
+fn print_line(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}")?;
     Ok(())

@@ -32,7 +32,7 @@ pub struct Plan {
     pub log_filter: String,
 }
 
-fn usual_log_filter() -> String {
+fn default_log_filter() -> String {
     "info".to_owned()
 }
 
@@ -52,7 +52,7 @@ impl Plan {
             boot_count_interval_ms: None,
             on_demand_rotations_max: None,
             http_tls: false,
-            log_filter: usual_log_filter(),
+            log_filter: default_log_filter(),
         }
     }
 
@@ -61,30 +61,30 @@ impl Plan {
     ///
     /// # Errors
     /// Names each difference, with what is asked for and what is there.
-    pub fn must_be(&self, there: &Self) -> anyhow::Result<()> {
+    pub fn check_matches(&self, existing: &Self) -> anyhow::Result<()> {
         let mut differences = Vec::new();
-        let mut compare = |what: &str, asked: String, has: String| {
-            if asked != has {
-                differences.push(format!("{what}: requested {asked}, found {has}"));
+        let mut compare = |what: &str, requested: String, found: String| {
+            if requested != found {
+                differences.push(format!("{what}: requested {requested}, found {found}"));
             }
         };
-        compare("cluster", self.cluster.clone(), there.cluster.clone());
+        compare("cluster", self.cluster.clone(), existing.cluster.clone());
         compare(
             "--regions",
             self.region_order.join(","),
-            there.region_order.join(","),
+            existing.region_order.join(","),
         );
-        compare("--nodes", self.node_counts(), there.node_counts());
+        compare("--nodes", self.node_counts(), existing.node_counts());
         compare(
             "--port-base",
             self.port_base.to_string(),
-            there.port_base.to_string(),
+            existing.port_base.to_string(),
         );
-        compare("mode", self.mode.clone(), there.mode.clone());
+        compare("mode", self.mode.clone(), existing.mode.clone());
         compare(
             "snapshot_every_entries",
             format!("{:?}", self.snapshot_every_entries),
-            format!("{:?}", there.snapshot_every_entries),
+            format!("{:?}", existing.snapshot_every_entries),
         );
         anyhow::ensure!(differences.is_empty(), "{}", differences.join("; "));
         Ok(())
@@ -105,9 +105,9 @@ mod tests {
     use super::Plan;
 
     #[test]
-    fn another_cluster_is_refused_with_both_values() {
-        let there = Plan::new("local", &["us-east-1", "eu-west-1"], 3, 7_100);
-        let refused = |asked: Plan| format!("{:#}", asked.must_be(&there).unwrap_err());
+    fn mismatched_plan_is_rejected_with_both_values() {
+        let existing = Plan::new("local", &["us-east-1", "eu-west-1"], 3, 7_100);
+        let refused = |requested: Plan| format!("{:#}", requested.check_matches(&existing).unwrap_err());
         let regions = refused(Plan::new("local", &["us-east-1"], 3, 7_100));
         assert_eq!(
             regions,
@@ -120,12 +120,12 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_with_a_replaced_node_is_the_same_cluster() {
-        let mut there = Plan::new("local", &["us-east-1"], 3, 7_100);
-        there.regions.insert("us-east-1".to_owned(), [2, 3, 4].into());
+    fn plan_with_a_replaced_node_still_matches() {
+        let mut existing = Plan::new("local", &["us-east-1"], 3, 7_100);
+        existing.regions.insert("us-east-1".to_owned(), [2, 3, 4].into());
         assert!(
             Plan::new("local", &["us-east-1"], 3, 7_100)
-                .must_be(&there)
+                .check_matches(&existing)
                 .is_ok()
         );
     }

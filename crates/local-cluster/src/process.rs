@@ -50,7 +50,7 @@ impl NodeFiles {
     /// The id of the running process, if it runs.
     pub fn running(&self) -> Option<u32> {
         let pid = self.last_pid()?;
-        is_ours(pid, &self.config()).then_some(pid)
+        runs_with_config(pid, &self.config()).then_some(pid)
     }
 
     /// The id of the process that was started last.
@@ -92,8 +92,8 @@ impl NodeFiles {
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
         let mut command = Command::new(kmsd);
         command.stdout(log.try_clone()?).stderr(log);
-        let (_, line) = self.launch(command, &["--while-stdin"], Stdio::piped())?;
-        line.context("the node process has no standard input")
+        let (_, pipe) = self.launch(command, &["--while-stdin"], Stdio::piped())?;
+        pipe.context("the node process has no standard input")
     }
 
     fn launch(
@@ -116,11 +116,11 @@ impl NodeFiles {
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {}", command.get_program().display()))?;
-        let (pid, line) = (child.id(), child.stdin.take());
+        let (pid, pipe) = (child.id(), child.stdin.take());
         crate::files::write_public(&self.pid(), pid.to_string().as_bytes())?;
         reap_in_background(child);
         self.wait_visible(pid)?;
-        Ok((pid, line))
+        Ok((pid, pipe))
     }
 
     /// The system shows a new process's command line only some moments after it was started.
@@ -161,7 +161,7 @@ impl NodeFiles {
             Err(rustix::io::Errno::SRCH) => return Ok(()),
             opened => opened.with_context(|| format!("cannot watch process {pid}"))?,
         };
-        if !is_ours(pid, &self.config()) && !is_ending(raw) {
+        if !runs_with_config(pid, &self.config()) && !is_exiting(raw) {
             return Ok(());
         }
         let within_spec = Timespec::try_from(within)?;
@@ -181,7 +181,7 @@ fn reap_in_background(mut child: std::process::Child) {
 }
 
 /// A process id may be given again by the system: it is the node's only if it runs with the node's configuration.
-fn is_ours(pid: u32, config: &Path) -> bool {
+fn runs_with_config(pid: u32, config: &Path) -> bool {
     let Ok(command_line) = std::fs::read(format!("/proc/{pid}/cmdline")) else {
         return false;
     };
@@ -191,7 +191,7 @@ fn is_ours(pid: u32, config: &Path) -> bool {
 
 /// Whether this may be a node's process that has lost its command line already. Threads of the kernel have none either, but
 /// do not lead a group.
-fn is_ending(pid: i32) -> bool {
+fn is_exiting(pid: i32) -> bool {
     let command_line = std::fs::read(format!("/proc/{pid}/cmdline"));
     command_line.is_ok_and(|text| text.is_empty())
         && getpgid(Some(Pid::from_raw(pid))) == Ok(Pid::from_raw(pid))

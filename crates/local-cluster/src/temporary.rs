@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const MEMORY: &str = "/dev/shm";
 
 /// Containers often have 64 MiB there: a region's store outgrows that in an hour of tests.
-const FREE_FOR_A_REGION: u64 = 256 << 20;
+const FREE_BYTES_PER_REGION: u64 = 256 << 20;
 
 const PREFIX: &str = "concord-kms-dev-";
 
@@ -24,9 +24,9 @@ impl TemporaryFolder {
     /// Makes it, and removes those of processes that were killed.
     pub(crate) fn create(regions: usize) -> anyhow::Result<Self> {
         let memory = Path::new(MEMORY);
-        remove_left(memory);
-        remove_left(&std::env::temp_dir());
-        let wanted = FREE_FOR_A_REGION.saturating_mul(regions as u64);
+        remove_abandoned(memory);
+        remove_abandoned(&std::env::temp_dir());
+        let wanted = FREE_BYTES_PER_REGION.saturating_mul(regions as u64);
         let has_enough =
             statvfs(memory).is_ok_and(|free| free.f_bavail.saturating_mul(free.f_frsize) >= wanted);
         let place = match has_enough {
@@ -46,7 +46,7 @@ impl TemporaryFolder {
 }
 
 /// Removes the folders that nobody uses. What cannot be removed stays: it may be another user's.
-fn remove_left(place: &Path) {
+fn remove_abandoned(place: &Path) {
     for entry in std::fs::read_dir(place).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else {

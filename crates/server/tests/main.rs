@@ -41,25 +41,25 @@ fn text_of(output: &Output) -> String {
 }
 
 #[test]
-fn production_does_not_start_without_locked_memory_and_says_what_to_do() {
+fn production_refuses_to_start_without_locked_memory() {
     let folder = tempfile::tempdir().unwrap();
-    let said = run_without_locked_memory(&configuration(folder.path(), "production"));
-    assert!(said.contains("cannot lock memory"), "{said}");
-    assert!(said.contains("RLIMIT_MEMLOCK"), "{said}");
+    let output = run_without_locked_memory(&configuration(folder.path(), "production"));
+    assert!(output.contains("cannot lock memory"), "{output}");
+    assert!(output.contains("RLIMIT_MEMLOCK"), "{output}");
     // It ended there: the certificates, which do not exist either, were not even looked for.
-    assert!(!said.contains("client.pem"), "{said}");
+    assert!(!output.contains("client.pem"), "{output}");
 }
 
 #[test]
-fn development_warns_that_memory_is_not_locked_and_goes_on() {
+fn development_only_warns_about_unlocked_memory() {
     let folder = tempfile::tempdir().unwrap();
-    let said = run_without_locked_memory(&configuration(folder.path(), "development"));
-    assert!(said.contains("cannot lock memory"), "{said}");
-    assert!(said.contains("client.pem"), "{said}");
+    let output = run_without_locked_memory(&configuration(folder.path(), "development"));
+    assert!(output.contains("cannot lock memory"), "{output}");
+    assert!(output.contains("client.pem"), "{output}");
 }
 
 #[test]
-fn seal_init_makes_one_private_root_key_and_never_a_second_in_its_place() {
+fn seal_init_writes_a_private_key_and_never_overwrites_it() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("root.key");
     let init = || {
@@ -70,16 +70,16 @@ fn seal_init_makes_one_private_root_key_and_never_a_second_in_its_place() {
         command.output().unwrap()
     };
     assert!(init().status.success());
-    let made = std::fs::read(&file).unwrap();
+    let original = std::fs::read(&file).unwrap();
     assert_eq!(std::fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
     let again = init();
     assert!(!again.status.success());
     assert!(text_of(&again).contains("never overwritten"));
-    assert_eq!(std::fs::read(&file).unwrap(), made);
+    assert_eq!(std::fs::read(&file).unwrap(), original);
 }
 
 #[test]
-fn a_misspelt_setting_is_refused_by_its_name() {
+fn misspelled_setting_is_rejected_by_name() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("node.toml");
     std::fs::write(&path, EXAMPLE.replace("heartbeat_ms", "hartbeat_ms")).unwrap();

@@ -59,7 +59,7 @@ impl CertificateFiles {
 }
 
 /// When a certificate in a file expires; `None` if there is none, or none for this name and URI.
-pub fn expires(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
+pub fn expiry_if_issued_to(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
     let der = read_certificate(file).ok()?;
     let (_, certificate) = X509Certificate::from_der(&der).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
@@ -70,14 +70,14 @@ pub fn expires(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
         (GeneralName::IPAddress(bytes), Some(IpAddr::V4(address))) => *bytes == address.octets(),
         _ => false,
     });
-    let is_identified = has(&|name| matches!(name, GeneralName::URI(there) if *there == uri));
-    (is_named && is_identified).then(|| end_of(&certificate))
+    let is_identified = has(&|name| matches!(name, GeneralName::URI(actual) if *actual == uri));
+    (is_named && is_identified).then(|| not_after(&certificate))
 }
 
 /// When a certificate in a file expires, whoever it is for; `None` if it cannot be read.
-pub fn ends(file: &Path) -> Option<SystemTime> {
+pub fn expiry(file: &Path) -> Option<SystemTime> {
     let der = read_certificate(file).ok()?;
-    Some(end_of(&X509Certificate::from_der(&der).ok()?.1))
+    Some(not_after(&X509Certificate::from_der(&der).ok()?.1))
 }
 
 fn read_certificate(file: &Path) -> anyhow::Result<CertificateDer<'static>> {
@@ -86,7 +86,7 @@ fn read_certificate(file: &Path) -> anyhow::Result<CertificateDer<'static>> {
     )?)
 }
 
-fn end_of(certificate: &X509Certificate<'_>) -> SystemTime {
+fn not_after(certificate: &X509Certificate<'_>) -> SystemTime {
     let end = u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or(0);
     SystemTime::UNIX_EPOCH + Duration::from_secs(end)
 }
@@ -97,15 +97,15 @@ impl Authority {
     ///
     /// # Errors
     /// When its key is missing; what the file system or the encoder says.
-    pub fn open_or_make(folder: &Path, name: &str, mark: &str) -> anyhow::Result<Self> {
-        Self::open_or_make_for(folder, name, mark, VALID_FOR)
+    pub fn open_or_create(folder: &Path, name: &str, mark: &str) -> anyhow::Result<Self> {
+        Self::open_or_create_with_lifetime(folder, name, mark, VALID_FOR)
     }
 
     /// The same, valid for as long if it is made.
     ///
     /// # Errors
     /// When its key is missing; what the file system or the encoder says.
-    pub fn open_or_make_for(
+    pub fn open_or_create_with_lifetime(
         folder: &Path,
         name: &str,
         mark: &str,
@@ -130,8 +130,8 @@ impl Authority {
             write_private(&key_file, key.serialize_pem().as_bytes())?;
             key
         };
-        let is_good = ends(&certificate).is_some_and(|end| end > SystemTime::now() + valid_for / 3);
-        if !is_good {
+        let is_valid = expiry(&certificate).is_some_and(|end| end > SystemTime::now() + valid_for / 3);
+        if !is_valid {
             write_public(&certificate, params.self_signed(&key)?.pem().as_bytes())?;
         }
         Ok(Self {
@@ -234,27 +234,28 @@ mod tests {
     const DAY: Duration = Duration::from_secs(86_400);
 
     #[test]
-    fn an_authority_is_renewed_with_its_key_and_never_replaced_without_it() {
+    fn ca_is_renewed_with_its_key_and_never_replaced() {
         let folder = tempfile::tempdir().unwrap();
-        let open = |valid_for| Authority::open_or_make_for(folder.path(), "one", "Tests", valid_for);
+        let open =
+            |valid_for| Authority::open_or_create_with_lifetime(folder.path(), "one", "Tests", valid_for);
         let short = open(DAY).unwrap();
-        let end = ends(short.certificate()).unwrap();
+        let end = expiry(short.certificate()).unwrap();
         open(DAY).unwrap();
-        assert_eq!(ends(short.certificate()), Some(end));
+        assert_eq!(expiry(short.certificate()), Some(end));
         let key = std::fs::read(folder.path().join("one-ca-key.pem")).unwrap();
         open(DAY * 90).unwrap();
-        assert!(ends(short.certificate()).unwrap() > end + DAY * 80);
+        assert!(expiry(short.certificate()).unwrap() > end + DAY * 80);
         assert_eq!(std::fs::read(folder.path().join("one-ca-key.pem")).unwrap(), key);
 
         std::fs::remove_file(folder.path().join("one-ca-key.pem")).unwrap();
-        let refusal = open(DAY).err().unwrap().to_string();
-        assert!(refusal.contains("one-ca-key.pem back"), "{refusal}");
+        let error = open(DAY).err().unwrap().to_string();
+        assert!(error.contains("one-ca-key.pem back"), "{error}");
     }
 
     #[test]
-    fn a_certificate_is_good_for_its_own_name_and_identity() {
+    fn certificate_matches_only_its_own_name_and_uri() {
         let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::open_or_make(folder.path(), "one", "Tests").unwrap();
+        let authority = Authority::open_or_create(folder.path(), "one", "Tests").unwrap();
         for dns in ["kms-1.example.com", "192.0.2.7"] {
             let subject = Subject {
                 dns,
@@ -265,9 +266,15 @@ mod tests {
                 .issue(folder.path(), "leaf", &subject)
                 .unwrap()
                 .certificate;
-            assert!(expires(&file, dns, &subject.uri).is_some(), "{dns}");
-            assert_eq!(expires(&file, "kms-2.example.com", &subject.uri), None);
-            assert_eq!(expires(&file, dns, "spiffe://prod/operator/bob"), None);
+            assert!(expiry_if_issued_to(&file, dns, &subject.uri).is_some(), "{dns}");
+            assert_eq!(
+                expiry_if_issued_to(&file, "kms-2.example.com", &subject.uri),
+                None
+            );
+            assert_eq!(
+                expiry_if_issued_to(&file, dns, "spiffe://prod/operator/bob"),
+                None
+            );
         }
     }
 }

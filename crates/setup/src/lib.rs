@@ -9,4 +9,4 @@ mod root_key;
 pub mod topology;
 pub mod write;
 
-pub use root_key::make_root_key;
+pub use root_key::generate_root_key;

@@ -8,15 +8,15 @@ use std::process::Command;
 ///
 /// # Errors
 /// When the program cannot be run, or what it says.
-pub fn make_root_key(kmsd: &Path, path: &Path, for_development: bool) -> anyhow::Result<()> {
+pub fn generate_root_key(kmsd: &Path, path: &Path, for_development: bool) -> anyhow::Result<()> {
     let mut command = Command::new(kmsd);
     command.args(["seal", "init", "--out"]).arg(path);
     if for_development {
         command.arg("--development");
     }
-    let made = command.output();
-    let made = made.with_context(|| format!("cannot run {} to generate a root key", kmsd.display()))?;
-    let refusal = String::from_utf8_lossy(&made.stderr);
-    anyhow::ensure!(made.status.success(), "cannot generate the root key: {refusal}");
+    let output = command.output();
+    let output = output.with_context(|| format!("cannot run {} to generate a root key", kmsd.display()))?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "cannot generate the root key: {error}");
     Ok(())
 }

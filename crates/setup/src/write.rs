@@ -7,10 +7,10 @@
 //! OUT/operators/<name>/                    all that an operator needs: kmsctl.toml, certificates
 //! ```
 
-use crate::certificates::{Authority, CertificateFiles, Subject, expires};
+use crate::certificates::{Authority, CertificateFiles, Subject, expiry_if_issued_to};
 use crate::files::{private_folder, write_private, write_public};
 use crate::node_config::node_config;
-use crate::root_key::make_root_key;
+use crate::root_key::generate_root_key;
 use crate::topology::{Listener, Node, Topology};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -58,7 +58,7 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         written: Vec::new(),
     };
     for region in topology.regions.keys() {
-        writer.must_have_kept(region)?;
+        writer.check_secrets_are_present(region)?;
     }
     for region in topology.regions.keys() {
         writer.region(region)?;
@@ -71,12 +71,12 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
 
 impl Writer<'_> {
     fn authority(&self, name: &str) -> anyhow::Result<Authority> {
-        Authority::open_or_make_for(&self.paths.authorities, name, MARK, AUTHORITY_VALID_FOR)
+        Authority::open_or_create_with_lifetime(&self.paths.authorities, name, MARK, AUTHORITY_VALID_FOR)
     }
 
     /// Refuses to put new authorities or a new root key in the place of those that a region was made with: its nodes would
     /// shut each other out, or open nothing that they hold.
-    fn must_have_kept(&self, region: &str) -> anyhow::Result<()> {
+    fn check_secrets_are_present(&self, region: &str) -> anyhow::Result<()> {
         let folder = self.paths.out.join(region);
         let has_key = |authority: &str| {
             let key = format!("{authority}-ca-key.pem");
@@ -116,7 +116,7 @@ impl Writer<'_> {
         private_folder(&folder)?;
         let root_key = folder.join("root.key");
         if !root_key.exists() {
-            make_root_key(&self.paths.kmsd, &root_key, self.topology.is_development())?;
+            generate_root_key(&self.paths.kmsd, &root_key, self.topology.is_development())?;
             self.written.push(root_key.clone());
         }
         for node in &nodes {
@@ -148,7 +148,7 @@ impl Writer<'_> {
                 "replication" => self.replication_authorities()?,
                 _ => kms_text::read(self.authority(&authority)?.certificate())?,
             };
-            self.put(&tls.join(format!("{listener}-ca.pem")), &trusted)?;
+            self.write_if_changed(&tls.join(format!("{listener}-ca.pem")), &trusted)?;
         }
         let own_key = folder.join("root.key");
         if own_key.exists() {
@@ -163,18 +163,18 @@ impl Writer<'_> {
             write_private(&own_key, &std::fs::read(root_key)?)?;
             self.written.push(own_key);
         }
-        self.put_beside(&folder, "kmsd.toml", &node_config(self.topology, node, region)?)
+        self.write_config(&folder, "kmsd.toml", &node_config(self.topology, node, region)?)
     }
 
     /// A configuration that an operator may have changed since: a new one comes beside it.
-    fn put_beside(&mut self, folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
+    fn write_config(&mut self, folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
         let path = folder.join(name);
         match std::fs::read(&path) {
             Ok(existing) if !has_same_settings(&existing, text) => {
-                self.put(&folder.join(format!("{name}.new")), text)
+                self.write_if_changed(&folder.join(format!("{name}.new")), text)
             }
             Ok(_) => Ok(()),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => self.put(&path, text),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => self.write_if_changed(&path, text),
             Err(error) => anyhow::bail!("cannot read {}: {error}", path.display()),
         }
     }
@@ -200,10 +200,10 @@ impl Writer<'_> {
     ) -> anyhow::Result<()> {
         let valid_for = DAY * u32::from(self.topology.valid_days);
         let files = CertificateFiles::in_folder(folder, name);
-        let is_good = files.key.exists()
-            && expires(&files.certificate, dns, uri)
+        let is_valid = files.key.exists()
+            && expiry_if_issued_to(&files.certificate, dns, uri)
                 .is_some_and(|end| end > SystemTime::now() + valid_for / 3);
-        if is_good {
+        if is_valid {
             return Ok(());
         }
         let subject = Subject {
@@ -216,8 +216,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn put(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
-        if std::fs::read_to_string(path).is_ok_and(|there| there == text) {
+    fn write_if_changed(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
+        if std::fs::read_to_string(path).is_ok_and(|existing| existing == text) {
             return Ok(());
         }
         write_public(path, text.as_bytes())?;
@@ -234,7 +234,7 @@ impl Writer<'_> {
         for (authority, file, uri) in [("admin", "operator", operator), ("client", "caller", caller)] {
             self.issue(authority, &folder, file, "localhost", &uri)?;
             let trusted = kms_text::read(self.authority(authority)?.certificate())?;
-            self.put(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
+            self.write_if_changed(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
         }
         let mut text = "# Written by `kmsctl setup`. Each context is one region.\n".to_owned();
         writeln!(text, "default_context = \"{}\"", self.topology.home_region())?;
@@ -260,7 +260,7 @@ impl Writer<'_> {
                 list(Listener::Admin),
             )?;
         }
-        self.put_beside(&folder, "kmsctl.toml", &text)
+        self.write_config(&folder, "kmsctl.toml", &text)
     }
 }
 

@@ -19,7 +19,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 /// How long the end of the process waits for the reader of standard error.
-const LAST_WORDS_PATIENCE: Duration = Duration::from_secs(1);
+const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -112,7 +112,7 @@ enum SealCommand {
 
 #[derive(Args)]
 #[group(required = true, multiple = false, id = "place")]
-struct SealPlace {
+struct SealDestination {
     /// Write the key to the seal.path of this configuration file. The node must have no data yet
     #[arg(long)]
     config: Option<PathBuf>,
@@ -124,7 +124,7 @@ struct SealPlace {
 #[derive(Args)]
 struct SealInit {
     #[command(flatten)]
-    place: SealPlace,
+    place: SealDestination,
     /// With --out: mark the key as a development key, which production nodes refuse
     #[arg(long, requires = "out")]
     development: bool,
@@ -134,16 +134,19 @@ fn main() -> ExitCode {
     let Err(error) = run_command() else {
         return ExitCode::SUCCESS;
     };
-    let text = format!("error: {}\n", kms_text::escape_for_terminal(&in_words(&error)));
+    let text = format!(
+        "error: {}\n",
+        kms_text::escape_for_terminal(&format_error_chain(&error))
+    );
     let (written, done) = mpsc::channel();
     std::thread::spawn(move || written.send(std::io::stderr().write_all(text.as_bytes())));
     // Nobody is left who could be told that it failed.
-    let _ = done.recv_timeout(LAST_WORDS_PATIENCE);
+    let _ = done.recv_timeout(STDERR_TIMEOUT);
     ExitCode::FAILURE
 }
 
 /// An error and its causes. Most errors here name their cause in their own text: what has been said is not said again.
-fn in_words(error: &anyhow::Error) -> String {
+fn format_error_chain(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !text.contains(&cause) {
@@ -158,7 +161,7 @@ fn run_command() -> anyhow::Result<()> {
         Command::Run { config, while_stdin } => {
             node::defer_hangup().context("cannot block SIGHUP during startup")?;
             if while_stdin {
-                end_with_stdin();
+                exit_when_stdin_closes();
             }
             run(load(&config)?)
         }
@@ -178,7 +181,7 @@ fn run_command() -> anyhow::Result<()> {
 }
 
 /// Whoever started this node holds the other end, and may die without a word.
-fn end_with_stdin() {
+fn exit_when_stdin_closes() {
     std::thread::spawn(|| {
         let ended = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         let signal = nix::sys::signal::Signal::SIGTERM;
@@ -210,11 +213,11 @@ fn check_files(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
-    let config = load(&wanted.config)?;
+fn run_restore(arguments: &Restore) -> anyhow::Result<()> {
+    let config = load(&arguments.config)?;
     memory::protect(config.mode)?;
     let listens = config.raft.listen;
-    let address = match &wanted.raft_address {
+    let address = match &arguments.raft_address {
         Some(address) => address.clone(),
         None if listens.ip().is_unspecified() => {
             anyhow::bail!(
@@ -224,7 +227,7 @@ fn run_restore(wanted: &Restore) -> anyhow::Result<()> {
         None => listens.to_string(),
     };
     let now = Clock::new(&config.data_dir).own();
-    let source = match (&wanted.source.from, &wanted.source.from_survivor) {
+    let source = match (&arguments.source.from, &arguments.source.from_survivor) {
         (Some(file), _) => Source::Backup(file.clone()),
         (None, Some(folder)) => Source::Survivor(folder.clone()),
         (None, None) => anyhow::bail!("--from or --from-survivor is required"),
@@ -336,18 +339,18 @@ mod tests {
     use std::io;
 
     #[test]
-    fn each_cause_is_said_once() {
+    fn error_chain_prints_each_cause_once() {
         let refused = || io::Error::from(io::ErrorKind::AddrInUse);
         let error = node::NodeError::Listen {
             listener: "client",
             address: ([127, 0, 0, 1], 7101).into(),
             source: refused(),
         };
-        let told = in_words(&anyhow::Error::from(error).context("the node failed"));
+        let message = format_error_chain(&anyhow::Error::from(error).context("the node failed"));
         let expected = "the node failed: client: cannot listen on 127.0.0.1:7101: address in use";
-        assert_eq!(told, expected);
+        assert_eq!(message, expected);
         // A cause that its error does not name is not lost.
         let silent = anyhow::Error::from(refused()).context("no log");
-        assert_eq!(in_words(&silent), "no log: address in use");
+        assert_eq!(format_error_chain(&silent), "no log: address in use");
     }
 }

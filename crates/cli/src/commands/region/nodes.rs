@@ -21,10 +21,10 @@ use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output, pages};
 
 /// How long a region may be without a leader before a change of its members is refused.
-const FAIL_OVER_PATIENCE: Duration = Duration::from_secs(5);
+const ELECTION_WAIT: Duration = Duration::from_secs(5);
 
 /// The wait between two looks.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn bootstrap(
     session: &Session,
@@ -59,8 +59,8 @@ pub(super) async fn bootstrap(
 
 /// Refuses at once where no node serves, for changes of the members go through a leader that a majority confirms. A
 /// fail-over is waited for.
-async fn must_be_led(session: &Session) -> Result<(), Failure> {
-    let until = Instant::now() + FAIL_OVER_PATIENCE;
+async fn require_serving_node(session: &Session) -> Result<(), Failure> {
+    let until = Instant::now() + ELECTION_WAIT;
     loop {
         let Some(reasons) = status::why_nobody_serves(session).await? else {
             return Ok(());
@@ -79,12 +79,12 @@ async fn must_be_led(session: &Session) -> Result<(), Failure> {
                 repeat: Repeat::Reads,
             });
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 pub(super) async fn add(session: &Session, node: &NodeAddress) -> Result<(), Failure> {
-    must_be_led(session).await?;
+    require_serving_node(session).await?;
     let request = AddNodeRequest {
         node: Some(node.clone()),
     };
@@ -99,7 +99,7 @@ pub(super) async fn add(session: &Session, node: &NodeAddress) -> Result<(), Fai
 }
 
 pub(super) async fn set_address(session: &Session, node: &NodeAddress) -> Result<(), Failure> {
-    must_be_led(session).await?;
+    require_serving_node(session).await?;
     let request = SetNodeAddressRequest {
         node: Some(node.clone()),
     };
@@ -121,7 +121,7 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
         ),
         yes,
     )?;
-    must_be_led(session).await?;
+    require_serving_node(session).await?;
     let copy = TrailCopy::start(session, node_id).await?;
     let request = RemoveNodeRequest { node_id };
     let send = async |channel, request| AdminClient::new(channel).remove_node(request).await;
@@ -144,9 +144,9 @@ pub(super) async fn raise_feature_level(
     let request = RaiseFeatureLevelRequest { feature_level };
     let send = async |channel, request| AdminClient::new(channel).raise_feature_level(request).await;
     // A level that the region has changes nothing.
-    let answer = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    output::print(session.format(), &message::of(&answer), || {
-        format!("the region has feature level {}", answer.feature_level)
+    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    output::print(session.format(), &message::of(&response), || {
+        format!("the region has feature level {}", response.feature_level)
     })
 }
 
@@ -177,8 +177,8 @@ pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
             .call(Repeat::Safe, TriggerSnapshotRequest {}, send)
             .await
         {
-            Ok(answer) => {
-                let mut row = message::of(&answer);
+            Ok(response) => {
+                let mut row = message::of(&response);
                 row["Endpoint"] = json!(url);
                 rows.push(row);
                 done += 1;
@@ -210,11 +210,11 @@ pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
 
 pub(super) async fn wrapping_keys(session: &Session) -> Result<(), Failure> {
     let send = async |channel, request| AdminClient::new(channel).list_wrapping_keys(request).await;
-    let answer = session
+    let response = session
         .admin(TIMEOUT)?
         .call(Repeat::Reads, ListWrappingKeysRequest {}, send)
         .await?;
-    let value = message::of(&answer);
+    let value = message::of(&response);
     output::print(session.format(), &value, || {
         let columns = [
             ("WRAPPING KEY", "/Id"),

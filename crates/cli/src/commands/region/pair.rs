@@ -64,19 +64,19 @@ pub(super) async fn unpair(session: &Session, region: &str, yes: bool) -> Result
 }
 
 pub(super) async fn identity(session: &Session) -> Result<(), Failure> {
-    let answer = fetch_identity(&session.admin(TIMEOUT)?).await?;
-    let table = describe(&answer)?;
-    output::print(session.format(), &message::of(&answer), || table)
+    let response = fetch_identity(&session.admin(TIMEOUT)?).await?;
+    let table = describe(&response)?;
+    output::print(session.format(), &message::of(&response), || table)
 }
 
 pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
     let send = async |channel, request| AdminClient::new(channel).list_region_pairs(request).await;
-    let answer = session
+    let response = session
         .admin(TIMEOUT)?
         .call(Repeat::Reads, ListRegionPairsRequest {}, send)
         .await?;
-    output::print(session.format(), &message::of(&answer), || {
-        let rows: Vec<Value> = answer
+    output::print(session.format(), &message::of(&response), || {
+        let rows: Vec<Value> = response
             .pairs
             .iter()
             .map(|pair| {
@@ -110,7 +110,7 @@ pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
 }
 
 /// How long ago a region answered.
-fn heard(greeting: &RegionGreeting) -> String {
+fn format_last_response(greeting: &RegionGreeting) -> String {
     let seconds = greeting.last_heard_ms / 1_000;
     match greeting.last_heard_at {
         Some(_) => format!("{seconds} s ago"),
@@ -127,20 +127,23 @@ async fn fetch_identity(connection: &Connection) -> Result<GetRegionIdentityResp
 
 async fn pin(
     connection: &Connection,
-    answer: &GetRegionIdentityResponse,
+    response: &GetRegionIdentityResponse,
 ) -> Result<PairRegionResponse, Failure> {
     let request = PairRegionRequest {
-        identity: answer.identity.clone(),
-        endpoints: answer.endpoints.clone(),
+        identity: response.identity.clone(),
+        endpoints: response.endpoints.clone(),
     };
     let send = async |channel, request| AdminClient::new(channel).pair_region(request).await;
     connection.call(Repeat::Safe, request, send).await
 }
 
 /// An identity with its fingerprints, as an operator compares them.
-fn describe(answer: &GetRegionIdentityResponse) -> Result<String, Failure> {
-    let identity = answer.identity.as_ref().ok_or(Failure::Incomplete("Identity"))?;
-    let mut value = message::of(answer);
+fn describe(response: &GetRegionIdentityResponse) -> Result<String, Failure> {
+    let identity = response
+        .identity
+        .as_ref()
+        .ok_or(Failure::Incomplete("Identity"))?;
+    let mut value = message::of(response);
     let RegionIdentity {
         sealing_key,
         signing_public_key,
@@ -186,7 +189,7 @@ mod tests {
     use super::describe;
 
     #[test]
-    fn an_identity_is_shown_with_the_fingerprints_of_all_that_will_be_trusted() {
+    fn identity_shows_a_fingerprint_for_every_trusted_key() {
         let identity = RegionIdentity {
             name: "eu-west-1".to_owned(),
             signing_public_key: b"abc".to_vec(),
@@ -197,11 +200,11 @@ mod tests {
             issuing_ca_spki_sha256: vec![0xAB, 1],
             ..Default::default()
         };
-        let answer = GetRegionIdentityResponse {
+        let response = GetRegionIdentityResponse {
             identity: Some(identity),
             endpoints: Vec::new(),
         };
-        let shown = describe(&answer).unwrap();
+        let shown = describe(&response).unwrap();
         // SHA-256 of "abc" and of nothing, FIPS 180-4.
         assert!(shown.contains("ba:78:16:bf:8f:01:cf:ea"), "{shown}");
         assert!(shown.contains("e3:b0:c4:42:98:fc:1c:14"), "{shown}");
