@@ -32,7 +32,7 @@ pub(crate) fn any_kms(cluster: &Cluster, region: &str) -> anyhow::Result<Kms> {
         .nodes_of(region)
         .into_iter()
         .find(|node| cluster.node(node).running().is_some());
-    cluster.kms(&running.with_context(|| format!("no node of {region} runs"))?)
+    cluster.kms(&running.with_context(|| format!("no node of {region} is running"))?)
 }
 
 /// Makes a key and gives its id.
@@ -42,7 +42,10 @@ pub(crate) async fn create_key(kms: &mut Kms, multi_region: bool) -> anyhow::Res
         ..Default::default()
     };
     let answer = kms.create_key(within(request, CALL)).await?.into_inner();
-    Ok(answer.key_metadata.context("CreateKey answers metadata")?.key_id)
+    Ok(answer
+        .key_metadata
+        .context("CreateKey returned no metadata")?
+        .key_id)
 }
 
 pub(crate) async fn describe(kms: &mut Kms, key_id: &str) -> anyhow::Result<KeyMetadata> {
@@ -51,7 +54,7 @@ pub(crate) async fn describe(kms: &mut Kms, key_id: &str) -> anyhow::Result<KeyM
         ..Default::default()
     };
     let answer = kms.describe_key(within(request, CALL)).await?.into_inner();
-    answer.key_metadata.context("DescribeKey answers metadata")
+    answer.key_metadata.context("DescribeKey returned no metadata")
 }
 
 pub(crate) async fn encrypt(kms: &mut Kms, key_id: &str, plaintext: &[u8]) -> anyhow::Result<Vec<u8>> {
@@ -96,7 +99,7 @@ pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &
     let answer = answer.await??.into_inner();
     let shown = answer
         .replica_key_metadata
-        .context("ReplicateKey answers metadata")?;
+        .context("ReplicateKey returned no metadata")?;
     anyhow::ensure!(
         shown.key_state == "Creating" && !shown.enabled,
         "a new replica is Creating: {shown:?}"
@@ -155,7 +158,7 @@ pub(crate) async fn same_state_hash(cluster: &Cluster, region: &str) -> anyhow::
 }
 
 pub(crate) async fn status(cluster: &Cluster, node: &NodeName) -> anyhow::Result<RegionStatusResponse> {
-    until(&format!("{node} to tell its status"), SETTLED, || {
+    until(&format!("{node} to report its status"), SETTLED, || {
         cluster.status(node)
     })
     .await

@@ -137,19 +137,27 @@ async fn verify(cluster: &Cluster, answered: &Answered) -> anyhow::Result<()> {
     for node in cluster.nodes_of(HOME).into_iter().chain(cluster.nodes_of(OTHER)) {
         let callers = caller_of(cluster, &node)?;
         for key in &answered.made {
-            until(&format!("{node} to know an access key"), SETTLED, || async {
-                let (status, body) = call_as(&callers, &node, key).await?;
-                anyhow::ensure!(status == StatusCode::OK, "{status} {body}");
-                Ok(())
-            })
+            until(
+                &format!("{node} to accept a created access key"),
+                SETTLED,
+                || async {
+                    let (status, body) = call_as(&callers, &node, key).await?;
+                    anyhow::ensure!(status == StatusCode::OK, "{status} {body}");
+                    Ok(())
+                },
+            )
             .await?;
         }
         for key in &answered.deleted {
-            until(&format!("{node} to know a deletion"), SETTLED, || async {
-                let (status, body) = call_as(&callers, &node, key).await?;
-                anyhow::ensure!(body.contains(REFUSED), "{status} {body}");
-                Ok(())
-            })
+            until(
+                &format!("{node} to reject a deleted access key"),
+                SETTLED,
+                || async {
+                    let (status, body) = call_as(&callers, &node, key).await?;
+                    anyhow::ensure!(body.contains(REFUSED), "{status} {body}");
+                    Ok(())
+                },
+            )
             .await?;
         }
     }
@@ -177,7 +185,9 @@ async fn what_was_answered_about_access_keys_holds_when_leaders_are_killed() -> 
         answered.deleted.len(),
         answered.refused_at_once,
     );
-    let told = format!("{made} made and {deleted} deleted are so on every node, {at_once} of these at once");
+    let told = format!(
+        "{made} created and {deleted} deleted on every node, {at_once} deletions checked immediately"
+    );
     assert!(made > 0 && at_once > 0, "{told}");
     figure("access keys, leaders killed", &told);
     cluster.passed();

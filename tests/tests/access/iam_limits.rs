@@ -94,7 +94,7 @@ async fn at_every_limit_a_store_snapshots_catches_up_and_opens_and_runaways_are_
         if long() {
             "all reached"
         } else {
-            "all reached but the numbers of users, groups, roles, policies and grants"
+            "all reached except the numbers of users, groups, roles, policies and grants"
         },
     );
     cluster.passed();

@@ -49,7 +49,7 @@ async fn an_object_store_encrypts_for_its_callers_by_their_keys_or_its_own_and_n
     let caller = fs::read_to_string(folder.join("caller"))?;
     cluster.kmsctl(&["blocks", "add", &caller, "--reason", "INC-4211"])?;
     run("blocked", &[cluster.address(&node, Endpoint::Http)]).await?;
-    figure(PROMISE, &format!("{} promises kept", kept.lines().count()));
+    figure(PROMISE, &format!("{} checks passed", kept.lines().count()));
     cluster.passed();
     Ok(())
 }

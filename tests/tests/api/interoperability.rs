@@ -69,7 +69,11 @@ impl Sides {
             let made = self.there.generate(spec).await?;
             self.made_there.insert(spec, made);
         }
-        let made = self.made_there.get(spec).cloned().context("it was made above")?;
+        let made = self
+            .made_there
+            .get(spec)
+            .cloned()
+            .context("the key was generated above")?;
         self.turn = (self.turn + 1) % self.nodes.len();
         let kms = &mut self.nodes[self.turn];
         let id = create(kms, external(spec, usage)).await?.key_id;
@@ -119,7 +123,7 @@ async fn what_one_side_makes_the_other_accepts_for_every_spec_and_algorithm() ->
         let (there, here) = (accepted.there, accepted.here);
         figure(
             PROMISE,
-            &format!("{what}: {there} made here accepted there, {here} made there accepted here"),
+            &format!("{what}: {there} accepted by the reference, {here} accepted by the cluster"),
         );
         assert!(there + here > 0, "{what}: nothing was compared");
     }

@@ -391,7 +391,7 @@ async fn requests_that_are_repeated(kms: &mut Kms, id: &str) -> anyhow::Result<(
         .key_metadata
         .unwrap()
         .key_id;
-    assert_eq!(first, second, "a repeated CreateKey must not make a second key");
+    assert_eq!(first, second, "a repeated CreateKey must not create a second key");
     let mut other = with_id(id);
     other.get_mut().description = Some("another".to_owned());
     let status = kms.create_key(other).await.unwrap_err();

@@ -31,8 +31,8 @@ async fn a_second_run_of_a_playbook_changes_nothing() -> anyhow::Result<()> {
     for (playbook, run, changes) in [
         ("site.yml", "the first run", true),
         ("site.yml", "the second run", false),
-        ("gone.yml", "the end", true),
-        ("gone.yml", "the end again", false),
+        ("gone.yml", "the first teardown", true),
+        ("gone.yml", "the second teardown", false),
     ] {
         let mut command = programs::command(&ansible);
         command
@@ -49,7 +49,10 @@ async fn a_second_run_of_a_playbook_changes_nothing() -> anyhow::Result<()> {
         let is_changed = !done.output.contains("changed=0");
         anyhow::ensure!(is_changed == changes, "{run}: {}", done.output);
     }
-    figure(PROMISE, "8 resources made, found as written, and removed");
+    figure(
+        PROMISE,
+        "8 resources created, unchanged by a second run, and removed",
+    );
     cluster.passed();
     Ok(())
 }

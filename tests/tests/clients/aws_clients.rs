@@ -62,8 +62,8 @@ async fn unmodified_aws_clients_work_against_two_regions() -> anyhow::Result<()>
                 let kept = place.run(program, command.args(REGIONS)).await?;
                 anyhow::ensure!(kept.errors.is_empty(), "{program} warns: {}", kept.errors);
                 let (promises, seconds) = (kept.output.lines().count(), kept.took.as_secs_f32());
-                anyhow::ensure!(promises > 0, "{program} kept no promise");
-                figure(&promise, &format!("{promises} promises kept in {seconds:.1} s"));
+                anyhow::ensure!(promises > 0, "{program} ran no check");
+                figure(&promise, &format!("{promises} checks passed in {seconds:.1} s"));
             }
         }
     }

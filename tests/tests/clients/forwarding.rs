@@ -58,7 +58,7 @@ async fn a_replica_is_refused(here: &Client) -> anyhow::Result<()> {
         told.contains(THERE) && told.contains("as many keys here as it may have"),
         "{told}"
     );
-    until("the replica to be taken out", SETTLED, || async {
+    until("the rejected replica to be removed", SETTLED, || async {
         let found = here.describe_key().key_id(&key).send().await?;
         let copies = found
             .key_metadata()
@@ -80,7 +80,7 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
         client(&cluster, THERE, THERE, &signer)?,
         client(&cluster, THERE, HERE, &signer)?,
     );
-    until("the other region to know the access key", SETTLED, || async {
+    until("the other region to receive the access key", SETTLED, || async {
         there.list_keys().send().await?;
         Ok(())
     })
@@ -150,7 +150,7 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
     a_replica_is_refused(&client(&cluster, HERE, HERE, &signer)?).await?;
     figure(
         "requests for another region",
-        &format!("{answered} answered, {refused} refused by its name"),
+        &format!("{answered} answered, {refused} refused with the region's name"),
     );
     cluster.passed();
     Ok(())

@@ -55,7 +55,7 @@ async fn an_unmodified_aws_sdk_for_rust_works_against_two_regions() -> anyhow::R
     an_answers_request_id_is_that_of_the_last_usage(&here).await?;
     signatures_verify(&here).await?;
     refusals_are_of_the_model(&here).await?;
-    figure("AWS clients, Rust", "aws-sdk-kms: 5 promises kept");
+    figure("AWS clients, Rust", "aws-sdk-kms: 5 checks passed");
     cluster.passed();
     Ok(())
 }
@@ -90,7 +90,11 @@ async fn one_region_encrypts_another_decrypts(here: &Client, there: &Client) -> 
         .update_primary_region()
         .key_id(key)
         .primary_region(REGIONS[0]);
-    let refused = asked.send().await.err().context("a replica moves nothing")?;
+    let refused = asked
+        .send()
+        .await
+        .err()
+        .context("a replica accepted UpdatePrimaryRegion")?;
     assert_eq!(refused.code(), Some("KMSInvalidStateException"), "{refused:?}");
     let sealed = here
         .encrypt()
@@ -106,7 +110,7 @@ async fn one_region_encrypts_another_decrypts(here: &Client, there: &Client) -> 
         .dry_run_modifiers(DryRunModifierType::IgnoreCiphertext)
         .send()
         .await;
-    let refused = refused.err().context("a dry run decrypts nothing")?;
+    let refused = refused.err().context("the dry run succeeded")?;
     assert_eq!(refused.code(), Some("DryRunOperationException"), "{refused:?}");
     let opened = there
         .decrypt()
@@ -185,7 +189,9 @@ async fn refusals_are_of_the_model(kms: &Client) -> anyhow::Result<()> {
     anyhow::ensure!(refused.is_not_found_exception(), "{refused:?}");
     anyhow::ensure!(refused.message() == Some("Invalid keyId 'x'"), "{refused:?}");
     let refused = kms.decrypt().ciphertext_blob(Blob::new([7; 200])).send().await;
-    let refused = refused.expect_err("nothing decrypts").into_service_error();
+    let refused = refused
+        .expect_err("arbitrary bytes were decrypted")
+        .into_service_error();
     anyhow::ensure!(refused.is_invalid_ciphertext_exception(), "{refused:?}");
     Ok(())
 }

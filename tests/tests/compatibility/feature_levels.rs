@@ -56,7 +56,7 @@ async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_ou
         writeln!(config, "raise_feature_level_after_s = 1")?;
         restart_knowing(&cluster, node, later).await?;
     }
-    until("the region to take the new level", SETTLED, || async {
+    until("the region to raise its feature level", SETTLED, || async {
         let status = status(&cluster, &nodes[0]).await?;
         anyhow::ensure!(status.feature_level == later, "it has {}", status.feature_level);
         Ok(())
@@ -66,11 +66,11 @@ async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_ou
     cluster.stop(&nodes[0])?;
     std::fs::remove_file(cluster.node(&nodes[0]).data().join("fault-feature-level"))?;
     cluster.start(&nodes[0])?;
-    until("the old program to say that it is too old", SETTLED, || async {
+    until("the old binary to log the error and exit", SETTLED, || async {
         let log = std::fs::read_to_string(cluster.node(&nodes[0]).log())?;
         let said = format!("feature level {later}, but this binary supports only level {known}");
         anyhow::ensure!(log.contains(&said), "{log}");
-        anyhow::ensure!(cluster.node(&nodes[0]).running().is_none(), "it runs");
+        anyhow::ensure!(cluster.node(&nodes[0]).running().is_none(), "it is still running");
         Ok(())
     })
     .await?;

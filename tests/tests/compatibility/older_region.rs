@@ -45,14 +45,18 @@ async fn a_region_without_users_hears_of_administrators_only_and_inherits_no_acc
             ],
         )
     };
-    until("the older region to be no heir", SETTLED, || async {
-        let said = format!("{:?}", promote(HEIR, "--dry-run"));
-        anyhow::ensure!(said.contains(&format!("pass --to {THIRD}")), "{said}");
-        Ok(())
-    })
+    until(
+        "the older region to be rejected as successor",
+        SETTLED,
+        || async {
+            let said = format!("{:?}", promote(HEIR, "--dry-run"));
+            anyhow::ensure!(said.contains(&format!("pass --to {THIRD}")), "{said}");
+            Ok(())
+        },
+    )
     .await?;
     promote(THIRD, "--yes")?;
-    until("the newer one to take changes", SETTLED, || async {
+    until("the newer region to accept changes", SETTLED, || async {
         iam(&cluster, THIRD, &["CreateUser", "UserName=later"])
     })
     .await?;

@@ -67,7 +67,11 @@ async fn regions_decide_together_while_most_of_them_answer() -> anyhow::Result<(
     for region in all {
         knows(&cluster, region, 1, &all).await?;
     }
-    assert_eq!(ask(HERE, &["form"])?["Resolution"], 1, "formed is formed");
+    assert_eq!(
+        ask(HERE, &["form"])?["Resolution"],
+        1,
+        "forming again changes nothing"
+    );
     let unpair = cluster.kmsctl(&["--context", HERE, "region", "unpair", THIRD, "--yes"]);
     assert!(unpair.unwrap_err().to_string().contains("member of the council"));
 

@@ -15,7 +15,7 @@ fn greeting(cluster: &Cluster) -> anyhow::Result<Value> {
     let answer = cluster.kmsctl(&["--output", "json", "--context", HERE, "region", "peers"])?;
     let answer: Value = serde_json::from_str(&answer)?;
     let greeting = answer.pointer("/Pairs/0/Greeting").cloned();
-    greeting.with_context(|| format!("no greeting in {answer}"))
+    greeting.with_context(|| format!("no heartbeat in {answer}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -37,7 +37,7 @@ async fn an_operator_sees_since_when_another_region_is_silent() -> anyhow::Resul
     // Without a majority it is as good as gone: nothing that it says is confirmed.
     let there = cluster.nodes_of(THERE);
     cluster.kill_all(&there[..2])?;
-    until("the other region to be silent for 5 s", SETTLED, || async {
+    until("the other region to be unreachable for 5 s", SETTLED, || async {
         let greeting = greeting(&cluster)?;
         let silent = greeting["LastHeardMs"].as_u64() > Some(5_000) && greeting["Problem"].is_string();
         anyhow::ensure!(silent, "{greeting}");

@@ -40,7 +40,7 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
     cluster.kmsctl(&["--context", first, "council", "form"])?;
     let key = create_key(&mut any_kms(&cluster, first)?, true).await?;
     for region in [second, third] {
-        until("regions to be asked", SETTLED, || {
+        until("ReplicateKey to succeed", SETTLED, || {
             replicate(&cluster, first, region, &key)
         })
         .await?;
@@ -89,7 +89,7 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
         any_kms(&cluster, home)?
             .update_primary_region(within(request, CALL * 2))
             .await?;
-        until("the key to be the other region's", SETTLED, || async {
+        until("the other region to become primary", SETTLED, || async {
             let metadata = describe(&mut any_kms(&cluster, next)?, &key).await?;
             let set = metadata
                 .multi_region_configuration
@@ -106,10 +106,10 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
         moves.0.push(began.elapsed());
         home = next;
     }
-    confirmed.tell("a change is answered");
+    confirmed.tell("a change is acknowledged");
     after_move.tell("the same while its key is being shipped");
-    arrived.tell("it is in all regions");
-    moves.tell("a move is done");
+    arrived.tell("a change reaches all regions");
+    moves.tell("a primary move completes");
     cluster.passed();
     Ok(())
 }

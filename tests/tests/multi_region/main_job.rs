@@ -76,7 +76,7 @@ pub(crate) async fn move_primary(cluster: &Cluster, from: &str, to: &str, key: &
                 .multi_region_configuration
                 .and_then(|c| c.primary_key)
                 .map(|k| k.region);
-            anyhow::ensure!(primary.as_deref() == Some(to), "{region} says {primary:?}");
+            anyhow::ensure!(primary.as_deref() == Some(to), "{region} reports {primary:?}");
         }
         Ok(())
     })

@@ -160,7 +160,7 @@ async fn links_that_are_cut_and_mended_lose_no_change_and_leave_nothing_behind()
     }
     for (node, files, bytes) in before {
         // A connection whose other end is gone is found out by its silence.
-        until(&format!("{node} to let go of connections"), SETTLED, || async {
+        until(&format!("{node} to close dead connections"), SETTLED, || async {
             let now = open_files(&cluster, &node)?;
             // One connection each way may be being made anew.
             anyhow::ensure!(now <= files + 4, "{now} open files, {files} before");
@@ -169,7 +169,7 @@ async fn links_that_are_cut_and_mended_lose_no_change_and_leave_nothing_behind()
         .await?;
         let grown = memory(&cluster, &node)?.resident_bytes.saturating_sub(bytes);
         figure(
-            &format!("memory of {node}, links {rounds} times cut and mended"),
+            &format!("memory of {node}, links cut and repaired {rounds} times"),
             &format!("{} MiB, and {} KiB more", bytes >> 20, grown >> 10),
         );
         assert!(grown <= MEMORY_GROWTH_BYTES_MAX, "{node} grew by {grown} bytes");
@@ -202,13 +202,13 @@ impl Told {
 
     async fn line(&mut self) -> anyhow::Result<String> {
         let line = timeout(SETTLED, self.lines.next_line()).await;
-        line.context("it says nothing")??
-            .context("it has ended without a word")
+        line.context("kmsctl printed nothing in time")??
+            .context("kmsctl exited without printing anything")
     }
 
     async fn succeeds(mut self) -> anyhow::Result<()> {
         let ended = timeout(SETTLED, self.process.wait()).await;
-        let status = ended.context("it does not end")??;
+        let status = ended.context("kmsctl did not exit in time")??;
         anyhow::ensure!(status.success(), "{status}: {:?}", self.lines.next_line().await?);
         Ok(())
     }
@@ -223,7 +223,7 @@ async fn promote_and_replicate_to_a_region_that_is_down_say_so_before_they_wait(
         keys.push(create_key(&mut kms, true).await?);
     }
     let [moved, moved_too, copied, copied_later] = keys.as_slice() else {
-        anyhow::bail!("four keys were made");
+        anyhow::bail!("expected four keys");
     };
     replicate(&cluster, HERE, THERE, moved).await?;
     replicate(&cluster, HERE, THERE, moved_too).await?;
@@ -256,11 +256,11 @@ async fn promote_and_replicate_to_a_region_that_is_down_say_so_before_they_wait(
     replicating.succeeds().await?;
     let mut silent = Told::start(&cluster, &["replicate", copied_later, THERE, &wait])?;
     let said = timeout(SETTLED, silent.lines.next_line()).await??;
-    assert_eq!(said, None, "nothing is said of a region that is there");
+    assert_eq!(said, None, "a reachable region must cause no warning");
     silent.succeeds().await?;
     figure(
         "promote to a region that is down",
-        &format!("said after {} ms", took.as_millis()),
+        &format!("warned after {} ms", took.as_millis()),
     );
     cluster.passed();
     Ok(())

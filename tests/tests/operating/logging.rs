@@ -29,7 +29,9 @@ pub(crate) fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Stri
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    let (_, text) = answer.split_once("\r\n\r\n").context("an answer has a body")?;
+    let (_, text) = answer
+        .split_once("\r\n\r\n")
+        .context("the response has no body")?;
     Ok(text.to_owned())
 }
 
@@ -74,7 +76,7 @@ async fn call_until_lines_are_lost(
         if value(&metrics(cluster, node)?, "kms_log_lines_lost_total")? >= lines {
             break;
         }
-        anyhow::ensure!(Instant::now() < deadline, "the log loses nothing");
+        anyhow::ensure!(Instant::now() < deadline, "no log lines were dropped");
     }
     assert!(
         slowest < CALL / 2,
@@ -90,7 +92,7 @@ async fn a_log_that_nobody_reads_holds_nobody_up_and_tells_how_much_is_missing()
     cluster.bring_up().await?;
     let slowest = call_until_lines_are_lost(&cluster, &node, 1_000.0).await?;
     figure(
-        "a log that nobody reads",
+        "stalled log reader",
         &format!("the slowest call took {slowest:?}"),
     );
     // Somebody reads again, to the end.
@@ -155,14 +157,14 @@ async fn a_first_start_warns_of_nothing_and_a_dead_member_is_told_once_and_when_
     let silent = format!("a member is not responding peer={}", victim.id);
     let told = |what: &str| log_lines(&cluster, &leader, &format!("{what}{silent}"));
     cluster.kill(victim)?;
-    until_true("the leader to tell of it", SETTLED, || async {
+    until_true("the leader to log the outage", SETTLED, || async {
         told("").is_ok_and(|lines| !lines.is_empty())
     })
     .await?;
     // What went wrong only once has no end to tell. The leader calls several times in this time.
     tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.start(victim)?;
-    until_true("the leader to tell its end", SETTLED, || async {
+    until_true("the leader to log the recovery", SETTLED, || async {
         told("no longer: ").is_ok_and(|lines| !lines.is_empty())
     })
     .await?;

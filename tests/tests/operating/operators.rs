@@ -39,7 +39,7 @@ async fn replication_status_shows_a_dead_peer_region_whichever_node_leads() -> a
             &description,
         ])?;
         cluster.kmsctl(&["--context", REGION, "rotation", "enable", &key])?;
-        until(&format!("the failure that {to} knows"), SETTLED, || async {
+        until(&format!("{to} to report the failure"), SETTLED, || async {
             let shown =
                 cluster.kmsctl(&["--context", REGION, "--output", "json", "replication", "status"])?;
             let shown: serde_json::Value = serde_json::from_str(&shown)?;
@@ -68,7 +68,7 @@ fn refused(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
     let told = cluster.kmsctl(&[&["--context", REGION, "region"], arguments].concat());
     anyhow::ensure!(began.elapsed() < AT_ONCE, "it took {:?}", began.elapsed());
     match told {
-        Ok(done) => anyhow::bail!("{arguments:?} was done: {done}"),
+        Ok(done) => anyhow::bail!("{arguments:?} succeeded: {done}"),
         Err(error) => Ok(error.to_string()),
     }
 }
@@ -156,7 +156,7 @@ async fn a_leader_that_was_overtaken_in_its_sleep_advises_nobody_to_remove_healt
     for node in &others {
         cluster.node(node).signal(Signal::SIGCONT)?;
     }
-    let refused = refused.expect_err("a majority that sleeps agreed");
+    let refused = refused.expect_err("the node was removed without a quorum");
     let said = refused.message();
     // It may have heard by then that it leads no more.
     let is_honest = [
@@ -185,7 +185,7 @@ async fn a_node_whose_disk_was_emptied_is_told_so_and_not_that_there_is_no_regio
     cluster.kill(&emptied)?;
     std::fs::remove_dir_all(cluster.node(&emptied).data())?;
     cluster.start(&emptied)?;
-    until("the node to say what is wrong", SETTLED, || async {
+    until("the node to report its emptied disk", SETTLED, || async {
         let reason = cluster
             .status(&emptied)
             .await?
@@ -193,12 +193,14 @@ async fn a_node_whose_disk_was_emptied_is_told_so_and_not_that_there_is_no_regio
             .unwrap_or_default();
         let says_all =
             reason.contains(&expected) && reason.contains("emptied") && reason.contains("new node id");
-        anyhow::ensure!(says_all, "it says: {reason}");
+        anyhow::ensure!(says_all, "it reports: {reason}");
         Ok(())
     })
     .await?;
     let told = cluster.answers(&emptied).await;
-    let told = told.expect_err("it has nothing to answer with").to_string();
+    let told = told
+        .expect_err("a node with an empty disk served a request")
+        .to_string();
     assert!(told.contains("emptied"), "{told}");
     let shown = cluster.kmsctl(&["--context", REGION, "region", "status"])?;
     assert!(shown.contains("not a member"), "{shown}");

@@ -24,7 +24,9 @@ async fn a_key_goes_on_without_a_replica_that_was_given_up_and_stays_deleted_whe
     let cluster = TestCluster::start("abandoned", &THREE_REGIONS, 1).await?;
     let [here, gone, third] = THREE_REGIONS;
     // Whether the node has heard of it by now or not.
-    let refused = abandon(&cluster, here, gone).err().context("nothing objects")?;
+    let refused = abandon(&cluster, here, gone)
+        .err()
+        .context("a reachable region was abandoned")?;
     anyhow::ensure!(refused.to_string().contains("answer"), "{refused}");
     let mut kms = any_kms(&cluster, here)?;
     let (kept, deleted) = (
@@ -37,7 +39,7 @@ async fn a_key_goes_on_without_a_replica_that_was_given_up_and_stays_deleted_whe
     }
     let ciphertext = encrypt(&mut kms, &kept, b"kept").await?;
     cluster.kill_all(&cluster.nodes_of(gone))?;
-    until("the region to be silent", SETTLED, || async {
+    until("the region to be unreachable", SETTLED, || async {
         let done = abandon(&cluster, here, gone)?;
         anyhow::ensure!(done.contains("2 keys go on without"), "{done}");
         Ok(())
@@ -66,7 +68,7 @@ async fn a_key_goes_on_without_a_replica_that_was_given_up_and_stays_deleted_whe
     };
     kms.schedule_key_deletion(within(request, CALL)).await?;
     let hours = AtomicU64::new(0);
-    until("the key to be gone", SETTLED, || async {
+    until("the key to be deleted", SETTLED, || async {
         // The waiting period begins when the region's clock next ticks: the jump that ends it is one after that.
         let ahead = hours.fetch_add(1, Ordering::Relaxed) * HOUR_MS + PAST_DELETION_MS;
         for node in cluster.nodes_of(here) {
@@ -74,7 +76,7 @@ async fn a_key_goes_on_without_a_replica_that_was_given_up_and_stays_deleted_whe
             std::fs::write(offset, ahead.to_string())?;
         }
         let described = describe(&mut any_kms(&cluster, here)?, &deleted).await;
-        described.err().context("it is there")?;
+        described.err().context("it still exists")?;
         Ok(())
     })
     .await?;
@@ -84,7 +86,7 @@ async fn a_key_goes_on_without_a_replica_that_was_given_up_and_stays_deleted_whe
         cluster.start(&node)?;
     }
     cluster.region_ready(gone).await?;
-    until("its copies to be told", SETTLED, || async {
+    until("its copies to be scheduled for deletion", SETTLED, || async {
         for key in [&kept, &deleted] {
             let copy = describe(&mut any_kms(&cluster, gone)?, key).await?;
             anyhow::ensure!(copy.key_state == "PendingDeletion", "{key}: {}", copy.key_state);

@@ -39,7 +39,7 @@ async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     for regions in [&[HEIR, THIRD][..], &[HEIR], &[THIRD], &[HEIR, THIRD]] {
         let key = create_key(&mut any_kms(cluster, LOST)?, true).await?;
         for region in regions {
-            until("the region to be asked", SETTLED, || {
+            until("ReplicateKey to succeed", SETTLED, || {
                 replicate(cluster, LOST, region, &key)
             })
             .await?;
@@ -101,7 +101,7 @@ async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
             cluster.start(&node)?;
         }
         until(
-            "all copies to follow, and to open everything",
+            "all copies to follow the new primary and decrypt everything",
             RETURNED_WITHIN,
             || async {
                 for (key, regions, ciphertext) in &sealed {
@@ -127,13 +127,13 @@ async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
             Ok(())
         })
         .await?;
-        until("all keys to be given back", SETTLED, || async {
+        until("all keys to fail back", SETTLED, || async {
             disaster(&cluster, HEIR, &["give-back", LOST, "--yes"])
         })
         .await?;
     }
     figure(
-        "losses and returns",
+        "failovers and failbacks",
         &format!(
             "{} rounds of seed {seed}; the slowest return took {slowest:?}",
             rounds(3, 20)

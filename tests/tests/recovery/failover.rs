@@ -258,10 +258,7 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     ];
     let done = disaster(&cluster, HEIR, &[&ask[..], &go].concat())?;
     let took = began.elapsed();
-    figure(
-        "promotion after a loss",
-        &format!("{} keys in {took:?}", keys.len()),
-    );
+    figure("failover", &format!("{} keys in {took:?}", keys.len()));
     assert!(took < PROMOTED_WITHIN, "{took:?}");
     assert_eq!(
         (&done["Successors"], &done["Keys"]),
@@ -338,7 +335,7 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     for key in keys.keys().chain([&alone]) {
         until("the returned region to follow", RETURNED_WITHIN, || async {
             let primary = primary(&cluster, LOST, key).await?;
-            anyhow::ensure!(primary == HEIR, "{key} is {primary}'s");
+            anyhow::ensure!(primary == HEIR, "the primary of {key} is in {primary}");
             Ok(())
         })
         .await?;
@@ -348,13 +345,17 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
         &format!("{} keys in {:?}", keys.len(), began.elapsed()),
     );
     assert!(began.elapsed() < RETURNED_WITHIN, "{:?}", began.elapsed());
-    until("what was encrypted meanwhile to arrive", SETTLED, || async {
-        let mut kms = any_kms(&cluster, LOST)?;
-        for ciphertext in [&old, &new] {
-            decrypt(&mut kms, ciphertext).await?;
-        }
-        Ok(())
-    })
+    until(
+        "the returned region to decrypt newer ciphertexts",
+        SETTLED,
+        || async {
+            let mut kms = any_kms(&cluster, LOST)?;
+            for ciphertext in [&old, &new] {
+                decrypt(&mut kms, ciphertext).await?;
+            }
+            Ok(())
+        },
+    )
     .await?;
     for (key, ciphertext) in &keys {
         for region in THREE_REGIONS {
@@ -372,7 +373,7 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
         },
     )
     .await?;
-    until("the return to be noted", SETTLED, || async {
+    until("the return to be recorded", SETTLED, || async {
         let shown = disaster(&cluster, HEIR, &["status"])?;
         let losses = &shown["Losses"];
         let followed = losses["Waiting"].as_u64().unwrap_or_default() == 0;
@@ -424,14 +425,14 @@ async fn two_regions_that_take_over_at_once_agree_although_a_leader_dies_half_wa
             );
             anyhow::ensure!(
                 here == there && here != LOST,
-                "{key} is {here}'s here, {there}'s there"
+                "the regions report {here} and {there} as the primary of {key}"
             );
             Ok(here)
         })
         .await?;
         *heirs.entry(heir).or_insert(0) += 1;
     }
-    assert_eq!(heirs.len(), 1, "one order of succession holds for all: {heirs:?}");
+    assert_eq!(heirs.len(), 1, "all keys must have the same successor: {heirs:?}");
     cluster.start(&leader)?;
     cluster.passed();
     Ok(())

@@ -144,11 +144,11 @@ impl Scene {
 
     async fn all_is_well_in(&self, region: &str) -> anyhow::Result<()> {
         until(
-            &format!("{region} to follow the heir and open everything"),
+            &format!("{region} to follow the successor and decrypt everything"),
             SETTLED,
             || async {
                 let primary = primary(&self.cluster, region, &self.key).await?;
-                anyhow::ensure!(primary == HEIR, "the key is {primary}'s");
+                anyhow::ensure!(primary == HEIR, "the primary is in {primary}");
                 for ciphertext in &self.ciphertexts {
                     assert_eq!(decrypt(&mut self.kms(region), ciphertext).await?, b"kept");
                 }
@@ -232,7 +232,7 @@ async fn a_primary_that_does_not_know_of_its_loss_calls_no_ciphertext_of_its_hei
         .position(|bytes| bytes == header.material_id.0);
     damaged[place.unwrap()] ^= 1;
     for region in THREE_REGIONS {
-        until("all regions to be heard", SETTLED, || async {
+        until("all regions to be reachable", SETTLED, || async {
             let told = scene.refusal(region, &damaged).await;
             anyhow::ensure!(told == "InvalidCiphertextException", "{told}");
             Ok(())
@@ -270,7 +270,7 @@ async fn a_promotion_during_the_making_of_a_replica_lets_it_be_asked_for_again()
         "{answer:?}"
     );
     scene.lose().await?;
-    until("the replica to be asked for", SETTLED, || {
+    until("ReplicateKey to succeed", SETTLED, || {
         replicate(&scene.cluster, HEIR, THIRD, &scene.key)
     })
     .await?;
@@ -325,7 +325,7 @@ async fn a_promotion_during_an_import_lets_the_heir_take_the_same_bytes_and_rota
     }
     // Imported material encrypts when every region has it, a lost one, too.
     scene.bring_back().await?;
-    until("all to have the bytes", SETTLED, || async {
+    until("all regions to have the material", SETTLED, || async {
         Ok(rotate_now(&mut scene.kms(HEIR), &key).await?)
     })
     .await?;
@@ -356,7 +356,7 @@ async fn a_repeated_change_of_a_linked_key_is_called_done_only_if_it_has_outlive
             }
             anyhow::ensure!(
                 primary(&scene.cluster, LOST, &scene.key).await? == home,
-                "it is not {home}'s"
+                "the primary is not in {home}"
             );
             Ok(())
         })

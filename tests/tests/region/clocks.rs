@@ -44,7 +44,7 @@ async fn one_wrong_clock_deletes_nothing_and_all_clocks_together_delete_what_is_
         lead(&cluster, wrong).await?;
         let before = log_time_ms(&cluster, &nodes[0]).await?;
         // Log time must go on, by the right clocks, under a leader whose own clock is wrong.
-        until("log time to move on", SETTLED, || async {
+        until("log time to advance", SETTLED, || async {
             let now = log_time_ms(&cluster, &nodes[0]).await?;
             anyhow::ensure!(now > before, "it stays at {now}");
             Ok(())
@@ -99,7 +99,7 @@ pub(crate) async fn lead(cluster: &Cluster, node: &NodeName) -> anyhow::Result<(
             "--to",
             &id,
         ])?;
-        anyhow::bail!("another node leads still")
+        anyhow::bail!("another node is still the leader")
     })
     .await
 }

@@ -39,7 +39,10 @@ async fn kill_9_of_every_node_at_once_loses_nothing_that_was_acknowledged() -> a
         }
         let kept: u64 = promises.iter().map(|p| count(p)).sum();
         assert!(kept > 30, "the load was too small to mean anything: {kept}");
-        figure("kill -9 of all", &format!("round {round}: {kept} promises kept"));
+        figure(
+            "kill -9 of all",
+            &format!("round {round}: {kept} acknowledged writes kept"),
+        );
     }
     cluster.passed();
     Ok(())

@@ -79,7 +79,7 @@ async fn a_killed_leader_is_replaced_within_two_seconds_and_nothing_acknowledged
         figure(
             "leader killed",
             &format!(
-                "kill {round}: works again after {} ms, {} promises kept",
+                "kill {round}: works again after {} ms, {} acknowledged writes kept",
                 took.as_millis(),
                 count(&promises)
             ),
@@ -88,9 +88,9 @@ async fn a_killed_leader_is_replaced_within_two_seconds_and_nothing_acknowledged
     same_state_hash(&cluster, REGION).await?;
     figure(
         "leader killed",
-        &format!("slowest fail-over {} ms", slowest.as_millis()),
+        &format!("slowest failover {} ms", slowest.as_millis()),
     );
-    assert!(slowest <= FAILOVER_MAX, "the slowest fail-over took {slowest:?}");
+    assert!(slowest <= FAILOVER_MAX, "the slowest failover took {slowest:?}");
     cluster.passed();
     Ok(())
 }

@@ -129,10 +129,14 @@ async fn is_full_member(cluster: &Cluster, newcomer: &NodeName, log_before: u64)
         .members
         .iter()
         .any(|member| member.node_id == newcomer.id && member.voter);
-    anyhow::ensure!(votes, "{newcomer} does not know that it votes: {:?}", own.members);
+    anyhow::ensure!(
+        votes,
+        "{newcomer} does not list itself as a voter: {:?}",
+        own.members
+    );
     anyhow::ensure!(
         own.applied_index >= log_before,
-        "{newcomer} has applied {} of the {log_before} entries there were before it came",
+        "{newcomer} has applied {} of the {log_before} entries that preceded it",
         own.applied_index
     );
     cluster
@@ -240,7 +244,7 @@ async fn a_region_outlives_all_its_nodes_again_and_again_whichever_is_killed_mea
     figure(
         "generations",
         &format!(
-            "{replaced} nodes replaced in {} s, {index} log entries, {} promises kept, longest time without a write {} ms",
+            "{replaced} nodes replaced in {} s, {index} log entries, {} acknowledged writes kept, longest time without a write {} ms",
             began.elapsed().as_secs(),
             count(&promises),
             standstill.as_millis()
@@ -248,7 +252,7 @@ async fn a_region_outlives_all_its_nodes_again_and_again_whichever_is_killed_mea
     );
     assert!(
         standstill <= STANDSTILL_MAX,
-        "the region stood still for {standstill:?}"
+        "no write was acknowledged for {standstill:?}"
     );
     cluster.passed();
     Ok(())

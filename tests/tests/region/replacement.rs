@@ -67,12 +67,12 @@ async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result
     assert_eq!(
         (after.term, after.leader_id),
         (before.term, Some(leader.id)),
-        "an old id has moved the region's term or leader"
+        "a removed node changed the region's term or leader"
     );
     let old_status = status(cluster, old).await?;
     assert!(
         old_status.applied_index < after.applied_index,
-        "{old} was fed: it has applied {}",
+        "{old} still receives log entries: it has applied {}",
         old_status.applied_index
     );
     let refused = cluster.answers(old).await;
@@ -145,7 +145,7 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
     assert_eq!((after.term, after.leader_id), (before.term, Some(leader.id)));
     assert!(
         status(cluster, old).await?.incarnation.is_empty(),
-        "{old} was fed"
+        "{old} received log entries"
     );
     stays_no_member(cluster, old).await
 }
@@ -155,7 +155,7 @@ async fn stays_no_member(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()
         let members = status(cluster, &node).await?.members;
         assert!(
             members.iter().all(|member| member.node_id != old.id),
-            "{node} counts {old} in"
+            "{node} lists {old} as a member"
         );
     }
     cluster.node(old).signal(nix::sys::signal::Signal::SIGKILL)?;
@@ -234,7 +234,10 @@ async fn starts_and_ends(cluster: &Cluster, node: &NodeName, word: &str) -> anyh
             cluster.answers(node).await.is_err(),
             "a node on an old disk must not serve"
         );
-        anyhow::ensure!(Instant::now() < deadline, "the old copy of {node} goes on");
+        anyhow::ensure!(
+            Instant::now() < deadline,
+            "the old copy of {node} is still running"
+        );
     }
     Ok(log_lines(cluster, node, word)?.len())
 }
@@ -256,12 +259,12 @@ async fn a_node_started_from_an_old_copy_of_its_disk_is_refused_by_its_peers() -
         copy_folder(&copy, &data)?;
         // Left running, it is found out and ends.
         let said = starts_and_ends(&cluster, &victim, "old copy").await?;
-        assert!(said > 0, "its log does not say why it ended");
+        assert!(said > 0, "its log does not say why it exited");
         // Started as often as its count would need to pass the true disk's, it never comes up.
         let mut refusals = log_lines(&cluster, &victim, "rejoin as a new node")?.len();
         for _ in 0..LIVED_ON + 3 {
             let now = starts_and_ends(&cluster, &victim, "rejoin as a new node").await?;
-            assert!(now > refusals, "its log does not say how to go on");
+            assert!(now > refusals, "its log does not say how to recover");
             refusals = now;
         }
         for node in cluster.nodes_of(REGION).iter().filter(|node| **node != victim) {
@@ -279,7 +282,7 @@ async fn a_node_started_from_an_old_copy_of_its_disk_is_refused_by_its_peers() -
         };
         assert!(
             reached > copied + u64::from(LIVED_ON),
-            "the disk did not live on: {counts:?}"
+            "the boot count did not advance enough: {counts:?}"
         );
         same_state_hash(&cluster, REGION).await?;
     }

@@ -32,7 +32,7 @@ fn reissue(cluster: &Cluster, uri: &str) -> anyhow::Result<CertificateFiles> {
 fn must_fail(cluster: &Cluster, arguments: &[&str], code: i32, words: &str) -> anyhow::Result<()> {
     let arguments = [&["keys", "list"][..], arguments].concat();
     let said = match cluster.kmsctl(&arguments) {
-        Ok(answer) => anyhow::bail!("answered: {answer}"),
+        Ok(answer) => anyhow::bail!("the command succeeded: {answer}"),
         Err(error) => error.to_string(),
     };
     anyhow::ensure!(
@@ -134,7 +134,7 @@ async fn files_of_no_use_are_found_before_a_start_and_not_taken_over() -> anyhow
         })
         .await?;
     }
-    anyhow::ensure!(logged(foreign)? == 1, "it is said {} times", logged(foreign)?);
+    anyhow::ensure!(logged(foreign)? == 1, "it is logged {} times", logged(foreign)?);
 
     // All that is wrong is found at once.
     cluster.stop(&node)?;

@@ -250,7 +250,7 @@ async fn whoever_is_not_who_the_listener_is_for_is_refused() -> anyhow::Result<(
             right += usize::from(admitted);
         }
     }
-    assert_eq!(right, 4, "each listener admits the one that it is for");
+    assert_eq!(right, 4, "each listener admits exactly one identity");
     // The same certificate of the same region, which is not paired any more.
     cluster.kmsctl(&["--context", REGION, "region", "unpair", OTHER, "--yes"])?;
     let files = cluster.listener_files(&NodeName::new(OTHER, 1), "replication");
@@ -261,7 +261,7 @@ async fn whoever_is_not_who_the_listener_is_for_is_refused() -> anyhow::Result<(
         .unwrap();
     kms_tests::wait::until("the unpaired region to be refused", SETTLED, || async {
         let admitted = is_admitted(&cluster, &node, replication, Some(&files)).await?;
-        anyhow::ensure!(!admitted, "it is admitted still");
+        anyhow::ensure!(!admitted, "it is still admitted");
         Ok(())
     })
     .await?;

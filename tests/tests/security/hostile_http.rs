@@ -28,7 +28,7 @@ async fn what_is_not_signed_right_or_is_hostile_is_refused_while_others_are_serv
         skipped(PROMISE, "no Python is named");
         return Ok(());
     };
-    figure(PROMISE, &format!("{} promises kept", kept.lines().count()));
+    figure(PROMISE, &format!("{} checks passed", kept.lines().count()));
     cluster.passed();
     Ok(())
 }

@@ -24,7 +24,7 @@ async fn no_input_over_http_makes_a_node_fail_hang_panic_or_grow() -> anyhow::Re
     let mut arguments: Vec<String> = REGIONS.map(str::to_owned).into();
     arguments.extend(["--seconds".to_owned(), time.as_secs().to_string()]);
     for node in cluster.nodes() {
-        let pid = cluster.node(&node).running().context("a node has ended")?;
+        let pid = cluster.node(&node).running().context("a node has exited")?;
         arguments.extend(["--pid".to_owned(), pid.to_string()]);
     }
     let Some(told) = run(&cluster, "fuzz_http.py", &arguments, time + LATER).await? else {

@@ -87,7 +87,7 @@ async fn refused(
         }
     };
     match answer {
-        Ok(_) => anyhow::bail!("{service}/{method} took it"),
+        Ok(_) => anyhow::bail!("{service}/{method} accepted the message"),
         Err(status) => Ok(status),
     }
 }
@@ -149,7 +149,7 @@ async fn unknown_undecodable_and_oversized_messages_are_refused_without_memory_g
         }
         let after = resident_kib(&cluster, &node)?;
         figure(
-            "strange messages",
+            "malformed messages",
             &format!("{service}: {before} KiB resident before, {after} KiB after"),
         );
         assert!(

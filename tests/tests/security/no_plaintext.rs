@@ -42,7 +42,10 @@ fn root_key(cluster: &Cluster, region: &str) -> anyhow::Result<[u8; KEY_BYTES]> 
     let file = std::fs::read(cluster.folder().join(region).join("root.key"))?;
     let mark = file.len() - ROOT_FILE_BYTES;
     let file = &file[mark..];
-    assert!(file.starts_with(b"CKMSROOT"), "another layout of root key files");
+    assert!(
+        file.starts_with(b"CKMSROOT"),
+        "the root key file has an unexpected layout"
+    );
     let (covered, checksum) = file.split_at(ROOT_KEY_AT + KEY_BYTES);
     assert_eq!(Sha256::digest(covered).as_slice(), checksum);
     let hex: String = file[ROOT_ID_AT..ROOT_KEY_AT]

@@ -95,7 +95,7 @@ async fn refused_by_disk(mut kms: Kms, key_id: &str) -> anyhow::Result<String> {
             Err(status) if status.message().starts_with("disk full: ") => {
                 return Ok(status.message().to_owned());
             }
-            Err(status) => tracing::info!(%status, "a change without an outcome"),
+            Err(status) => tracing::info!(%status, "a change has an unknown outcome"),
             Ok(()) => {}
         }
         anyhow::ensure!(since.elapsed() < REFUSED_WITHIN, "changes are never refused");
@@ -159,7 +159,7 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
                 let opened = decrypt(&mut kms, &ciphertext)
                     .await
                     .context("Decrypt on a full disk")?;
-                anyhow::ensure!(opened == b"kept", "it opened to something else");
+                anyhow::ensure!(opened == b"kept", "the plaintext differs");
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 Ok(())
             }
@@ -178,7 +178,7 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         tokio::time::sleep(Duration::from_secs(5)).await;
         drop(fillers);
         let since = Instant::now();
-        until("changes to go on", RECOVERED_WITHIN, || async {
+        until("changes to resume", RECOVERED_WITHIN, || async {
             Ok(change(&mut clients[round % 3].clone(), &key_id).await?)
         })
         .await?;
@@ -189,12 +189,12 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
             verify(cluster, node, &promises).await?;
         }
         same_state_hash(cluster, REGION).await?;
-        anyhow::ensure!(processes() == running, "a node has been started again");
+        anyhow::ensure!(processes() == running, "a node has restarted");
         let kept = count(&promises);
         figure(
             PROMISE,
             &format!(
-                "filling {round}: {opened} Decrypts without a failure, {kept} promises kept, changes went on after \
+                "filling {round}: {opened} Decrypts without a failure, {kept} writes kept, changes resumed after \
                  {recovered_ms} ms"
             ),
         );
@@ -259,26 +259,25 @@ async fn back_up_without_room(cluster: &TestCluster, folder: &Path) -> anyhow::R
     let create = ["--context", REGION, "backup", "create", "--out", &by_hand];
     let filler = Filler::start(folder)?;
     is_full(folder).await?;
-    let refused = cluster.kmsctl(&create).err().context("there is room")?;
+    let refused = cluster
+        .kmsctl(&create)
+        .err()
+        .context("the command succeeded on a full disk")?;
     anyhow::ensure!(refused.to_string().contains("No space left"), "{refused}");
     let node = cluster.nodes_of(REGION)[0].clone();
     keep_backups(cluster, &node, "every_h = 1\nkeep = 2")?;
-    until(
-        "the region to say that it is not backed up",
-        REFUSED_WITHIN,
-        || async {
-            let said = log_lines(cluster, &node, "the scheduled backup failed")?;
-            let said = said.first().context("it says nothing")?;
-            anyhow::ensure!(said.contains("No space left"), "{said}");
-            Ok(())
-        },
-    )
+    until("the node to log the failed backup", REFUSED_WITHIN, || async {
+        let said = log_lines(cluster, &node, "the scheduled backup failed")?;
+        let said = said.first().context("nothing is logged")?;
+        anyhow::ensure!(said.contains("No space left"), "{said}");
+        Ok(())
+    })
     .await?;
     let left = files_in(folder)?;
-    anyhow::ensure!(left.is_empty(), "there is {left:?}");
+    anyhow::ensure!(left.is_empty(), "files were left behind: {left:?}");
     drop(filler);
     cluster.kmsctl(&create)?;
-    until("the region to be backed up by itself", REFUSED_WITHIN, || async {
+    until("a scheduled backup to succeed", REFUSED_WITHIN, || async {
         let there = files_in(folder)?;
         anyhow::ensure!(there.iter().any(|name| name.ends_with(".backup")), "{there:?}");
         Ok(())
@@ -303,7 +302,10 @@ async fn restore_without_room(
         let filler = Filler::start(&data.join("lost+found"))?;
         is_full(&data).await?;
         let refused = kmsd(cluster, &["restore", "--config", &config, "--from", &backup]);
-        let refused = refused.err().context("there is room")?.to_string();
+        let refused = refused
+            .err()
+            .context("the command succeeded on a full disk")?
+            .to_string();
         anyhow::ensure!(refused.contains("No space left"), "{refused}");
         drop(filler);
         restore_on(cluster, REGION, &first, ["--from", &backup]).await?;
@@ -365,7 +367,10 @@ async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
     .await?;
     tokio::time::sleep(Duration::from_secs(2)).await;
     let calls = changers.end().await?;
-    anyhow::ensure!(full.running() == running, "the full node has ended");
+    anyhow::ensure!(
+        full.running() == running,
+        "the node with the full disk has exited"
+    );
     drop(filler);
     same_state_hash(cluster, REGION).await?;
     figure(
@@ -385,14 +390,14 @@ async fn a_node_whose_sync_fails_stops_at_once_and_rejoins_after_a_restart() -> 
         let files = cluster.node(node);
         let fault = files.data().join("fault-sync");
         std::fs::write(&fault, "")?;
-        until("the node to end", Duration::from_secs(10), || async {
-            anyhow::ensure!(files.running().is_none(), "it runs");
+        until("the node to exit", Duration::from_secs(10), || async {
+            anyhow::ensure!(files.running().is_none(), "it is still running");
             // What it had open is closed a little later.
             Ok(File::open(files.data().join("lock"))?.try_lock()?)
         })
         .await?;
         let said = log_lines(&cluster, node, "the log cannot be written; aborting the process")?;
-        anyhow::ensure!(said.len() == 1, "its last words: {said:?}");
+        anyhow::ensure!(said.len() == 1, "expected one error line: {said:?}");
         std::fs::remove_file(&fault)?;
         cluster.start(node)?;
         cluster.region_ready(REGION).await?;

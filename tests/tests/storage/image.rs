@@ -29,7 +29,11 @@ fn fill_with_rubbish(folder: &std::path::Path) -> anyhow::Result<()> {
             spoiled += 1;
         }
     }
-    anyhow::ensure!(spoiled > 0, "there was nothing to spoil in {}", folder.display());
+    anyhow::ensure!(
+        spoiled > 0,
+        "there was nothing to corrupt in {}",
+        folder.display()
+    );
     Ok(())
 }
 
@@ -42,7 +46,7 @@ async fn held(cluster: &Cluster) -> anyhow::Result<(u64, String)> {
     let (index, hash) = same_state_hash(cluster, REGION).await?;
     let nodes = cluster.nodes_of(REGION);
     let seen = status(cluster, &nodes[0]).await?;
-    anyhow::ensure!(seen.state_hash == hash, "the state moved on meanwhile");
+    anyhow::ensure!(seen.state_hash == hash, "the state changed meanwhile");
     Ok((index, hash))
 }
 
@@ -54,9 +58,9 @@ async fn rebuilt(
     spoil: impl Fn(&std::path::Path) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     for _ in 0..ATTEMPTS {
-        let before = until("a state at rest", SETTLED, || held(cluster)).await?;
+        let before = until("a stable state", SETTLED, || held(cluster)).await?;
         spoil_and_restart(cluster, victims, &spoil).await?;
-        let after = until("a state at rest", SETTLED, || held(cluster)).await?;
+        let after = until("a stable state", SETTLED, || held(cluster)).await?;
         assert!(after.0 >= before.0);
         // Nobody asks for anything meanwhile, and a new leader's empty entry changes no row, so that the state is the
         // same as soon as neither a Pulse nor a last use falls between the looks.
@@ -67,7 +71,7 @@ async fn rebuilt(
             return Ok(());
         }
     }
-    anyhow::bail!("rebuilt {ATTEMPTS} times, the state was never the one from before")
+    anyhow::bail!("rebuilt {ATTEMPTS} times, but the state hash always differed")
 }
 
 async fn spoil_and_restart(
@@ -90,7 +94,7 @@ async fn spoil_and_restart(
     for (node, said_before) in victims.iter().zip(said) {
         assert!(
             log_lines(cluster, node, SAID)?.len() > said_before,
-            "{node} did not say that it rebuilt its image"
+            "{node} did not log that it rebuilt its image"
         );
     }
     Ok(())

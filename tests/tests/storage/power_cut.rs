@@ -72,7 +72,10 @@ async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]
         same_state_hash(cluster, REGION).await?;
         let kept = count(&promises);
         assert!(kept > 10, "the load was too small to mean anything: {kept}");
-        figure("power cuts", &format!("cut {round}: {kept} promises kept"));
+        figure(
+            "power cuts",
+            &format!("cut {round}: {kept} acknowledged writes kept"),
+        );
     }
     Ok(())
 }

@@ -67,7 +67,7 @@ pub(crate) fn external(spec: &str, usage: &str) -> CreateKeyRequest {
 pub(crate) async fn create(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::Result<KeyMetadata> {
     let made = patiently(async || kms.create_key(within(request.clone(), CALL)).await).await;
     let answer = made.context("CreateKey")?.into_inner();
-    answer.key_metadata.context("CreateKey answers metadata")
+    answer.key_metadata.context("CreateKey returned no metadata")
 }
 
 /// Repeats a call that makes an RSA key while there is no time for it, in which case nothing was done: the search for

@@ -57,6 +57,6 @@ pub(crate) fn store_id_of(status: &RegionStatusResponse) -> anyhow::Result<Vec<u
         .step_by(2)
         .map(|i| Ok(u8::from_str_radix(digits(i)?, 16)?))
         .collect::<anyhow::Result<_>>()?;
-    anyhow::ensure!(bytes.len() == 16, "{text} is no store id");
+    anyhow::ensure!(bytes.len() == 16, "{text} is not a store id");
     Ok(bytes)
 }

@@ -37,17 +37,17 @@ pub(super) async fn valid_to_and_the_expiration_model_must_agree(ground: &mut Gr
     let long_ago = Timestamp { seconds: 1, nanos: 0 };
     for (how, request) in [
         (
-            "a date that is not used",
+            "a date for material that never expires",
             with(Some(NEVER_EXPIRES), Some(in_time(HOUR))),
         ),
         ("no date", with(Some(EXPIRES), None)),
         ("no date, by default", with(None, None)),
-        ("a date of the past", with(Some(EXPIRES), Some(long_ago))),
+        ("a date in the past", with(Some(EXPIRES), Some(long_ago))),
         (
             "more than a year",
             with(Some(EXPIRES), Some(in_time(YEAR + HOUR))),
         ),
-        ("another model", with(Some("SOMETIMES"), Some(in_time(HOUR)))),
+        ("an unknown model", with(Some("SOMETIMES"), Some(in_time(HOUR)))),
     ] {
         let answer = import(&mut kms, request).await;
         assert_eq!(refused_with(answer), "ValidationException", "{how}");
@@ -58,9 +58,9 @@ pub(super) async fn valid_to_and_the_expiration_model_must_agree(ground: &mut Gr
     assert_eq!(
         key.expiration_model.as_deref(),
         Some(EXPIRES),
-        "that is the default"
+        "the default expiration model"
     );
-    let shown = key.valid_to.context("when it expires")?;
+    let shown = key.valid_to.context("ValidTo is missing")?;
     let whole_ms = valid_to.nanos / 1_000_000 * 1_000_000;
     assert_eq!((shown.seconds, shown.nanos), (valid_to.seconds, whole_ms));
     // Importing again changes it.
@@ -109,7 +109,7 @@ pub(super) async fn material_is_of_no_use_from_the_moment_that_it_expires(
     let shown = describe(&mut kms, id)
         .await?
         .valid_to
-        .context("when it expires")?;
+        .context("ValidTo is missing")?;
     let expires = SystemTime::try_from(shown)?;
     let (mut before, mut after) = (0, 0);
     while SystemTime::now() < expires + SECOND {
@@ -119,7 +119,7 @@ pub(super) async fn material_is_of_no_use_from_the_moment_that_it_expires(
             assert_eq!(
                 refusal(answer),
                 expiring.is_pending_import(),
-                "call {after} after its end"
+                "call {after} after expiry"
             );
             after += 1;
         } else {
@@ -146,7 +146,10 @@ pub(super) async fn expired_material_and_tokens_are_of_no_use(ground: &mut Groun
     assert_eq!(refusal(answer), symmetric.is_pending_import());
     let answer = mac(&mut kms, &hmac.key.key_id, "HMAC_SHA_256", b"x").await;
     assert_eq!(refusal(answer), hmac.is_pending_import());
-    let entry = materials(&mut kms, id).await?.pop().context("its row stays")?;
+    let entry = materials(&mut kms, id)
+        .await?
+        .pop()
+        .context("the expired material is not listed")?;
     assert_eq!(entry.import_state.as_deref(), Some("PENDING_IMPORT"));
     assert_eq!((entry.expiration_model, entry.valid_to), (None, None));
 
@@ -154,7 +157,7 @@ pub(super) async fn expired_material_and_tokens_are_of_no_use(ground: &mut Groun
     let opened = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await?;
     assert_eq!(
         opened.plaintext, b"attack at dawn",
-        "the same bytes bring it back"
+        "reimporting restores the key"
     );
     a_token_expires_after_a_day(ground).await
 }
@@ -218,7 +221,7 @@ async fn a_token_expires_after_a_day(ground: &mut Ground) -> anyhow::Result<()> 
     let answer = import(&mut kms, request.clone()).await;
     assert_eq!(refusal(answer), expired);
     // Once its row is gone, too: it is the token that says when it ends.
-    until("log time to pass the token's end", SETTLED, || async {
+    until("log time to pass the token's expiry", SETTLED, || async {
         let leader = ground.cluster.leader(REGION).await?;
         let log_time = ground.cluster.status(&leader).await?.log_time.unwrap_or_default();
         let passed = in_time(Duration::from_secs(26 * 3_600)).seconds;

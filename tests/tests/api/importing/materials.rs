@@ -54,23 +54,27 @@ pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
         pending()
     );
     let nothing = delete_material(&mut kms, id, None).await?;
-    assert_eq!(nothing.key_material_id, None, "nothing to delete changes nothing");
+    assert_eq!(nothing.key_material_id, None, "there was no material to delete");
 
     let material = peer.generate(SYMMETRIC).await?.private;
     let other = peer.generate(SYMMETRIC).await?.private;
     let material_id = import_material(&mut kms, peer, id, &material).await?;
     let named = material_id
         .clone()
-        .context("symmetric keys name their material")?;
+        .context("a symmetric key has no material id")?;
     let now = describe(&mut kms, id).await?;
     assert_eq!((now.key_state.as_str(), now.enabled), ("Enabled", true));
     assert_eq!(now.current_key_material_id, material_id);
     let ciphertext = encrypt_with(&mut kms, id, SYMMETRIC, b"attack at dawn").await?;
 
     let answer = import_as(&mut kms, peer, id, &other, EXISTING).await?;
-    assert_eq!(refused_with(answer), INCORRECT, "other bytes for what is there");
+    assert_eq!(
+        refused_with(answer),
+        INCORRECT,
+        "different bytes as existing material"
+    );
     let answer = import_as(&mut kms, peer, id, &material, NEW).await?;
-    assert_eq!(refused_with(answer), INCORRECT, "the same bytes as new ones");
+    assert_eq!(refused_with(answer), INCORRECT, "the same bytes as new material");
     let other_id = ImportKeyMaterialRequest {
         key_material_id: Some("0".repeat(64)),
         ..import_request(&mut kms, peer, id, &material).await?
@@ -88,7 +92,7 @@ pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
     assert_eq!(
         refused_with(answer),
         "ValidationException",
-        "an id for what is new"
+        "an id for new material"
     );
 
     for _ in 0..2 {
@@ -112,7 +116,7 @@ pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
     assert_eq!(
         refused_with(answer),
         INCORRECT,
-        "other bytes for what was deleted"
+        "different bytes for deleted material"
     );
     let with_id = ImportKeyMaterialRequest {
         key_material_id: material_id.clone(),
@@ -160,10 +164,7 @@ pub(super) async fn keys_of_other_specs_have_one_material_for_good(
         assert_eq!(state_of(&mut kms, &id).await?, "Enabled", "{spec}");
         let after = use_once(&mut kms, spec, &id).await?;
         // A MAC shows by itself that the key is the same; ECDSA is randomized.
-        assert!(
-            spec != "HMAC_256" || before == after,
-            "{spec}: another key than before"
-        );
+        assert!(spec != "HMAC_256" || before == after, "{spec}: the key changed");
     }
     Ok(())
 }
@@ -222,14 +223,14 @@ pub(super) async fn a_symmetric_key_rotates_to_material_imported_before(
     assert_eq!(
         refused_with(answer),
         INVALID_STATE,
-        "one material waits at a time"
+        "only one material can be pending rotation"
     );
     let still = encrypt_with(&mut kms, id, SYMMETRIC, b"still").await?;
     let opened = decrypt_with(&mut kms, id, SYMMETRIC, &still).await?;
     assert_eq!(
         opened.key_material_id.as_deref(),
         Some(first.as_str()),
-        "it is not used yet"
+        "pending material must not encrypt"
     );
 
     rotate_now(&mut kms, id).await?;
@@ -281,23 +282,23 @@ async fn deleting_any_material_but_a_waiting_one_ends_the_keys_use(
     assert_eq!(
         state_of(&mut kms, id).await?,
         "Enabled",
-        "nothing needs what never was current"
+        "material that was never current is not required"
     );
     let left = [
         (first, "NON_CURRENT", "IMPORTED"),
         (second, "CURRENT", "IMPORTED"),
     ];
-    assert_eq!(shown(&mut kms, id).await?, listed(&left), "it is forgotten whole");
+    assert_eq!(shown(&mut kms, id).await?, listed(&left), "the entry is removed");
     let unknown = delete_material(&mut kms, id, third.as_deref()).await;
     assert_eq!(
         refused_with(unknown),
         "ValidationException",
-        "no material of the key"
+        "an unknown material id"
     );
     let again = import_as(&mut kms, peer, id, &made[2], NEW)
         .await??
         .key_material_id;
-    assert_ne!(again, third, "what was forgotten is not known again");
+    assert_ne!(again, third, "removed material gets a new id");
     Ok(())
 }
 

@@ -82,7 +82,7 @@ pub(super) async fn each_region_imports_the_same_bytes(ground: &mut Ground) -> a
     let id = &key.key_id;
     let named = material_id
         .clone()
-        .context("symmetric keys name their material")?;
+        .context("a symmetric key has no material id")?;
     let ciphertext = encrypt_with(&mut here, id, SYMMETRIC, b"attack at dawn").await?;
     let pending = format!("{} is pending import.", key.arn.replace(REGION, OTHER));
     let answer = decrypt_with(&mut there, id, SYMMETRIC, &ciphertext).await;
@@ -97,7 +97,7 @@ pub(super) async fn each_region_imports_the_same_bytes(ground: &mut Ground) -> a
     assert_eq!(
         refused_with(answer),
         "UnsupportedOperationException",
-        "new material is for the primary"
+        "only the primary accepts new material"
     );
     // The replica knows the primary's material, so that the default is to import it again.
     assert_eq!(
@@ -118,7 +118,7 @@ pub(super) async fn each_region_imports_the_same_bytes(ground: &mut Ground) -> a
     assert_eq!(
         state_of(&mut here, id).await?,
         "Enabled",
-        "deleting is each region's own"
+        "deletion affects only one region"
     );
 
     hmac_in_both_regions(ground).await
@@ -163,7 +163,7 @@ pub(super) async fn rotation_waits_until_every_region_has_the_new_material(
     assert_eq!(
         state_of(&mut there, id).await?,
         "Enabled",
-        "what waits is not needed yet"
+        "pending material is not required"
     );
     let nothing = format!(
         "No available key material pending rotation for the key: {}.",

@@ -42,7 +42,7 @@ pub(super) async fn altered_and_foreign_tokens_are_invalid(ground: &mut Ground) 
     let foreign = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let of_another_key = usual_parameters(&mut kms, &foreign).await?;
     let answer = import(&mut kms, with_token(of_another_key.token)).await;
-    assert_eq!(refused_with(answer), INVALID, "of another key");
+    assert_eq!(refused_with(answer), INVALID, "a token of another key");
 
     import(&mut kms, right.clone()).await?;
     assert_eq!(state_of(&mut kms, &id).await?, "Enabled");
@@ -60,7 +60,7 @@ pub(super) async fn altered_and_foreign_tokens_are_invalid(ground: &mut Ground) 
     .await?;
     let of_another_region = usual_parameters(&mut other_region, &id).await?;
     let answer = import(&mut kms, with_token(of_another_region.token)).await;
-    assert_eq!(refused_with(answer), INVALID, "of another region");
+    assert_eq!(refused_with(answer), INVALID, "a token of another region");
     Ok(())
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn a_token_is_good_for_one_import_and_for_its_repetition(
     let anew = parameters.request(&mut ground.peer, &material).await?;
     let answer = import(&mut kms, anew).await;
     let used = told(INVALID, "The import token is not valid for this KMS key.");
-    assert_eq!(refusal(answer), used, "the same material, wrapped anew");
+    assert_eq!(refusal(answer), used, "the same material, wrapped again");
     let described = ImportKeyMaterialRequest {
         key_material_description: Some("other".to_owned()),
         ..request
@@ -89,7 +89,7 @@ pub(super) async fn a_token_is_good_for_one_import_and_for_its_repetition(
     assert_eq!(
         refused_with(answer),
         INVALID,
-        "the same material, described otherwise"
+        "the same material, with another description"
     );
     Ok(())
 }
@@ -115,7 +115,7 @@ pub(super) async fn parameters_of_one_node_are_good_on_another_and_outlive_the_l
     ground.cluster.kill(&leader)?;
     let survivor = nodes.iter().find(|node| **node != leader);
     let mut survivor = ground.cluster.kms(survivor.context("two nodes are left")?)?;
-    until("another leader to take the import", SETTLED, || {
+    until("another leader to accept the import", SETTLED, || {
         let (mut kms, request) = (survivor.clone(), request.clone());
         async move { Ok(import(&mut kms, request).await?) }
     })

@@ -28,7 +28,7 @@ pub(super) async fn every_algorithm_and_wrapping_key_size_takes_symmetric_materi
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = ground.peer.generate(SYMMETRIC).await?.private;
     let first = import_material(&mut kms, &mut ground.peer, &id, &material).await?;
-    assert!(first.is_some(), "symmetric keys name their material");
+    assert!(first.is_some(), "a symmetric key has no material id");
     let ciphertext = encrypt_with(&mut kms, &id, SYMMETRIC, b"attack at dawn").await?;
     for wrapping_key in RSA {
         for algorithm in WRAPPING_ALGORITHMS {
@@ -76,7 +76,7 @@ pub(super) async fn every_other_spec_is_taken_by_an_algorithm_that_fits(
         let answer = import(&mut kms, request).await?;
         assert_eq!(
             answer.key_material_id, None,
-            "{spec}: only symmetric keys name it"
+            "{spec}: only symmetric keys have a material id"
         );
         let key = describe(&mut kms, &id).await?;
         assert_eq!(
@@ -156,7 +156,7 @@ pub(super) async fn wrong_wrapping_is_an_invalid_ciphertext_and_says_nothing_mor
             peer.wrap(&others.public_key, USUAL_ALGORITHM, &material).await?,
         ),
         (
-            "by another digest",
+            "with another digest",
             peer.wrap(key, "RSA_AES_KEY_WRAP_SHA_1", &material).await?,
         ),
         (
@@ -168,7 +168,7 @@ pub(super) async fn wrong_wrapping_is_an_invalid_ciphertext_and_says_nothing_mor
         ("cut short", wrapped[..wrapped.len() - 1].to_vec()),
         ("cut to its AES key", wrapped[..256].to_vec()),
         ("followed by a byte", [wrapped.as_slice(), &[0]].concat()),
-        ("not at all", material.clone()),
+        ("not wrapped", material.clone()),
     ];
     for (how, encrypted) in wrong {
         let answer = import(&mut kms, parameters.request_of(encrypted)).await;
@@ -178,7 +178,7 @@ pub(super) async fn wrong_wrapping_is_an_invalid_ciphertext_and_says_nothing_mor
     assert_eq!(
         state_of(&mut kms, &id).await?,
         "Enabled",
-        "the token is still good"
+        "the token is still valid"
     );
     Ok(())
 }

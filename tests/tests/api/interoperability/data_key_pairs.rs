@@ -27,7 +27,7 @@ pub(super) async fn work_there(sides: &mut Sides) -> anyhow::Result<Accepted> {
         }
         for pair in pairs {
             let public = sides.there.public(&pair.private).await;
-            let public = public.with_context(|| format!("the private key of {spec} there"))?;
+            let public = public.with_context(|| format!("loading the private key of {spec}"))?;
             assert_eq!(public, pair.public, "{spec}");
             works_there(sides, spec, &pair)
                 .await

@@ -31,7 +31,7 @@ async fn made_there_opens_here(sides: &mut Sides, key: &KeyHere, algorithm: &str
     assert_eq!(opened.plaintext, plaintext, "{algorithm}");
     assert_eq!(
         opened.key_material_id, None,
-        "only symmetric keys name their material"
+        "only symmetric keys have a material id"
     );
     ciphertext[100] ^= 1;
     let answer = decrypt_with(sides.here(), &key.id, algorithm, &ciphertext).await;

@@ -28,7 +28,7 @@ pub(super) async fn are_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> 
             accepted.there += 1;
             let mut made_there = there.mac(&shared, name, &message).await?;
             let answer = verify_mac(sides.here(), id, name, &message, &made_there).await?;
-            assert!(answer.mac_valid, "an answer is always yes");
+            assert!(answer.mac_valid, "a successful response must report a valid MAC");
             accepted.here += 1;
             made_there[0] ^= 1;
             let answer = verify_mac(sides.here(), id, name, &message, &made_there).await;

@@ -94,13 +94,13 @@ async fn made_here(
         there
             .accepts_signature(&key.public, name, message, &signature)
             .await?,
-        "a signature made here is refused there"
+        "the reference rejects the cluster's signature"
     );
     anyhow::ensure!(
         !there
             .accepts_signature(&key.public, name, b"another message", &signature)
             .await?,
-        "a signature over another message is accepted there"
+        "the reference accepts the signature for another message"
     );
     Ok(())
 }
@@ -113,10 +113,13 @@ async fn made_there(
     presented: &Presented,
 ) -> anyhow::Result<()> {
     let name = algorithm.name;
-    let private = &key.imported.as_ref().context("a key made there")?.private;
+    let private = &key.imported.as_ref().context("an imported key")?.private;
     let mut signature = sides.there.sign(private, name, message).await?;
     let answer = verify(sides.here(), &key.id, name, presented, &signature).await?;
-    assert!(answer.signature_valid, "an answer is always yes");
+    assert!(
+        answer.signature_valid,
+        "a successful response must report a valid signature"
+    );
     if name.starts_with("RSASSA_PSS") {
         let salted = sides
             .there

@@ -220,10 +220,7 @@ pub(super) async fn decrypt_names_the_material_that_opened(keys: &Keys) -> anyho
 
     let rsa = keys.with_spec("RSA_2048", ENCRYPT)?;
     let opened = decrypt_with(&mut kms, rsa.id(), rsa.encryption_algorithm(), &rsa.ciphertext).await?;
-    assert_eq!(
-        opened.key_material_id, None,
-        "an RSA key has one material, without a name"
-    );
+    assert_eq!(opened.key_material_id, None, "an RSA key has no material id");
     Ok(())
 }
 

@@ -26,7 +26,7 @@ async fn last_usage(kms: &mut Kms, key_id: &str) -> anyhow::Result<GetKeyLastUsa
 
 async fn last_operation(kms: &mut Kms, key_id: &str) -> anyhow::Result<Option<String>> {
     let usage = last_usage(kms, key_id).await?.key_last_usage;
-    Ok(usage.context("an answer has it, if empty")?.operation)
+    Ok(usage.context("KeyLastUsage is missing")?.operation)
 }
 
 /// Uses a key on one node, which tells of it at once, and gives the key.
@@ -57,11 +57,11 @@ pub(super) async fn the_node_that_did_it_tells_at_once(keys: &Keys) -> anyhow::R
     let used = last_usage(&mut kms, &key.key_id)
         .await?
         .key_last_usage
-        .context("it was used")?;
+        .context("KeyLastUsage is missing")?;
     assert_eq!(used.operation.as_deref(), Some("Encrypt"));
     assert_eq!(used.kms_request_id.as_deref(), Some(REQUEST_ID));
     assert_eq!(used.cloud_trail_event_id, None);
-    let at = used.timestamp.context("a use has its time")?.seconds;
+    let at = used.timestamp.context("the use has no timestamp")?.seconds;
     let now = Timestamp::from(SystemTime::now()).seconds;
     assert!(
         (before..=now).contains(&at),
@@ -80,7 +80,7 @@ pub(super) async fn every_tracked_operation_is_noted(keys: &Keys) -> anyhow::Res
         let subject = keys
             .with_usage(operation.usage())
             .next()
-            .context("a key for it")?;
+            .context("no key has this usage")?;
         attempt(&mut kms, *operation, subject, &destination, None).await?;
         assert_eq!(
             last_operation(&mut kms, subject.id()).await?.as_deref(),
@@ -118,13 +118,16 @@ async fn what_is_no_use_is_not_noted(kms: &mut Kms, keys: &Keys, symmetric: &Sub
 pub(super) async fn the_other_nodes_tell_after_the_next_batch(keys: &Keys, used: &str) -> anyhow::Result<()> {
     for node in keys.cluster.nodes_of(REGION) {
         until(
-            &format!("{node} to know of the last use"),
+            &format!("{node} to report the last use"),
             KNOWN_WITHIN,
             || async {
                 let usage = last_usage(&mut keys.cluster.kms(&node)?, used).await?;
                 let usage = usage.key_last_usage.unwrap_or_default();
                 let known = (usage.operation.as_deref(), usage.kms_request_id.as_deref());
-                anyhow::ensure!(known == (Some("Encrypt"), Some(REQUEST_ID)), "it knows {known:?}");
+                anyhow::ensure!(
+                    known == (Some("Encrypt"), Some(REQUEST_ID)),
+                    "it reports {known:?}"
+                );
                 Ok(())
             },
         )

@@ -38,7 +38,7 @@ async fn what_is_taken_away_from_a_user_is_gone_at_every_node() -> anyhow::Resul
         loop {
             let kept = place.run(PROGRAM, &mut command).await?.output;
             let ways = kept.matches("afterwards and refused").count();
-            anyhow::ensure!(ways > 10, "{PROGRAM} took hardly anything away");
+            anyhow::ensure!(ways > 10, "{PROGRAM} tested too few revocations");
             taken += ways;
             if !long() || began.elapsed() > LONG {
                 return Ok(kept.lines().last().unwrap_or_default().to_owned());

@@ -1,5 +1,6 @@
-//! Where client programs run: a folder with the cluster's profiles at the place that README names, with the packages that
-//! Node imports, and as their home. Nothing of the environment's own AWS settings reaches them.
+//! The working folder and home of the client programs. It holds the packages that Node imports, and the
+//! cluster's profiles at the path that docs/guides/clients.md uses. The programs do not inherit AWS settings
+//! from the environment.
 
 use anyhow::Context;
 use kms_tests::cluster::{Cluster, Endpoint};

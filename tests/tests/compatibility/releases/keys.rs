@@ -114,7 +114,7 @@ async fn check_use(cluster: &Cluster, used: &Value) -> anyhow::Result<()> {
             let opened = kms.decrypt(within(request, CALL)).await?.into_inner();
             anyhow::ensure!(
                 opened.plaintext == bytes(&used["plain"])?,
-                "it opens to something else"
+                "the plaintext differs"
             );
         }
         Some("verify") => {
@@ -173,9 +173,9 @@ pub(super) async fn check_other_account(cluster: &Cluster, other: &Value) -> any
     let opened = decrypt(&mut kms, &ciphertext)
         .await
         .with_context(|| format!("key {key_id} of account {OTHER_ACCOUNT}"))?;
-    anyhow::ensure!(!opened.is_empty(), "it opens to nothing");
+    anyhow::ensure!(!opened.is_empty(), "the plaintext is empty");
     let stranger = decrypt(&mut cluster.kms(&node)?, &ciphertext).await;
-    anyhow::ensure!(stranger.is_err(), "another account opens it too");
+    anyhow::ensure!(stranger.is_err(), "another account can decrypt it too");
     Ok(())
 }
 

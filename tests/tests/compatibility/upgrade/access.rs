@@ -115,7 +115,7 @@ impl Access {
     pub(super) async fn in_both(&self, cluster: &TestCluster, newer: &AwsCredentials) -> anyhow::Result<()> {
         expect(cluster, WEST, newer, self.refusal_at_released_level()).await?;
         cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
-        until("the other region to know the users", SETTLED, || async {
+        until("the other region to receive the users", SETTLED, || async {
             // Not for a moment is it otherwise.
             expect(cluster, WEST, &self.stays, ALLOWED).await.unwrap();
             expect(cluster, WEST, newer, ALLOWED).await.unwrap_err();

@@ -45,7 +45,7 @@ async fn what_a_burst_took_is_given_back_although_it_is_locked() -> anyhow::Resu
     }
     let peak = memory_mib(&cluster, &node, "VmRSS")?;
     drop(callers);
-    let after = until("the memory to be given back", SETTLED, || async {
+    let after = until("the memory to be released", SETTLED, || async {
         encrypt(&mut any_kms(&cluster, REGION)?, &key, b"life goes on").await?;
         let after = memory_mib(&cluster, &node, "VmRSS")?;
         anyhow::ensure!(

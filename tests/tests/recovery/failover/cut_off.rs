@@ -42,7 +42,7 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
         let key = create_key(&mut here, true).await?;
         // What was waited for in vain is not waited for again at once.
         for region in [HEIR, THIRD] {
-            until("regions to be asked again", SETTLED, || {
+            until("ReplicateKey to succeed", SETTLED, || {
                 replicate(&cluster, LOST, region, &key)
             })
             .await?;
@@ -62,7 +62,10 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
                 break;
             }
         }
-        assert!((109..=110).contains(&done), "{done} was called done");
+        assert!(
+            (109..=110).contains(&done),
+            "the last acknowledged period is {done}"
+        );
         assert!(
             refused[0].message().contains("not confirmed by"),
             "{}",
@@ -75,16 +78,20 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
         );
         encrypt(&mut here, &key, b"cryptography goes on").await?;
 
-        until("the lost region to be dismissed by nobody", SETTLED, || async {
-            let dismiss = ["--context", HEIR, "council", "dismiss", LOST, "--reason", "gone"];
-            let silent = silence(&cluster, HEIR, LOST)?;
-            anyhow::ensure!(silent > Some(5_000), "{silent:?}");
-            let name = format!("kms_peer_region_silent_seconds{{peer=\"{LOST}\"}}");
-            anyhow::ensure!(gauge(&cluster, &NodeName::new(HEIR, 1), &name)? > 2.0, "{name}");
-            let refused = cluster.kmsctl(&dismiss).unwrap_err().to_string();
-            assert!(refused.contains("fail over first"), "{refused}");
-            Ok(())
-        })
+        until(
+            "the dismissal of the lost region to be refused",
+            SETTLED,
+            || async {
+                let dismiss = ["--context", HEIR, "council", "dismiss", LOST, "--reason", "gone"];
+                let silent = silence(&cluster, HEIR, LOST)?;
+                anyhow::ensure!(silent > Some(5_000), "{silent:?}");
+                let name = format!("kms_peer_region_silent_seconds{{peer=\"{LOST}\"}}");
+                anyhow::ensure!(gauge(&cluster, &NodeName::new(HEIR, 1), &name)? > 2.0, "{name}");
+                let refused = cluster.kmsctl(&dismiss).unwrap_err().to_string();
+                assert!(refused.contains("fail over first"), "{refused}");
+                Ok(())
+            },
+        )
         .await?;
 
         let reason = format!("round {round}");
@@ -103,7 +110,7 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
         assert_eq!(primary(&cluster, HEIR, &key).await?, HEIR);
         assert!(
             period(&cluster, HEIR, &key).await? >= done,
-            "{done} days were called done"
+            "{done} days were acknowledged"
         );
         let late = rotate_every(&mut here, &key, 200).await.unwrap_err();
         assert!(
@@ -127,7 +134,7 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
         .await?;
         let repeated = rotate_every(&mut here, &key, done + 1).await.unwrap_err();
         assert!(repeated.message().contains("was declared lost"), "{repeated}");
-        until("its return to be noted", SETTLED, || async {
+        until("its return to be recorded", SETTLED, || async {
             let shown = disaster(&cluster, HEIR, &["status"])?;
             anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");
             Ok(())
@@ -168,7 +175,7 @@ async fn ask_again(cluster: &Cluster, key: &str, undone: i32, keys: usize) -> an
         (&keys.into(), &serde_json::json!([])),
         "{moved}"
     );
-    until("the key to be given back", SETTLED, || async {
+    until("the key to fail back", SETTLED, || async {
         disaster(cluster, LOST, &["adopt", "no key", &format!("{ACCOUNT}/{key}")]).unwrap_err();
         let left = disaster(cluster, LOST, &["review"])?;
         anyhow::ensure!(left["Keys"] == serde_json::json!([]), "{left}");

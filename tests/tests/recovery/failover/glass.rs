@@ -69,7 +69,7 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
     let mut keys = Vec::new();
     for (home, other) in [(LOST, HEIR), (HEIR, LOST)] {
         let key = create_key(&mut any_kms(&cluster, home)?, true).await?;
-        until("the region to be asked", SETTLED, || {
+        until("ReplicateKey to succeed", SETTLED, || {
             replicate(&cluster, home, other, &key)
         })
         .await?;
@@ -108,7 +108,7 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
     }
 
     links.mend(LOST);
-    until("the disagreement to be shown", SETTLED, || async {
+    until("the split brain to be reported", SETTLED, || async {
         let shown = disaster(&cluster, HEIR, &["status"])?;
         anyhow::ensure!(
             shown["Losses"]["Unsettled"] == serde_json::json!([LOST]),
@@ -126,13 +126,16 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
         for key in &keys {
             until("both sides to agree", SETTLED, || async {
                 let primary = primary(&cluster, region, key).await?;
-                anyhow::ensure!(primary == HEIR, "{key} is {primary}'s in {region}");
+                anyhow::ensure!(
+                    primary == HEIR,
+                    "{region} reports {primary} as the primary of {key}"
+                );
                 Ok(())
             })
             .await?;
         }
         for ciphertext in &ciphertexts {
-            until("what was encrypted on either side to open", SETTLED, || async {
+            until("ciphertexts of both sides to decrypt", SETTLED, || async {
                 decrypt(&mut any_kms(&cluster, region)?, ciphertext).await
             })
             .await?;
@@ -174,7 +177,7 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
     let left: Value = serde_json::from_str(&left)?;
     let members = left["Council"]["Members"].as_array().context("a list")?;
     assert_eq!(members.len(), 1, "{left}");
-    until("the region to be forgotten", SETTLED, || async {
+    until("the region to be unpaired", SETTLED, || async {
         cluster.kmsctl(&["--context", HEIR, "region", "unpair", LOST, "--yes"])
     })
     .await?;

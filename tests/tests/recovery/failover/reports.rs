@@ -22,7 +22,7 @@ fn both_are_refused(cluster: &Cluster, arguments: &[&str], reason: &str) {
 async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result<()> {
     let cluster = TestCluster::start("dry-run", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
-    until("the regions to hear each other", SETTLED, || async {
+    until("the regions to exchange heartbeats", SETTLED, || async {
         let shown = disaster(&cluster, HEIR, &["promote", "--lost", LOST, "--dry-run"]);
         anyhow::ensure!(shown.is_err(), "the dry run succeeds for a live region");
         Ok(())
@@ -84,7 +84,7 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         anyhow::Ok((output.status.code(), text))
     };
-    until("the region to be known as silent", SETTLED, || async {
+    until("the region to be reported as unreachable", SETTLED, || async {
         let peers = cluster.kmsctl(&["--context", HEIR, "council", "status"])?;
         anyhow::ensure!(peers.contains("did not answer"), "{peers}");
         Ok(())
@@ -101,7 +101,10 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
         let status = disaster(&cluster, HEIR, &["status"])?;
         anyhow::ensure!(status["Losses"]["Regions"][0]["Returned"] == true, "{status}");
         for key in [&doomed, &healthy] {
-            anyhow::ensure!(primary(&cluster, LOST, key).await? == HEIR, "{key} does not");
+            anyhow::ensure!(
+                primary(&cluster, LOST, key).await? == HEIR,
+                "{key} does not follow yet"
+            );
         }
         let shipping = kmsctl_json(&cluster, HEIR, &["replication", "status"])?["Keys"].to_string();
         anyhow::ensure!(!shipping.contains("DirtySince"), "{shipping}");
