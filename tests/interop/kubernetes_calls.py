@@ -1,4 +1,4 @@
-"""The Kubernetes recipe of docs/guides/access.md, against a real API server.
+"""The Kubernetes recipe of docs/guides/web-identity.md, against a real API server.
 
 Usage: kubernetes_calls.py prepare FOLDER
        kubernetes_calls.py use FOLDER PORT REGION KMSCTL KMSCTL_CONFIG

@@ -1,5 +1,7 @@
-//! The examples of README.md, docs/guides/clients.md and docs/guides/access.md are run as they are printed, but for the ports of their cluster. An
-//! example in a language that nothing here can run is told; one in an unknown language fails.
+//! Runs the code examples of docs/guides as printed, with only their ports replaced by the test cluster's.
+//!
+//! An example whose runtime is not available is reported as skipped. An example in an unknown language fails
+//! the test.
 
 use super::REGIONS;
 use super::workplace::{Runtime, Workplace};
@@ -10,71 +12,95 @@ use kms_tests::summary::{figure, skipped};
 use std::collections::BTreeMap;
 use tokio::process::Command;
 
-const README: &str = include_str!("../../../../README.md");
-const CLIENTS: &str = include_str!("../../../../docs/guides/clients.md");
-const ACCESS: &str = include_str!("../../../../docs/guides/access.md");
-const PROMISE: &str = "AWS clients, examples";
+/// The guides and their paths, in the order in which they run.
+const GUIDES: [(&str, &str); 3] = [
+    (
+        "docs/guides/clients.md",
+        include_str!("../../../../docs/guides/clients.md"),
+    ),
+    (
+        "docs/guides/access.md",
+        include_str!("../../../../docs/guides/access.md"),
+    ),
+    (
+        "docs/guides/web-identity.md",
+        include_str!("../../../../docs/guides/web-identity.md"),
+    ),
+];
 
-/// The example in Rust, which is compiled with the tests.
+/// The section whose examples configure their own AWS profiles. All other examples are given the cluster's.
+const CONNECT_SECTION: &str = "## Connect a client";
+
+/// The administrator's profile. In access.md, the reader selects it in a first step that cannot be run here.
+const ADMIN_PROFILE: &str = "concord-us-east-1";
+
+/// The languages of blocks that are not run: output, commands with placeholders, configuration and diagrams.
+const NOT_RUN: [&str; 6] = ["", "text", "json", "toml", "yaml", "mermaid"];
+
+/// The name of this test in the summary.
+const SUMMARY_NAME: &str = "AWS clients, examples";
+
+/// The source of the Rust example, which is compiled with the tests.
 const RUST: &str = include_str!("../../../examples/aws_sdk_kms.rs");
 
-/// Ports in the texts: those of a local cluster, for each of the regions.
+/// The HTTP ports that the guides use, one for each of `REGIONS`.
 const PORTS: [&str; 2] = [":7115", ":7215"];
 
-/// A fenced block of a text.
+/// A fenced code block in a guide.
 #[derive(Debug, PartialEq, Eq)]
 struct Example<'a> {
     document: &'static str,
-    /// The line of its fence, from 1.
+    /// The line number of the opening fence, starting at 1.
     line: usize,
+    /// The preceding level-2 heading, or an empty string if there is none.
+    section: &'a str,
     language: &'a str,
     code: String,
 }
 
-/// What becomes of an example.
+/// The command that runs an example, or the reason for skipping it.
 enum Plan {
     Run(Command),
     Skip(&'static str),
 }
 
 pub(super) async fn run(place: &Workplace<'_>) -> anyhow::Result<()> {
-    // All of them use the key that the first in docs/guides/clients.md makes, with the AWS CLI.
+    // The examples depend on keys that are created with the AWS CLI, which needs Python.
     if python().is_none() {
-        skipped(PROMISE, Runtime::Python.absent());
+        skipped(SUMMARY_NAME, Runtime::Python.absent());
         return Ok(());
     }
-    let readme = examples_of("README.md", README, |heading| heading == "## AWS clients");
-    let clients = examples_of("docs/guides/clients.md", CLIENTS, |_| true);
-    let access = examples_of("docs/guides/access.md", ACCESS, |_| true);
-    let texts = [readme, clients, access];
+    let mut examples = Vec::new();
+    for (document, text) in GUIDES {
+        let mut found = parse_examples(document, text);
+        found.retain(|example| !NOT_RUN.contains(&example.language));
+        anyhow::ensure!(!found.is_empty(), "{document} has no examples");
+        examples.extend(found);
+    }
     anyhow::ensure!(
-        texts.iter().all(|examples| !examples.is_empty()),
-        "a text has no examples"
+        examples.iter().any(|example| example.section == CONNECT_SECTION),
+        "no guide has examples under `{CONNECT_SECTION}`"
     );
-    let (mut shown, mut missing) = (BTreeMap::new(), BTreeMap::new());
-    for example in texts
-        .iter()
-        .flatten()
-        .filter(|example| !example.language.is_empty())
-    {
+    let (mut run_counts, mut skip_reasons) = (BTreeMap::new(), BTreeMap::new());
+    for example in &examples {
         let name = format!("{}:{}", example.document, example.line);
         match plan(place, example).await.with_context(|| name.clone())? {
-            Plan::Skip(why) => {
-                missing.insert(example.language, why);
+            Plan::Skip(reason) => {
+                skip_reasons.insert(example.language, reason);
             }
             Plan::Run(mut command) => {
                 place.run(&name, &mut command).await?;
-                *shown.entry(example.language).or_insert(0_usize) += 1;
+                *run_counts.entry(example.language).or_insert(0_usize) += 1;
             }
         }
     }
-    let counts: Vec<String> = shown
+    let counts: Vec<String> = run_counts
         .iter()
         .map(|(language, count)| format!("{count} {language}"))
         .collect();
-    figure(PROMISE, &format!("run as printed: {}", counts.join(", ")));
-    for (language, why) in missing {
-        skipped(&format!("{PROMISE} in {language}"), why);
+    figure(SUMMARY_NAME, &format!("run as printed: {}", counts.join(", ")));
+    for (language, reason) in skip_reasons {
+        skipped(&format!("{SUMMARY_NAME} in {language}"), reason);
     }
     Ok(())
 }
@@ -94,29 +120,28 @@ async fn plan(place: &Workplace<'_>, example: &Example<'_>) -> anyhow::Result<Pl
     match example.language {
         "sh" => {
             let mut command = place.shell(&code)?;
-            // README says itself where the profiles are; the other texts rely on it.
-            if example.document != "README.md" {
+            if example.section != CONNECT_SECTION {
                 place.with_profiles(&mut command);
+                command.env("AWS_PROFILE", ADMIN_PROFILE);
             }
             Ok(Plan::Run(command))
         }
         "python" => script(Runtime::Python, "example.py"),
         "javascript" => script(Runtime::Node, "example.mjs"),
-        "rust" => compiled(place, &example.code).await,
-        "go" => Ok(Plan::Skip(
-            "no test runs Go: its packages come from a registry of their own",
-        )),
-        "java" => Ok(Plan::Skip(
-            "no test runs Java: its packages come from a registry of their own",
-        )),
-        other => anyhow::bail!("no test knows how to run {other}"),
+        "rust" => plan_rust(place, &example.code).await,
+        "go" => Ok(Plan::Skip("the tests do not install the AWS SDK for Go")),
+        "java" => Ok(Plan::Skip("the tests do not install the AWS SDK for Java")),
+        other => anyhow::bail!("cannot run an example in {other}: add a runner, or list it in NOT_RUN"),
     }
 }
 
-/// The example's own text is what is compiled, below the line that says what it is.
-async fn compiled(place: &Workplace<'_>, code: &str) -> anyhow::Result<Plan> {
-    let (_, text) = RUST.split_once("\n\n").context("the example has a header")?;
-    anyhow::ensure!(code == text, "it differs from tests/examples/aws_sdk_kms.rs");
+/// Checks that `code` equals the compiled example below its header, and returns a command that runs it.
+async fn plan_rust(place: &Workplace<'_>, code: &str) -> anyhow::Result<Plan> {
+    let (_, text) = RUST.split_once("\n\n").context("aws_sdk_kms.rs has no header")?;
+    anyhow::ensure!(
+        code == text,
+        "the example differs from tests/examples/aws_sdk_kms.rs"
+    );
     let programs = place.cluster().binaries().kmsd.with_file_name("examples");
     let program = programs.join("aws_sdk_kms");
     anyhow::ensure!(program.is_file(), "{} has not been built", program.display());
@@ -133,9 +158,9 @@ async fn compiled(place: &Workplace<'_>, code: &str) -> anyhow::Result<Plan> {
     Ok(Plan::Run(command))
 }
 
-/// The fenced blocks below the headings of the second level that are wanted.
-fn examples_of<'a>(document: &'static str, text: &'a str, wanted: impl Fn(&str) -> bool) -> Vec<Example<'a>> {
-    let (mut found, mut open, mut inside) = (Vec::new(), None::<Example<'a>>, wanted(""));
+/// Returns all fenced code blocks of a Markdown document.
+fn parse_examples<'a>(document: &'static str, text: &'a str) -> Vec<Example<'a>> {
+    let (mut found, mut open, mut section) = (Vec::new(), None::<Example<'a>>, "");
     for (index, line) in text.lines().enumerate() {
         match (open.take(), line.strip_prefix("```")) {
             (Some(example), Some(_)) => found.push(example),
@@ -144,31 +169,37 @@ fn examples_of<'a>(document: &'static str, text: &'a str, wanted: impl Fn(&str) 
                 example.code.push('\n');
                 open = Some(example);
             }
-            (None, Some(language)) if inside => {
+            (None, Some(language)) => {
                 open = Some(Example {
                     document,
                     line: index + 1,
+                    section,
                     language,
                     code: String::new(),
                 });
             }
-            (None, _) if line.starts_with("## ") => inside = wanted(line),
-            (None, _) => {}
+            (None, None) if line.starts_with("## ") => section = line,
+            (None, None) => {}
         }
     }
     found
 }
 
 #[test]
-fn an_example_is_a_fenced_block_below_a_heading_that_is_wanted() {
+fn examples_are_parsed_with_their_line_and_section() {
     let text =
-        "```sh\nbefore\n```\n## Yes\nwords\n```sh\n## a comment\n\nls\n```\n## No\n```sh\nafter\n```\n";
-    let found = examples_of("a.md", text, |heading| heading == "## Yes");
-    let wanted = Example {
+        "```sh\nbefore\n```\n## One\nwords\n```sh\n## comment\n\nls\n```\n### Two\n```sh\nafter\n```\n";
+    let example = |line, section, code: &str| Example {
         document: "a.md",
-        line: 6,
+        line,
+        section,
         language: "sh",
-        code: "## a comment\n\nls\n".to_owned(),
+        code: code.to_owned(),
     };
-    assert_eq!(found, [wanted]);
+    let expected = [
+        example(1, "", "before\n"),
+        example(6, "## One", "## comment\n\nls\n"),
+        example(12, "## One", "after\n"),
+    ];
+    assert_eq!(parse_examples("a.md", text), expected);
 }
