@@ -70,14 +70,6 @@ pub(crate) struct AdminParts {
     pub(crate) readiness: Readiness,
     pub(crate) tls: ListenerTls,
     pub(crate) started_at: std::time::Instant,
-    pub(crate) running: Arc<crate::node::Running>,
-}
-
-impl std::ops::Deref for AdminParts {
-    type Target = crate::node::Running;
-    fn deref(&self) -> &Self::Target {
-        &self.running
-    }
 }
 
 /// Implements `concord.kms.admin.v1.Admin` on one node.

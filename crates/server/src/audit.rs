@@ -160,8 +160,8 @@ impl Audit {
     }
 
     /// Returns the trail's size, head and current problem.
-    pub(crate) fn standing(&self) -> TrailStatus {
-        self.trail.standing()
+    pub(crate) fn status(&self) -> TrailStatus {
+        self.trail.status()
     }
 
     /// Returns the free and reserved space on the trail's disk.

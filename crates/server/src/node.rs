@@ -51,7 +51,7 @@ pub struct ListenerTls {
 
 /// All parts of a running node. Only start-up and shutdown use this type: they pass each component the parts
 /// that it needs.
-pub struct Running {
+pub(crate) struct Running {
     /// The node's configuration.
     pub config: Config,
     /// This node's member of the region's Raft group.

@@ -41,10 +41,11 @@ use self::validation::KeyForms;
 use self::work_pool::WorkPool;
 use crate::audit::Audit;
 use crate::clock::Clock;
+use crate::config::Config;
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
-use crate::node::Running;
-use crate::web_identity::WebIdentities;
+use crate::tls::ReloadingTls;
+use crate::web_identity::{Fetcher, WebIdentities};
 use confirmation::{ChangeTarget, TimedOutRegions};
 use kms_authz::{Action, Caller, ConfiguredServices, Context};
 use kms_crypto::data_key_pair::DataKeyPair;
@@ -106,35 +107,50 @@ pub struct Service {
     pub(crate) on_demand_rotations_max: u32,
 }
 
+/// The parts of the node that a [`Service`] is built from.
+pub(crate) struct ServiceParts<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) raft: &'a Node,
+    pub(crate) replication: &'a kms_replication::Handle,
+    pub(crate) keyring: &'a Arc<Keyring>,
+    pub(crate) cache: &'a Arc<MaterialCache>,
+    pub(crate) usage: &'a Arc<KeyUsages>,
+    pub(crate) pending_uses: &'a Arc<last_uses::PendingUses>,
+    pub(crate) clock: &'a Clock,
+    pub(crate) audit: &'a Arc<Audit>,
+    pub(crate) issuers: &'a Arc<Fetcher>,
+    pub(crate) raft_tls: &'a Arc<ReloadingTls>,
+}
+
 impl Service {
     /// Creates the service for a running node.
-    pub(crate) fn new(running: &Running) -> Self {
-        let (node, keyring, clock) = (&running.raft, &running.keyring, &running.clock);
-        let issuers = Arc::clone(&running.issuers);
+    pub(crate) fn new(parts: &ServiceParts<'_>) -> Self {
+        let (node, keyring, clock) = (parts.raft, parts.keyring, parts.clock);
+        let issuers = Arc::clone(parts.issuers);
         Self {
             node: node.clone(),
-            replication: running.replication.clone(),
+            replication: parts.replication.clone(),
             markers: Markers::new(keyring.marker_key()),
             import_tokens: ImportTokens::new(keyring.import_token_key()),
             keyring: Arc::clone(keyring),
-            cache: Arc::clone(&running.cache),
-            usage: Arc::clone(&running.usage),
-            pending_uses: Arc::clone(&running.pending_uses),
-            unflushed_uses: UnflushedUses::new(running),
+            cache: Arc::clone(parts.cache),
+            usage: Arc::clone(parts.usage),
+            pending_uses: Arc::clone(parts.pending_uses),
+            unflushed_uses: UnflushedUses::new(parts),
             generation: WorkPool::new(work_pool::GENERATION),
             rsa: WorkPool::new(work_pool::PRIVATE_OPERATIONS),
             spare_pairs: SparePairs::default(),
             late_keys: LateKeys::default(),
             late_pairs: LateKeys::default(),
             clock: clock.clone(),
-            audit: Arc::clone(&running.audit),
+            audit: Arc::clone(parts.audit),
             web_identities: WebIdentities::new(node.clone(), clock.clone(), issuers),
-            region: running.config.region.clone(),
-            services: Arc::new(running.config.services.clone()),
-            rates: Rates::new(running.config.rates.clone()),
+            region: parts.config.region.clone(),
+            services: Arc::new(parts.config.services.clone()),
+            rates: Rates::new(parts.config.rates.clone()),
             unresponsive: TimedOutRegions::default(),
             slow: TimedOutRegions::default(),
-            on_demand_rotations_max: running.config.limits.on_demand_rotations_max,
+            on_demand_rotations_max: parts.config.limits.on_demand_rotations_max,
         }
     }
 

@@ -57,7 +57,7 @@ impl AdminCall {
             }),
             health: Some(self.health(&view).await),
             audit_trail: {
-                let trail = self.audit.standing();
+                let trail = self.audit.status();
                 Some(v1::AuditTrailStatus {
                     problem: trail.problem,
                     bytes: trail.bytes,

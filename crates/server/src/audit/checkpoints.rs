@@ -124,7 +124,7 @@ impl Audit {
     }
 
     fn head_of(&self, trail: &Trail, id: u64) -> Option<Head> {
-        let (sequence, digest) = trail.standing().head?;
+        let (sequence, digest) = trail.status().head?;
         Some(Head {
             region: self.region.clone(),
             node: id,

@@ -9,8 +9,8 @@ use crate::grpc::{IamService, KmsService};
 use crate::http::{Authenticator, AwsApi, AwsListener, BodyLimits, RegionForwarder};
 use crate::identity::{self, IdentityError, Peer};
 use crate::keyring::Keyring;
-use crate::service::Service;
 use crate::service::unflushed_uses::UsageService;
+use crate::service::{Service, ServiceParts};
 use crate::tls::{Identify, ReloadingTls, http2_server, incoming};
 use kms_proto::admin::v1::admin_server::AdminServer;
 use kms_proto::kms::v1::iam_server::IamServer;
@@ -49,7 +49,7 @@ pub(super) struct Listeners {
 }
 
 /// Opens all listeners. The Raft listener is first, because other nodes may be waiting for this node's vote.
-pub(super) async fn listen(running: &Arc<Running>) -> Result<Listeners, NodeError> {
+pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     let mut listeners = Listeners {
         public: Vec::new(),
         internal: Vec::new(),
@@ -58,7 +58,19 @@ pub(super) async fn listen(running: &Arc<Running>) -> Result<Listeners, NodeErro
     };
     let stop = &listeners.stop_internal;
     listeners.internal.push(raft(running, stop.clone()).await?);
-    let service = Arc::new(Service::new(running));
+    let service = Arc::new(Service::new(&ServiceParts {
+        config: &running.config,
+        raft: &running.raft,
+        replication: &running.replication,
+        keyring: &running.keyring,
+        cache: &running.cache,
+        usage: &running.usage,
+        pending_uses: &running.pending_uses,
+        clock: &running.clock,
+        audit: &running.audit,
+        issuers: &running.issuers,
+        raft_tls: &running.tls.raft,
+    }));
     let http = running.config.http.as_ref();
     let http = http.map(|http| (http, Arc::new(aws_api(running, http, Arc::clone(&service)))));
     let forwarded_requests = http.as_ref().map(|(_, api)| Arc::clone(api));
@@ -179,7 +191,7 @@ async fn client(
     .await
 }
 
-async fn admin(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
+async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let limit = running.config.limits.request_bytes_max;
     let service = AdminService::new(AdminParts {
         config: running.config.clone(),
@@ -192,7 +204,6 @@ async fn admin(running: &Arc<Running>, stop: CancellationToken) -> Result<JoinHa
         readiness: running.readiness.clone(),
         tls: running.tls.clone(),
         started_at: running.started_at,
-        running: Arc::clone(running),
     });
     let admin = AdminServer::new(service).max_decoding_message_size(limit);
     let mut routes = Routes::new(admin);

@@ -272,7 +272,7 @@ fn read_gauges(node: &MetricSources) {
             .set(expires_at.as_secs_f64());
     }
     gauge!("kms_region_fenced").set(flag(view.state.region().is_some_and(|region| region.fenced)));
-    let trail = node.audit.standing();
+    let trail = node.audit.status();
     gauge!("kms_audit_refuses_calls").set(flag(trail.problem.is_some()));
     counter!("kms_audit_removed_early_total").absolute(trail.removed_early);
     counter!("kms_audit_files_damaged_total").absolute(trail.files_damaged);

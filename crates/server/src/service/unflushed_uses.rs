@@ -4,9 +4,8 @@
 //! responded therefore contains every use that they did not report.
 
 use super::usage::KeyUsages;
-use super::{Call, Service};
+use super::{Call, Service, ServiceParts};
 use crate::errors::OperationError;
-use crate::node::Running;
 use crate::tls::NodeDialler;
 use futures_util::future::join_all;
 use kms_authz::{Parameters, TRAILING_DAYS, reads_condition_key};
@@ -40,16 +39,12 @@ pub(crate) struct UnflushedUses {
 }
 
 impl UnflushedUses {
-    pub(super) fn new(running: &Running) -> Self {
-        let config = &running.config;
+    pub(super) fn new(parts: &ServiceParts<'_>) -> Self {
+        let config = parts.config;
         Self {
-            node: running.raft.clone(),
-            own: Arc::clone(&running.usage),
-            dialler: NodeDialler::new(
-                Arc::clone(&running.tls.raft),
-                &config.cluster,
-                config.region.clone(),
-            ),
+            node: parts.raft.clone(),
+            own: Arc::clone(parts.usage),
+            dialler: NodeDialler::new(Arc::clone(parts.raft_tls), &config.cluster, config.region.clone()),
             channels: Cache::builder()
                 .max_capacity(CHANNELS_MAX)
                 .time_to_idle(CHANNEL_IDLE_TIME)

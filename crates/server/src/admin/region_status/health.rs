@@ -36,7 +36,7 @@ impl AdminCall {
             disk_free_bytes: disk.free_bytes,
             disk_full: disk.refuses_changes,
             audit_free_bytes: self.audit.space().free_bytes,
-            audit_files_damaged: self.audit.standing().files_damaged,
+            audit_files_damaged: self.audit.status().files_damaged,
             backup_interval_s: backup.map(|backup| u64::from(backup.every_h) * 3_600),
             backup_age_s: backup_age.map(|age| age.as_secs()),
             backup_missing: backup_age_s.is_some_and(f64::is_infinite),
