@@ -56,7 +56,7 @@ mod concord {
 pub mod kms {
     pub use crate::concord::kms::v1;
 
-    /// The encoded `FileDescriptorSet` of this API and its imports, for gRPC reflection on the client listener.
+    /// The encoded `FileDescriptorSet` of this API and its imports, for reflection on the client listener.
     pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/kms_descriptor.bin"));
 }
 
@@ -64,7 +64,7 @@ pub mod kms {
 pub mod admin {
     pub use crate::concord::kms::admin::v1;
 
-    /// The encoded `FileDescriptorSet` of this API and its imports, for gRPC reflection on the admin listener.
+    /// The encoded `FileDescriptorSet` of this API and its imports, for reflection on the admin listener.
     pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/admin_descriptor.bin"));
 }
 
