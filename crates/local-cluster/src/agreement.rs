@@ -1,4 +1,4 @@
-//! Whether the nodes of a region hold the same state.
+//! Checks that the nodes of a region hold the same state.
 
 use crate::cluster::Cluster;
 use crate::wait::until;
@@ -6,10 +6,10 @@ use anyhow::Context;
 use std::time::Duration;
 
 impl Cluster {
-    /// The index and hash that all running nodes of a region show now.
+    /// Returns the log index and state hash that all running nodes of a region report.
     ///
     /// # Errors
-    /// When one does not answer, or they differ.
+    /// If a node does not respond, or the nodes differ.
     pub async fn state_hash(&self, region: &str) -> anyhow::Result<(u64, String)> {
         let mut hashes: Vec<(u64, String)> = Vec::new();
         for node in self.nodes_of(region) {
@@ -26,10 +26,11 @@ impl Cluster {
         Ok(first)
     }
 
-    /// Waits until every running node of a region shows the same state hash at the same index, and gives both.
+    /// Waits until all running nodes of a region report the same state hash at the same index, and returns
+    /// both.
     ///
     /// # Errors
-    /// When they do not in time.
+    /// If they still differ after `within`.
     pub async fn same_state_hash(&self, region: &str, within: Duration) -> anyhow::Result<(u64, String)> {
         until(&format!("equal state hashes in {region}"), within, || {
             self.state_hash(region)

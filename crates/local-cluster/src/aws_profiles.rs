@@ -1,5 +1,4 @@
-//! Profiles of AWS clients: two accounts, an access key for the administrator of each, and what an SDK needs to use them
-//! in every region.
+//! Creates two accounts, an administrator's access key in each, and AWS profiles for every region.
 
 use crate::client::within;
 use crate::cluster::{ACCOUNT, Cluster, Endpoint};
@@ -13,32 +12,32 @@ use kms_proto::admin::v1::{
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A second account, for what one may not do with another's keys.
+/// A second account, for testing cross-account access.
 pub const OTHER_ACCOUNT: &str = "444455556666";
 
-/// How long a new access key may take to be known in every region.
+/// The time limit for a new access key to reach every region.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 
-/// What tells the accounts' profiles apart: `concord-<region>` and `concord-2-<region>`.
+/// Each account's profile prefix. The profiles are named `concord-<region>` and `concord-2-<region>`.
 const PROFILES: [(&str, &str); 2] = [("concord", ACCOUNT), ("concord-2", OTHER_ACCOUNT)];
 
 /// An access key with its secret.
 #[derive(Clone)]
 pub struct AwsCredentials {
-    /// The public half.
+    /// The access key id.
     pub access_key_id: String,
-    /// The secret half.
+    /// The secret access key.
     pub secret_access_key: String,
 }
 
 impl Cluster {
-    /// Makes the accounts and their access keys, waits until every region knows them, and writes `DIR/aws-credentials`
-    /// and `DIR/aws-config`. Where the credentials are there already, only the configuration is written anew.
+    /// Creates the accounts and their access keys, waits until every region knows them, and writes
+    /// `DIR/aws-credentials` and `DIR/aws-config`. If the credentials exist, only `aws-config` is rewritten.
     ///
     /// # Errors
-    /// When a region refuses, or a file cannot be written.
+    /// If a region rejects a request, or a file cannot be written.
     pub async fn make_aws_profiles(&self) -> anyhow::Result<()> {
         write_public(&self.aws_config(), self.aws_config_text().as_bytes())?;
         if self.aws_credentials().exists() {
@@ -54,7 +53,7 @@ impl Cluster {
                 );
             }
         }
-        // Last, so that a cluster with this file has its accounts.
+        // Written last, so that the file's existence implies that the accounts exist.
         write_private(&self.aws_credentials(), text.as_bytes())
     }
 
@@ -68,7 +67,7 @@ impl Cluster {
         self.folder().join("aws-config")
     }
 
-    /// Where AWS clients reach a region: its first node.
+    /// Returns the URL for AWS clients of a region's first node.
     pub fn http_endpoint(&self, region: &str) -> Option<String> {
         let first = self.nodes_of(region).into_iter().next()?;
         Some(self.address(&first, Endpoint::Http))
@@ -87,10 +86,11 @@ impl Cluster {
         text
     }
 
-    /// Makes an account with an administrator's access key in the first region, and waits until all regions know it.
+    /// Creates an account and an administrator's access key in the first region, and waits until every region
+    /// knows them.
     ///
     /// # Errors
-    /// When the region refuses, or another does not learn of it in time.
+    /// If the first region rejects a request, or replication times out.
     pub async fn make_administrator(&self, account: &str) -> anyhow::Result<AwsCredentials> {
         let credentials = self.make_administrator_at_home(account).await?;
         self.wait_for_access_key(account, &credentials.access_key_id)
@@ -106,7 +106,7 @@ impl Cluster {
             let what = format!("{region} to know the access key of account {account}");
             until(&what, KNOWN_WITHIN, || self.knows_access_key(&node, account, id)).await?;
         }
-        // The user whom it proves comes by itself, and a second later to a region that was paired a moment ago.
+        // The key's user is replicated separately, and reaches a newly paired region about a second later.
         until(
             "the access key's user to reach every region",
             KNOWN_WITHIN,
@@ -115,10 +115,10 @@ impl Cluster {
         .await
     }
 
-    /// As [`Cluster::make_administrator`], for a cluster whose other regions may be down.
+    /// Like [`Cluster::make_administrator`], but does not wait for the other regions, which may be down.
     ///
     /// # Errors
-    /// When the first region refuses.
+    /// If the first region rejects a request.
     pub async fn make_administrator_at_home(&self, account: &str) -> anyhow::Result<AwsCredentials> {
         let home = self.regions().first().context("the cluster has no region")?;
         let nodes = self.nodes_of(home);
@@ -131,7 +131,7 @@ impl Cluster {
             })
             .await;
         match created {
-            // Made by a run that did not get as far as the credentials.
+            // An earlier call has created the account.
             Err(status) if status.code() == tonic::Code::AlreadyExists => {}
             created => drop(created.with_context(|| format!("account {account}"))?),
         }
@@ -139,10 +139,10 @@ impl Cluster {
         self.make_access_key(first, principal).await
     }
 
-    /// Makes an access key of `principal`, an ARN, through a node of its account's home region.
+    /// Creates an access key for the ARN `principal`. `node` must be in the account's home region.
     ///
     /// # Errors
-    /// When the node refuses; without an answer the key may have been made.
+    /// If the node rejects the request. After a timeout the key may exist.
     pub async fn make_access_key(
         &self,
         node: &NodeName,
@@ -159,7 +159,7 @@ impl Cluster {
         })
     }
 
-    /// Whether the first region has told all others what it knows.
+    /// Fails while the first region has records left to replicate.
     async fn check_outbox_is_empty(&self) -> anyhow::Result<()> {
         let home = self.regions().first().context("the cluster has no region")?;
         let first = self.nodes_of(home).into_iter().next();

@@ -1,4 +1,4 @@
-//! gRPC clients of a cluster's nodes, with the certificates that the cluster made.
+//! gRPC clients for a cluster's nodes, using the cluster's own certificates.
 
 use crate::cluster::{Cluster, Endpoint};
 use crate::names::NodeName;
@@ -18,12 +18,12 @@ pub type Admin = AdminClient<Channel>;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
-/// Certificate files of one identity, and the authority of those it talks to.
+/// The TLS settings of a client.
 #[derive(Debug, Clone)]
 pub struct Credentials<'a> {
-    /// Own certificate and key; none to connect without.
+    /// The client's certificate and key, or `None` to connect without a certificate.
     pub identity: Option<(&'a Path, &'a Path)>,
-    /// The authority of the server's certificate.
+    /// The CA that issued the server's certificate.
     pub server_ca: &'a Path,
     /// The DNS name that the server's certificate must have.
     pub server_name: &'a str,
@@ -43,10 +43,10 @@ impl Credentials<'_> {
         Ok(tls)
     }
 
-    /// A channel that connects when it is first used, and again after a failure.
+    /// Returns a channel that connects on first use and reconnects after a failure.
     ///
     /// # Errors
-    /// When files cannot be read or are not certificates.
+    /// If a certificate file is unreadable or malformed.
     pub fn lazy_channel(&self, address: &str) -> anyhow::Result<Channel> {
         let endpoint = Channel::from_shared(address.to_owned())?
             .connect_timeout(CONNECT_WITHIN)
@@ -57,7 +57,7 @@ impl Credentials<'_> {
     }
 }
 
-/// A request with a deadline.
+/// Wraps a message in a request with a timeout.
 pub fn within<T>(message: T, deadline: Duration) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(deadline);
@@ -65,15 +65,15 @@ pub fn within<T>(message: T, deadline: Duration) -> tonic::Request<T> {
 }
 
 impl Cluster {
-    /// A client of one node's public API, as the account's administrator.
+    /// Returns a client of a node's public API, authenticated as the account's administrator.
     ///
     /// # Errors
-    /// When the node is unknown or its certificates cannot be read.
+    /// If the certificates cannot be read.
     pub fn kms(&self, node: &NodeName) -> anyhow::Result<Kms> {
         self.caller_channel(node).map(KmsClient::new)
     }
 
-    /// The connection of such a client.
+    /// Returns the channel that [`Cluster::kms`] uses.
     ///
     /// # Errors
     /// As [`Cluster::kms`].
@@ -87,10 +87,10 @@ impl Cluster {
         credentials.lazy_channel(&self.address(node, Endpoint::Client))
     }
 
-    /// A client of one node's operators' API.
+    /// Returns a client of a node's admin API.
     ///
     /// # Errors
-    /// When the node is unknown or its certificates cannot be read.
+    /// If the certificates cannot be read.
     pub fn admin(&self, node: &NodeName) -> anyhow::Result<Admin> {
         let files = self.operator_files();
         let credentials = Credentials {
@@ -104,7 +104,7 @@ impl Cluster {
     }
 }
 
-/// The AWS exception in a status, empty when it carries none.
+/// Returns the name of the AWS exception in a status, or an empty string.
 pub fn exception(status: &Status) -> String {
     status
         .get_details_error_info()
@@ -112,7 +112,7 @@ pub fn exception(status: &Status) -> String {
         .unwrap_or_default()
 }
 
-/// Whether a call that failed so may yet have taken effect.
+/// Returns whether a call that failed with this status may still have taken effect.
 pub fn is_unknown(status: &Status) -> bool {
     matches!(
         status.code(),

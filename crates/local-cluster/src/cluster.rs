@@ -1,12 +1,12 @@
-//! A cluster on one machine: its folder, its nodes, and what can be done to them.
+//! A cluster on one machine: its folder, and starting and stopping its nodes.
 //!
 //! ```text
-//! DIR/cluster.json        what the cluster is
-//! DIR/endpoints.json      where it listens, kept true when nodes start and stop
-//! DIR/kmsctl.toml         a context per region
-//! DIR/ca/                 authorities
+//! DIR/cluster.json        the cluster's plan
+//! DIR/endpoints.json      addresses and process ids, updated when a node starts or stops
+//! DIR/kmsctl.toml         one context for each region
+//! DIR/ca/                 certificate authorities (CAs)
 //! DIR/callers/            certificates of the account's administrator and of the operator
-//! DIR/aws-config          profiles of AWS clients, their access keys in DIR/aws-credentials
+//! DIR/aws-config          AWS profiles, whose access keys are in DIR/aws-credentials
 //! DIR/<region>/root.key   the region's root key
 //! DIR/<region>/node-<id>/ kmsd.toml, tls/, data/, kmsd.log
 //! ```
@@ -24,27 +24,27 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-/// The regions of a cluster, unless told otherwise.
+/// The default regions.
 pub const THREE_REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
 
 /// The account that the local cluster's administrator belongs to.
 pub const ACCOUNT: &str = "111122223333";
 
-/// How long a node may take to hand over and end.
+/// The time limit for a node to transfer leadership and exit.
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 
-/// Ports of one node.
+/// The size of each node's port range.
 const PORTS_PER_NODE: u16 = 10;
 
-/// Ports of one region.
+/// The size of each region's port range.
 const PORTS_PER_REGION: u16 = 100;
 
-/// The programs a cluster consists of.
+/// The paths of the binaries that a cluster runs.
 #[derive(Debug, Clone)]
 pub struct Binaries {
     /// The server.
     pub kmsd: PathBuf,
-    /// The command line.
+    /// The command-line client.
     pub kmsctl: PathBuf,
 }
 
@@ -61,7 +61,7 @@ pub enum Endpoint {
     Replication = 3,
     /// Prometheus.
     Metrics = 4,
-    /// AWS clients, in plain HTTP.
+    /// AWS clients. Plain HTTP unless the plan sets `http_tls`.
     Http = 5,
 }
 
@@ -75,10 +75,10 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Opens the cluster in `folder`, or makes its files there: certificates, root keys, configurations.
+    /// Opens the cluster in `folder`, or creates its certificates, root keys and configurations there.
     ///
     /// # Errors
-    /// When the folder holds another cluster, with what is asked for and what is there, or when it cannot be written.
+    /// If the folder holds a cluster with a different plan, or cannot be written.
     pub fn open_or_make(folder: &Path, binaries: Binaries, plan: Plan) -> anyhow::Result<Self> {
         if Self::is_in(folder) {
             let existing = Self::open(folder, binaries)?;
@@ -109,12 +109,12 @@ impl Cluster {
         }
         cluster.write_kmsctl_config()?;
         cluster.write_endpoints()?;
-        // Last, so that a folder with this file is whole.
+        // Written last, so that the file's existence implies that all other files exist.
         cluster.save_plan()?;
         Ok(cluster)
     }
 
-    /// Whether a folder holds a cluster that was made whole.
+    /// Returns whether `folder` holds a completely created cluster.
     pub fn is_in(folder: &Path) -> bool {
         folder.join("cluster.json").exists()
     }
@@ -122,7 +122,7 @@ impl Cluster {
     /// Opens the cluster in `folder`.
     ///
     /// # Errors
-    /// When there is none.
+    /// If the folder holds no cluster.
     pub fn open(folder: &Path, binaries: Binaries) -> anyhow::Result<Self> {
         let path = folder.join("cluster.json");
         let text = std::fs::read(&path).with_context(|| {
@@ -146,17 +146,17 @@ impl Cluster {
         &self.folder
     }
 
-    /// What the cluster is.
+    /// The cluster's regions, nodes and settings.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// Its programs.
+    /// The binaries that the cluster runs.
     pub fn binaries(&self) -> &Binaries {
         &self.binaries
     }
 
-    /// Regions in their order.
+    /// The regions, in the plan's order.
     pub fn regions(&self) -> &[String] {
         &self.plan.region_order
     }
@@ -192,14 +192,15 @@ impl Cluster {
             .unwrap_or(0);
         let region = u16::try_from(region).unwrap_or(0);
         let mut id = u16::try_from(node.id).unwrap_or(0);
-        // Later nodes get the ports of those that they have replaced, rather than the next region's.
+        // Wrap high node ids around, so that a replacement node reuses its region's ports instead of the next
+        // region's.
         if self.plan.region_order.len() > 1 {
             id %= PORTS_PER_REGION / PORTS_PER_NODE;
         }
         self.plan.port_base + region * PORTS_PER_REGION + id * PORTS_PER_NODE + endpoint as u16
     }
 
-    /// A node's address as a client writes it.
+    /// Returns the URL of a node's listener.
     pub fn address(&self, node: &NodeName, endpoint: Endpoint) -> String {
         let port = self.port(node, endpoint);
         match endpoint {
@@ -210,7 +211,7 @@ impl Cluster {
         }
     }
 
-    /// Environment variables that this node is started with from now on.
+    /// Sets the environment variables for future starts of a node.
     pub fn set_environment(&mut self, node: &NodeName, variables: Vec<(String, String)>) {
         self.environment.insert(node.clone(), variables);
     }
@@ -220,10 +221,10 @@ impl Cluster {
         self.environment.get(node).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Starts a node, unless it runs.
+    /// Starts a node unless it is running.
     ///
     /// # Errors
-    /// When the process cannot be started.
+    /// If the process cannot be started.
     pub fn start(&self, node: &NodeName) -> anyhow::Result<()> {
         let files = self.node(node);
         if files.running().is_none() {
@@ -242,18 +243,18 @@ impl Cluster {
         self.nodes().iter().try_for_each(|node| self.start(node))
     }
 
-    /// `kill -9`, and waits until the process is gone.
+    /// Sends SIGKILL to a node and waits until it has exited.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If the signal cannot be sent or the process does not exit.
     pub fn kill(&self, node: &NodeName) -> anyhow::Result<()> {
         self.kill_all(std::slice::from_ref(node))
     }
 
-    /// `kill -9` of several nodes at once.
+    /// Sends SIGKILL to several nodes at once and waits until they have exited.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// As [`Cluster::kill`].
     pub fn kill_all(&self, nodes: &[NodeName]) -> anyhow::Result<()> {
         nodes
             .iter()
@@ -264,20 +265,20 @@ impl Cluster {
         self.write_endpoints()
     }
 
-    /// SIGTERM, and waits until the node has handed over and ended.
+    /// Sends SIGTERM to a node and waits until it has transferred leadership and exited.
     ///
     /// # Errors
-    /// When it does not end in time.
+    /// If it does not exit in time.
     pub fn stop(&self, node: &NodeName) -> anyhow::Result<()> {
         self.node(node).signal(Signal::SIGTERM)?;
         self.node(node).wait_gone(STOP_WITHIN)?;
         self.write_endpoints()
     }
 
-    /// Ends every node: SIGTERM to all, then SIGKILL to those that stay.
+    /// Sends SIGTERM to every node, then SIGKILL to those that do not exit in time.
     ///
     /// # Errors
-    /// When a process survives even that.
+    /// If a process survives SIGKILL.
     pub fn stop_all(&self) -> anyhow::Result<()> {
         for node in self.nodes() {
             self.node(&node).signal(Signal::SIGTERM)?;
@@ -290,10 +291,10 @@ impl Cluster {
         self.write_endpoints()
     }
 
-    /// Makes the files of one more node of a region.
+    /// Adds a node with the next id to the plan and creates its files. It does not start the node.
     ///
     /// # Errors
-    /// When the id was used before.
+    /// If the region is unknown or a file cannot be written.
     pub fn plan_node(&mut self, region: &str) -> anyhow::Result<NodeName> {
         let ids = self
             .plan
@@ -309,10 +310,10 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Forgets a node that was removed from its region; its files stay where they are.
+    /// Removes a node from the plan, but keeps its files.
     ///
     /// # Errors
-    /// When files cannot be written.
+    /// If a file cannot be written.
     pub fn forget_node(&mut self, node: &NodeName) -> anyhow::Result<()> {
         if let Some(ids) = self.plan.regions.get_mut(&node.region) {
             ids.remove(&node.id);
@@ -322,10 +323,10 @@ impl Cluster {
         self.write_endpoints()
     }
 
-    /// Runs `kmsctl` with the cluster's configuration and gives what it wrote to standard output.
+    /// Runs `kmsctl` with the cluster's configuration and returns its standard output.
     ///
     /// # Errors
-    /// When it fails: the text has its command line and what it wrote to standard error.
+    /// If it fails. The error includes its arguments and its standard error.
     pub fn kmsctl(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let output = Command::new(&self.binaries.kmsctl)
             .arg("--config")
@@ -364,32 +365,32 @@ impl Cluster {
         CertificateFiles::in_folder(&self.node(node).folder.join("tls"), listener)
     }
 
-    /// The authority of callers and of client listeners.
+    /// The CA of callers and of client listeners.
     pub fn client_ca(&self) -> PathBuf {
         self.folder.join("ca/client-ca.pem")
     }
 
-    /// The authority of operators and of admin listeners.
+    /// The CA of operators and of admin listeners.
     pub fn admin_ca(&self) -> PathBuf {
         self.folder.join("ca/admin-ca.pem")
     }
 
-    /// The authority of a region's `raft` or `replication` listeners.
+    /// The CA of a region's `raft` or `replication` listeners.
     pub fn region_ca(&self, region: &str, purpose: &str) -> PathBuf {
         self.folder.join(format!("ca/{region}-{purpose}-ca.pem"))
     }
 
-    /// Opens one of the cluster's authorities, to issue further certificates.
+    /// Opens one of the cluster's CAs, to issue further certificates.
     ///
     /// # Errors
-    /// When its files cannot be read.
+    /// If its files cannot be read.
     pub fn authority(&self, name: &str) -> anyhow::Result<Authority> {
         let mark = if self.plan.mode == "production" {
             "Concord KMS"
         } else {
             DEVELOPMENT_MARK
         };
-        Authority::open_or_create(&self.folder.join("ca"), name, mark)
+        Authority::open_or_make(&self.folder.join("ca"), name, mark)
     }
 
     fn save_plan(&self) -> anyhow::Result<()> {
@@ -399,7 +400,8 @@ impl Cluster {
         )
     }
 
-    /// Makes all certificates again when a third of their time is left. Nodes that run take them over.
+    /// Reissues all certificates once they have less than a third of their lifetime left. Running nodes
+    /// reload them.
     fn renew_certificates(&self) -> anyhow::Result<()> {
         let end = certificates::expiry(&self.caller_files().certificate);
         if end.is_some_and(|end| end > SystemTime::now() + VALID_FOR / 3) {
@@ -408,7 +410,7 @@ impl Cluster {
         for node in self.nodes() {
             self.issue_listeners(&node)?;
         }
-        // Last: theirs say when all were made.
+        // Issued last, because the caller certificate's expiry stands for that of all certificates.
         self.issue_caller_certificates()
     }
 
@@ -477,7 +479,8 @@ impl Cluster {
         self.write_replication_bundle(&tls)
     }
 
-    /// The authorities of all regions' replication listeners: who is who among them, the pinned identities say.
+    /// Writes the bundle of all regions' replication CAs. Each pinned identity names the only CA that is
+    /// accepted for that region.
     fn write_replication_bundle(&self, tls: &Path) -> anyhow::Result<()> {
         let mut bundle = String::new();
         for region in self.regions() {

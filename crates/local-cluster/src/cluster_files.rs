@@ -1,4 +1,4 @@
-//! What the local cluster writes for its nodes and its users: configurations and the list of endpoints.
+//! Generates the local cluster's `kmsd.toml`, `kmsctl.toml` and `endpoints.json` files.
 
 use crate::cluster::{Cluster, Endpoint};
 use crate::files::{write_private, write_public};
@@ -6,7 +6,7 @@ use crate::names::NodeName;
 use anyhow::Context;
 use std::path::Path;
 
-/// Where snapshots are wanted more often, the log behind them is kept as much shorter: one entry in so many.
+/// The ratio of `snapshot_every_entries` to `keep_entries` when a plan overrides the snapshot interval.
 const KEEP_ONE_IN: u64 = 20;
 
 impl Cluster {
@@ -56,7 +56,8 @@ impl Cluster {
             Path::new("tls/replication-regions-ca.pem"),
             true,
         );
-        // Still within [replication]: where the whole region is reached, so that a pair outlives this node.
+        // This continues the `[replication]` section. Listing all nodes lets peers reach the region after one
+        // node fails.
         text.truncate(text.trim_end().len());
         text += &format!("\nregion_endpoints = [{}]\n\n", of_region.join(", "));
         text += &format!(

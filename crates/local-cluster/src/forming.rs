@@ -1,4 +1,4 @@
-//! From started processes to a cluster that answers: bootstrap each region, pair the regions, wait until ready.
+//! Turns started processes into a serving cluster: bootstraps each region, pairs the regions and waits.
 
 use crate::client::within;
 use crate::cluster::{Cluster, Endpoint};
@@ -12,15 +12,15 @@ use kms_proto::admin::v1::{
 use kms_proto::kms::v1::ListKeysRequest;
 use std::time::Duration;
 
-/// How long a freshly started region may take until it answers.
+/// The time limit for a newly started region to serve.
 pub const READY_WITHIN: Duration = Duration::from_secs(60);
 
 impl Cluster {
-    /// Starts every node, forms the regions that are not formed, pairs those that are not paired, and waits until
-    /// every node of every region answers. Safe to repeat.
+    /// Starts every node, bootstraps and pairs the regions that need it, and waits until every node serves.
+    /// Safe to repeat. It does not form a council.
     ///
     /// # Errors
-    /// When a step fails, with what it said.
+    /// If a step fails or times out.
     pub async fn bring_up(&self) -> anyhow::Result<()> {
         self.start_all()?;
         for region in self.regions() {
@@ -36,10 +36,10 @@ impl Cluster {
         self.write_endpoints()
     }
 
-    /// Starts and forms one region, and waits until its nodes answer.
+    /// Starts one region, bootstraps it if necessary, and waits until its nodes serve.
     ///
     /// # Errors
-    /// When a step fails, with what it said.
+    /// If a step fails or times out.
     pub async fn bring_up_region(&self, region: &str) -> anyhow::Result<()> {
         for node in self.nodes_of(region) {
             self.start(&node)?;
@@ -50,10 +50,10 @@ impl Cluster {
         self.region_ready(region).await
     }
 
-    /// Bootstraps a region unless that has been done.
+    /// Bootstraps a region unless it is bootstrapped already.
     ///
     /// # Errors
-    /// When its nodes do not answer or refuse.
+    /// If a node does not respond or rejects the request.
     pub async fn form_region(&self, region: &str) -> anyhow::Result<()> {
         let nodes = self.nodes_of(region);
         for node in &nodes {
@@ -80,10 +80,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every running node of a region answers callers.
+    /// Waits until every running node of a region serves requests.
     ///
     /// # Errors
-    /// When one does not in time.
+    /// If a node does not serve in time.
     pub async fn region_ready(&self, region: &str) -> anyhow::Result<()> {
         for node in self.nodes_of(region) {
             if self.node(&node).running().is_some() {
@@ -96,7 +96,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits for a new region's first Pulse: before it, nothing that needs log time can be scheduled.
+    /// Waits for a new region's first pulse. Nothing that depends on log time can be scheduled before it.
     async fn wait_for_first_pulse(&self, region: &str) -> anyhow::Result<()> {
         let node = self
             .nodes_of(region)
@@ -111,10 +111,10 @@ impl Cluster {
         .await
     }
 
-    /// Pins every region in every other.
+    /// Pins every region in every other region.
     ///
     /// # Errors
-    /// When a region refuses.
+    /// If a region rejects a request.
     pub async fn pair_regions(&self) -> anyhow::Result<()> {
         for (i, here) in self.regions().iter().enumerate() {
             let first = self
@@ -141,7 +141,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has one region trust another one.
+    /// Pins the identity of region `there` in region `here`.
     async fn pin(&self, here: &str, there: &str) -> anyhow::Result<()> {
         let first = |region| self.nodes_of(region).into_iter().next();
         let (here, there) = first(here).zip(first(there)).context("the region has no node")?;
@@ -158,20 +158,20 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a node says of its region.
+    /// Queries a node's view of its region.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// If the node does not respond.
     pub async fn status(&self, node: &NodeName) -> anyhow::Result<RegionStatusResponse> {
         let mut request = tonic::Request::new(RegionStatusRequest {});
         request.set_timeout(Duration::from_secs(2));
         Ok(self.admin(node)?.region_status(request).await?.into_inner())
     }
 
-    /// The node that leads a region, as a majority of its running nodes see it.
+    /// Returns the running leader that a majority of the region's nodes report.
     ///
     /// # Errors
-    /// When there is none.
+    /// If there is no such leader.
     pub async fn leader(&self, region: &str) -> anyhow::Result<NodeName> {
         let nodes = self.nodes_of(region);
         let mut leaders = Vec::new();
@@ -201,10 +201,10 @@ impl Cluster {
         Ok(name)
     }
 
-    /// Whether a node answers a caller's linearizable read.
+    /// Checks that a node serves a caller's linearizable read.
     ///
     /// # Errors
-    /// When it does not.
+    /// If the read fails.
     pub async fn answers(&self, node: &NodeName) -> anyhow::Result<()> {
         let mut request = tonic::Request::new(ListKeysRequest {
             limit: Some(1),

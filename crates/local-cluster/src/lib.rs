@@ -1,7 +1,7 @@
-//! A cluster of several regions on one machine: its files, its processes, and how it is formed, called and looked at. The
-//! program `local-cluster` and all tests on real clusters use it.
+//! A multi-region cluster on one machine: its files, its processes and its clients. The `local-cluster`
+//! binary, `kmsd dev` and all cluster tests are built on this crate.
 //!
-//! Everything listens on loopback. Every process that is started here is known by its id and is ended by it.
+//! Nodes listen on loopback only. Processes are tracked and signalled by process id, never by name.
 
 mod agreement;
 pub mod aws_profiles;

@@ -1,4 +1,4 @@
-//! `scripts/local-cluster`: a cluster of several regions on this machine, for trying things and for tests.
+//! The binary behind `scripts/local-cluster`, which runs a multi-region cluster on this machine.
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Nodes in each region, unless told otherwise.
+/// The default number of nodes in each region.
 const NODES: u64 = 3;
-/// First port, unless told otherwise.
+/// The default first port.
 const PORT_BASE: u16 = 7_100;
 
 /// Run a Concord KMS cluster on this machine: by default, three regions of three nodes
@@ -72,7 +72,7 @@ enum Command {
     Down,
 }
 
-/// What the cluster is to be.
+/// The options that choose a cluster's regions, nodes and ports.
 #[derive(clap::Args)]
 struct Shape {
     /// Regions, comma-separated. The first is the accounts' home region [default: those of the existing
@@ -88,7 +88,7 @@ struct Shape {
 }
 
 impl Shape {
-    /// The plan that is asked for; what is not asked for is as in the folder.
+    /// Builds the requested plan. Omitted options are taken from the existing cluster, if there is one.
     fn plan(self, state: &Path, binaries: &Binaries) -> anyhow::Result<Plan> {
         let mut plan = match Cluster::is_in(state) {
             true => Cluster::open(state, binaries.clone())?.plan().clone(),
@@ -249,7 +249,7 @@ fn check_node_exists(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The programs lie beside this one unless told otherwise.
+/// Locates `kmsd` and `kmsctl`, by default beside this binary.
 fn binaries(folder: Option<PathBuf>) -> anyhow::Result<Binaries> {
     let folder = match folder {
         Some(folder) => folder,

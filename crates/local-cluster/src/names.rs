@@ -8,9 +8,9 @@ use std::str::FromStr;
 /// A node of a cluster, written `us-east-1/1`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeName {
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// Its id in the region.
+    /// The node's id within its region.
     pub id: u64,
 }
 

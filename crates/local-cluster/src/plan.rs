@@ -1,34 +1,34 @@
-//! What a cluster is to be.
+//! The description of a local cluster, which is stored as `cluster.json`.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a cluster is to be.
+/// A local cluster's regions, nodes, ports and settings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Plan {
-    /// Names it; part of every identity.
+    /// The cluster's name, which is part of every certificate.
     pub cluster: String,
     /// Regions, and the ids of their nodes.
     pub regions: BTreeMap<String, BTreeSet<u64>>,
-    /// Region order, which fixes their ports.
+    /// The order of the regions, which determines their ports.
     pub region_order: Vec<String>,
     /// First port.
     pub port_base: u16,
     /// `development` or `production`.
     pub mode: String,
-    /// Entries between snapshots, where the default is not wanted.
+    /// Overrides `consensus.snapshot_every_entries`.
     pub snapshot_every_entries: Option<u64>,
-    /// Time between two raises of a node's boot count, in milliseconds, if not the default.
+    /// Overrides `consensus.boot_count_interval_ms`.
     #[serde(default)]
     pub boot_count_interval_ms: Option<u64>,
-    /// On-demand rotations in a key's life, if not the default.
+    /// Overrides `limits.on_demand_rotations_max`.
     #[serde(default)]
     pub on_demand_rotations_max: Option<u32>,
-    /// Whether AWS clients are listened to over TLS, with the certificate of the client listener.
+    /// Whether the listener for AWS clients uses TLS, with the client listener's certificate.
     #[serde(default)]
     pub http_tls: bool,
-    /// What its nodes log, as `log.filter` has it.
-    #[serde(default = "usual_log_filter")]
+    /// The nodes' `log.filter`.
+    #[serde(default = "default_log_filter")]
     pub log_filter: String,
 }
 
@@ -56,11 +56,11 @@ impl Plan {
         }
     }
 
-    /// Refuses a folder that holds another cluster than this one. Nodes are counted, not named: a replaced one has a
-    /// new id.
+    /// Checks that an existing cluster matches this plan. It compares node counts rather than ids, because a
+    /// replacement node has a new id.
     ///
     /// # Errors
-    /// Names each difference, with what is asked for and what is there.
+    /// Lists each difference, with the requested and the existing value.
     pub fn check_matches(&self, existing: &Self) -> anyhow::Result<()> {
         let mut differences = Vec::new();
         let mut compare = |what: &str, requested: String, found: String| {
@@ -90,7 +90,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Nodes in each region: one number where all have as many.
+    /// Formats the number of nodes in each region, as a single number if all regions have the same size.
     fn node_counts(&self) -> String {
         let counts: Vec<usize> = self.regions.values().map(BTreeSet::len).collect();
         match counts.as_slice() {

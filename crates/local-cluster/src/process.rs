@@ -1,4 +1,4 @@
-//! One `kmsd` process: started apart from this one, known by its id, ended by its id.
+//! Starts, finds and stops one `kmsd` process, which is tracked by a file with its process id.
 
 use anyhow::Context;
 use nix::errno::Errno;
@@ -14,13 +14,13 @@ use std::process::{ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{Signal as Signals, SignalKind, signal};
 
-/// How long a started process may take until the system shows its command line.
+/// The time limit for a new process's command line to appear in `/proc`.
 const VISIBLE_WITHIN: Duration = Duration::from_secs(2);
 
-/// How long a process that was killed may take to give back its memory, its ports and the lock of its data folder.
+/// The time limit for a killed process to release its memory, its ports and its data folder's lock.
 const ENDED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Where a node's process leaves its traces.
+/// A node's folder, through which its process is found.
 #[derive(Debug, Clone)]
 pub struct NodeFiles {
     /// The node's own folder.
@@ -47,21 +47,21 @@ impl NodeFiles {
         self.folder.join("kmsd.pid")
     }
 
-    /// The id of the running process, if it runs.
+    /// Returns the node's process id if it is running.
     pub fn running(&self) -> Option<u32> {
         let pid = self.last_pid()?;
         runs_with_config(pid, &self.config()).then_some(pid)
     }
 
-    /// The id of the process that was started last.
+    /// Returns the id of the most recently started process, which may have exited.
     fn last_pid(&self) -> Option<u32> {
         std::fs::read_to_string(self.pid()).ok()?.trim().parse().ok()
     }
 
-    /// Starts the node with this binary. `environment` is added to that of this process.
+    /// Starts the node with this binary. `environment` is added to this process's environment.
     ///
     /// # Errors
-    /// When it runs already or cannot be started.
+    /// If the node is already running or cannot be started.
     pub fn start(&self, kmsd: &Path, environment: &[(String, String)]) -> anyhow::Result<u32> {
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
         let mut command = Command::new(kmsd);
@@ -72,20 +72,21 @@ impl NodeFiles {
         self.start_by(command)
     }
 
-    /// Starts the node by a command that says where its output goes, and that may run the binary through another program.
+    /// Starts the node with a prepared command, which chooses its output and may wrap `kmsd` in another
+    /// program.
     ///
     /// # Errors
-    /// When it runs already or cannot be started.
+    /// If the node is already running or cannot be started.
     pub fn start_by(&self, command: Command) -> anyhow::Result<u32> {
         self.launch(command, &[], Stdio::null()).map(|(pid, _)| pid)
     }
 
-    /// Starts the node so that it ends when what this gives is dropped, if only by the end of this process.
+    /// Starts a node that exits when the returned pipe is closed, which also happens if this process dies.
     ///
     /// # Errors
-    /// When it runs already or cannot be started.
+    /// If the node is already running or cannot be started.
     pub fn start_tied(&self, kmsd: &Path) -> anyhow::Result<ChildStdin> {
-        // One whose line was cut a moment ago is still ending.
+        // A node whose pipe has just been closed may still be shutting down.
         if self.wait_gone(ENDED_WITHIN).is_err() {
             anyhow::bail!("{} is in use by another process", self.folder.display());
         }
@@ -112,7 +113,7 @@ impl NodeFiles {
             .arg(self.config())
             .args(arguments)
             .stdin(stdin)
-            // A group of its own: Ctrl-C in the terminal does not end the cluster.
+            // Use a separate process group, so that Ctrl-C in the terminal does not stop the cluster.
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {}", command.get_program().display()))?;
@@ -123,7 +124,7 @@ impl NodeFiles {
         Ok((pid, pipe))
     }
 
-    /// The system shows a new process's command line only some moments after it was started.
+    /// Waits until `/proc` shows the new process's command line, which happens shortly after the spawn.
     fn wait_visible(&self, pid: u32) -> anyhow::Result<()> {
         let deadline = Instant::now() + VISIBLE_WITHIN;
         while self.running().is_none() {
@@ -136,10 +137,10 @@ impl NodeFiles {
         Ok(())
     }
 
-    /// Sends a signal to the node's process, if it runs.
+    /// Sends a signal to the node's process, if it is running.
     ///
     /// # Errors
-    /// When the operating system refuses.
+    /// If the signal cannot be sent.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let Some(pid) = self.running() else { return Ok(()) };
         match kill(Pid::from_raw(i32::try_from(pid)?), signal) {
@@ -148,11 +149,11 @@ impl NodeFiles {
         }
     }
 
-    /// Waits until the node's process is gone, with its ports and the lock of its data folder. These outlive its command
-    /// line by some moments.
+    /// Waits until the node's process has fully exited. Its ports and its data folder's lock are released
+    /// slightly later than its command line disappears from `/proc`.
     ///
     /// # Errors
-    /// When it is still there after `within`.
+    /// If the process still exists after `within`.
     pub fn wait_gone(&self, within: Duration) -> anyhow::Result<()> {
         let Some(pid) = self.last_pid() else { return Ok(()) };
         let raw = i32::try_from(pid)?;
@@ -175,12 +176,12 @@ impl NodeFiles {
     }
 }
 
-/// Collects the exit status, so that an ended child does not stay as a zombie while this process lives.
+/// Waits for the child in a thread, so that it does not remain a zombie after it exits.
 fn reap_in_background(mut child: std::process::Child) {
     std::thread::spawn(move || drop(child.wait()));
 }
 
-/// A process id may be given again by the system: it is the node's only if it runs with the node's configuration.
+/// Returns whether the process has `config` on its command line. This guards against a reused process id.
 fn runs_with_config(pid: u32, config: &Path) -> bool {
     let Ok(command_line) = std::fs::read(format!("/proc/{pid}/cmdline")) else {
         return false;
@@ -189,23 +190,23 @@ fn runs_with_config(pid: u32, config: &Path) -> bool {
     command_line.split(|b| *b == 0).any(|argument| argument == wanted)
 }
 
-/// Whether this may be a node's process that has lost its command line already. Threads of the kernel have none either, but
-/// do not lead a group.
+/// Returns whether this may be an exiting node whose command line is already empty. Kernel threads have an
+/// empty command line too, but are not process group leaders.
 fn is_exiting(pid: i32) -> bool {
     let command_line = std::fs::read(format!("/proc/{pid}/cmdline"));
     command_line.is_ok_and(|text| text.is_empty())
         && getpgid(Some(Pid::from_raw(pid))) == Ok(Pid::from_raw(pid))
 }
 
-/// What ends this process, so that it can end what it started before: Ctrl-C and SIGTERM.
+/// Handlers for SIGINT and SIGTERM, which let this process stop its children before it exits.
 #[derive(Debug)]
 pub struct StopSignals([Signals; 2]);
 
 impl StopSignals {
-    /// Listens from now on: neither ends the process any more by itself.
+    /// Installs the handlers. From now on, neither signal terminates the process.
     ///
     /// # Errors
-    /// When signals cannot be listened for.
+    /// If a handler cannot be installed.
     pub fn listen() -> anyhow::Result<Self> {
         Ok(Self([
             signal(SignalKind::interrupt())?,
@@ -213,7 +214,7 @@ impl StopSignals {
         ]))
     }
 
-    /// Waits for the first.
+    /// Waits for either signal.
     pub async fn received(&mut self) {
         let [interrupt, terminate] = &mut self.0;
         tokio::select! {
@@ -223,10 +224,10 @@ impl StopSignals {
     }
 }
 
-/// Waits until this process is told to end, so that it can end what it started.
+/// Waits for SIGINT or SIGTERM, so that the caller can stop its child processes before it exits.
 ///
 /// # Errors
-/// When signals cannot be listened for.
+/// If a handler cannot be installed.
 pub async fn told_to_end() -> anyhow::Result<()> {
     StopSignals::listen()?.received().await;
     Ok(())

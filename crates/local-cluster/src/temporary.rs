@@ -1,19 +1,20 @@
-//! A folder that is gone when its process ends: in memory, where the system has enough of it.
+//! The temporary folder of `kmsd dev`. It is placed in memory if there is enough free space.
 
 use anyhow::Context;
 use rustix::fs::statvfs;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// What is in memory, where the system has it.
+/// A memory-backed file system.
 const MEMORY: &str = "/dev/shm";
 
-/// Containers often have 64 MiB there: a region's store outgrows that in an hour of tests.
+/// The free space required in `MEMORY`. Containers often have only 64 MiB there, which a region outgrows
+/// within an hour of tests.
 const FREE_BYTES_PER_REGION: u64 = 256 << 20;
 
 const PREFIX: &str = "concord-kms-dev-";
 
-/// The folder, locked while this process lives.
+/// A folder that is locked for as long as this value exists.
 #[derive(Debug)]
 pub(crate) struct TemporaryFolder {
     pub(crate) path: PathBuf,
@@ -21,7 +22,7 @@ pub(crate) struct TemporaryFolder {
 }
 
 impl TemporaryFolder {
-    /// Makes it, and removes those of processes that were killed.
+    /// Creates the folder, and removes those that killed processes have left behind.
     pub(crate) fn create(regions: usize) -> anyhow::Result<Self> {
         let memory = Path::new(MEMORY);
         remove_abandoned(memory);
@@ -45,14 +46,15 @@ impl TemporaryFolder {
     }
 }
 
-/// Removes the folders that nobody uses. What cannot be removed stays: it may be another user's.
+/// Removes the folders that no process uses. Failures are ignored, because a folder may belong to another
+/// user.
 fn remove_abandoned(place: &Path) {
     for entry in std::fs::read_dir(place).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else {
             continue;
         };
-        // Another container may share the memory, but not the process ids.
+        // Check the lock too: another container may share this file system but have its own process ids.
         let is_used = Path::new("/proc").join(pid).exists()
             || File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_err());
         if !is_used {

@@ -1,4 +1,4 @@
-//! Waiting for a condition with a deadline: the only way tests wait.
+//! Polling with a deadline. Tests use this instead of fixed sleeps.
 
 use std::future::Future;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(25);
 
-/// Polls `condition` until it gives a value; fails with what it said last when `within` has passed.
+/// Polls `condition` until it returns a value.
 ///
 /// # Errors
-/// When the deadline passes: the text names `what` and the last reason.
+/// If `within` elapses first. The error includes `what` and the condition's last error.
 pub async fn until<T, F>(what: &str, within: Duration, mut condition: impl FnMut() -> F) -> anyhow::Result<T>
 where
     F: Future<Output = anyhow::Result<T>>,
@@ -29,10 +29,10 @@ where
     }
 }
 
-/// [`until`] for a plain condition.
+/// Like [`until`], for a condition that returns a boolean.
 ///
 /// # Errors
-/// When the deadline passes.
+/// If `within` elapses first.
 pub async fn until_true<F>(
     what: &str,
     within: Duration,

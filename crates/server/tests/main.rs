@@ -1,6 +1,6 @@
-//! The binary itself: what `kmsd` does before it serves anyone.
+//! Tests of the `kmsd` binary that need no running node.
 
-// In tests a panic is how an expectation fails.
+// A panic is how a test fails.
 #![allow(clippy::unwrap_used)]
 
 use std::os::unix::fs::MetadataExt;
@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 
 const EXAMPLE: &str = include_str!("../../../cluster-configs/single-node/node-1.toml");
 
-/// A configuration in the given mode; none of the files it names exist.
+/// Writes a configuration with the given mode. None of the files that it names exist.
 fn configuration(folder: &Path, mode: &str) -> PathBuf {
     let path = folder.join("node.toml");
     let text = EXAMPLE.replace("mode = \"development\"", &format!("mode = \"{mode}\""));
@@ -17,8 +17,8 @@ fn configuration(folder: &Path, mode: &str) -> PathBuf {
     path
 }
 
-/// Runs `kmsd run` where no memory can be locked: no allowance, and for root also without the capability that
-/// overrides it.
+/// Runs `kmsd run` with a memory lock limit of 0. For root it also drops the capability that overrides the
+/// limit.
 fn run_without_locked_memory(config: &Path) -> String {
     let mut command = Command::new("prlimit");
     command.arg("--memlock=0:0");
@@ -46,7 +46,7 @@ fn production_refuses_to_start_without_locked_memory() {
     let output = run_without_locked_memory(&configuration(folder.path(), "production"));
     assert!(output.contains("cannot lock memory"), "{output}");
     assert!(output.contains("RLIMIT_MEMLOCK"), "{output}");
-    // It ended there: the certificates, which do not exist either, were not even looked for.
+    // Startup stopped before it tried to read the certificates, which are missing too.
     assert!(!output.contains("client.pem"), "{output}");
 }
 

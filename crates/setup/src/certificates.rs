@@ -1,7 +1,7 @@
-//! Certificate authorities, and the certificates that they issue.
+//! Certificate authorities (CAs) and the certificates that they issue.
 //!
-//! Each purpose has its own authority: one for callers, one for operators, and for each region one for its Raft
-//! listeners and one for its replication listeners, so that no certificate of one is of any use to another.
+//! Each purpose has its own CA, so that a certificate for one listener is useless on another. There is one CA
+//! for callers and one for operators, and each region has one for Raft and one for replication.
 
 use crate::files::{private_folder, write_private, write_public};
 use anyhow::Context;
@@ -17,25 +17,25 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// How long the local cluster's certificates are valid.
+/// The lifetime of the local cluster's certificates.
 pub const VALID_FOR: Duration = Duration::from_secs(90 * 86_400);
 
-/// Marks an authority as made for development; a production configuration refuses it.
+/// The organization name that marks a development CA. Production nodes refuse such a CA.
 pub const DEVELOPMENT_MARK: &str = "Concord KMS development";
 
-/// An authority whose key lies beside its certificate: `<name>-ca.pem` and `<name>-ca-key.pem`.
+/// A CA that is stored as `<name>-ca.pem` and `<name>-ca-key.pem` in one folder.
 pub struct Authority {
     certificate: PathBuf,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// Who a certificate is for.
+/// The subject and lifetime of a certificate to issue.
 pub struct Subject<'a> {
-    /// The one DNS name.
+    /// The only DNS name or IP address.
     pub dns: &'a str,
-    /// The one URI, of the `spiffe` scheme.
+    /// The only URI, in the `spiffe` scheme.
     pub uri: String,
-    /// Validity from now.
+    /// The lifetime, counted from now.
     pub valid_for: Duration,
 }
 
@@ -49,7 +49,7 @@ pub struct CertificateFiles {
 }
 
 impl CertificateFiles {
-    /// `<name>.pem` and `<name>-key.pem`.
+    /// Returns the paths `<name>.pem` and `<name>-key.pem` in `folder`.
     pub fn in_folder(folder: &Path, name: &str) -> Self {
         Self {
             certificate: folder.join(format!("{name}.pem")),
@@ -58,7 +58,7 @@ impl CertificateFiles {
     }
 }
 
-/// When a certificate in a file expires; `None` if there is none, or none for this name and URI.
+/// Returns when the certificate in `file` expires, or `None` if it is unreadable or lacks this name or URI.
 pub fn expiry_if_issued_to(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
     let der = read_certificate(file).ok()?;
     let (_, certificate) = X509Certificate::from_der(&der).ok()?;
@@ -74,7 +74,7 @@ pub fn expiry_if_issued_to(file: &Path, dns: &str, uri: &str) -> Option<SystemTi
     (is_named && is_identified).then(|| not_after(&certificate))
 }
 
-/// When a certificate in a file expires, whoever it is for; `None` if it cannot be read.
+/// Returns when the certificate in `file` expires, or `None` if it is unreadable.
 pub fn expiry(file: &Path) -> Option<SystemTime> {
     let der = read_certificate(file).ok()?;
     Some(not_after(&X509Certificate::from_der(&der).ok()?.1))
@@ -92,19 +92,19 @@ fn not_after(certificate: &X509Certificate<'_>) -> SystemTime {
 }
 
 impl Authority {
-    /// Makes an authority in `folder`, or opens the one that is there. Its certificate is made again, for the same key, when
-    /// it is missing or less than a third of its time is left.
+    /// Opens the CA in `folder`, or creates it with `mark` as its organization. The CA's certificate is
+    /// reissued for the same key if it is missing or has less than a third of its lifetime left.
     ///
     /// # Errors
-    /// When its key is missing; what the file system or the encoder says.
-    pub fn open_or_create(folder: &Path, name: &str, mark: &str) -> anyhow::Result<Self> {
+    /// If the certificate exists without its key, or a file cannot be read or written.
+    pub fn open_or_make(folder: &Path, name: &str, mark: &str) -> anyhow::Result<Self> {
         Self::open_or_create_with_lifetime(folder, name, mark, VALID_FOR)
     }
 
-    /// The same, valid for as long if it is made.
+    /// Like [`Self::open_or_make`], with the given lifetime for a newly issued CA certificate.
     ///
     /// # Errors
-    /// When its key is missing; what the file system or the encoder says.
+    /// As [`Self::open_or_make`].
     pub fn open_or_create_with_lifetime(
         folder: &Path,
         name: &str,
@@ -140,15 +140,15 @@ impl Authority {
         })
     }
 
-    /// The authority's certificate.
+    /// Returns the path of the CA's certificate.
     pub fn certificate(&self) -> &Path {
         &self.certificate
     }
 
-    /// Issues a certificate and key as `<name>.pem` and `<name>-key.pem` in `folder`.
+    /// Issues a certificate and its key as `<name>.pem` and `<name>-key.pem` in `folder`.
     ///
     /// # Errors
-    /// What the file system or the encoder says.
+    /// If the subject cannot be encoded or a file cannot be written.
     pub fn issue(
         &self,
         folder: &Path,
@@ -179,10 +179,10 @@ impl Authority {
         Ok(files)
     }
 
-    /// Writes the authority's revocation list: these certificates and no others.
+    /// Replaces the revocation list at `list` with one that revokes exactly these certificates.
     ///
     /// # Errors
-    /// What the file system or the encoder says.
+    /// If a certificate cannot be read or the list cannot be written.
     pub fn revoke(&self, revoked: &[&CertificateFiles], list: &Path) -> anyhow::Result<()> {
         let now = SystemTime::now();
         let revoked = revoked.iter().map(|files| {
@@ -219,7 +219,7 @@ fn authority_params(name: &str, mark: &str, valid_for: Duration) -> CertificateP
     params
 }
 
-/// A minute back, for peers whose clock is a little behind.
+/// Starts the validity one minute in the past, for peers whose clocks are slightly behind.
 fn set_validity(params: &mut CertificateParams, valid_for: Duration) {
     let now = SystemTime::now();
     params.not_before = (now - Duration::from_secs(60)).into();
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn certificate_matches_only_its_own_name_and_uri() {
         let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::open_or_create(folder.path(), "one", "Tests").unwrap();
+        let authority = Authority::open_or_make(folder.path(), "one", "Tests").unwrap();
         for dns in ["kms-1.example.com", "192.0.2.7"] {
             let subject = Subject {
                 dns,

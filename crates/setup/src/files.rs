@@ -1,22 +1,22 @@
-//! Files that must appear whole or not at all, and secrets that only their owner may read.
+//! Reads text files, and writes files atomically with a chosen mode.
 
 use anyhow::Context;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Writes a file of mode 0600 through a temporary one in the same folder.
+/// Atomically writes a file with mode 0600.
 ///
 /// # Errors
-/// What the file system says, with the path.
+/// If the file cannot be written. The error includes the path.
 pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     write_with_mode(path, bytes, 0o600)
 }
 
-/// Writes a file of mode 0644 through a temporary one in the same folder.
+/// Atomically writes a file with mode 0644.
 ///
 /// # Errors
-/// What the file system says, with the path.
+/// If the file cannot be written. The error includes the path.
 pub fn write_public(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     write_with_mode(path, bytes, 0o644)
 }
@@ -30,17 +30,17 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
         .mode(mode)
         .open(&temporary)
         .with_context(|| format!("cannot write {}", temporary.display()))?;
-    // Before the name is there: a loss of power leaves no empty file under it.
+    // Sync before the rename, so that a power failure cannot leave an empty file under the final name.
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
         .with_context(|| format!("cannot write {}", temporary.display()))?;
     std::fs::rename(&temporary, path).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Makes a folder (and those above it) that only its owner may enter.
+/// Creates a folder and any missing parents, with mode 0700.
 ///
 /// # Errors
-/// What the file system says, with the path.
+/// If a folder cannot be created. The error includes the path.
 pub fn private_folder(path: &Path) -> anyhow::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     std::fs::DirBuilder::new()

@@ -1,10 +1,10 @@
-//! The configuration of one node, for a folder that holds its certificates.
+//! Generates a node's `kmsd.toml`. Its paths are relative to the node's folder.
 
 use crate::topology::{Listener, Node, Topology};
 
-/// `kmsd.toml` of a node; `region` has all nodes of its region.
+/// Returns the configuration of `node`. `region` lists all nodes of its region.
 pub(crate) fn node_config(topology: &Topology, node: &Node, region: &[Node]) -> anyhow::Result<String> {
-    // Development listens on loopback only.
+    // `kmsd` accepts only loopback addresses in development mode.
     let any = match topology.mode.as_str() {
         "development" => "127.0.0.1",
         _ => "0.0.0.0",

@@ -1,13 +1,13 @@
-//! A region's root key, which `kmsd` itself makes.
+//! Generates a region's root key by running `kmsd seal init`, so that this crate needs no key format.
 
 use anyhow::Context;
 use std::path::Path;
 use std::process::Command;
 
-/// Has `kmsd` make the file. One for development is refused in production.
+/// Runs `kmsd` to write a new root key to `path`. Production nodes refuse a development key.
 ///
 /// # Errors
-/// When the program cannot be run, or what it says.
+/// If `kmsd` cannot be run or fails.
 pub fn generate_root_key(kmsd: &Path, path: &Path, for_development: bool) -> anyhow::Result<()> {
     let mut command = Command::new(kmsd);
     command.args(["seal", "init", "--out"]).arg(path);

@@ -1,10 +1,10 @@
-//! Writes what a plan needs, and renews it: what is there and still good stays as it is.
+//! Generates and renews the files of a topology. Existing files that are still valid are kept.
 //!
 //! ```text
-//! AUTHORITIES/<name>-ca.pem, -ca-key.pem   callers, operators, and two for each region
+//! AUTHORITIES/<name>-ca.pem, -ca-key.pem   the CAs of callers and operators, and two for each region
 //! OUT/<region>/root.key                    the region's root key
-//! OUT/<region>/node-<id>/                  all that one node needs: kmsd.toml, root.key, tls/
-//! OUT/operators/<name>/                    all that an operator needs: kmsctl.toml, certificates
+//! OUT/<region>/node-<id>/                  one node's kmsd.toml, root.key and tls/
+//! OUT/operators/<name>/                    one operator's kmsctl.toml and certificates
 //! ```
 
 use crate::certificates::{Authority, CertificateFiles, Subject, expiry_if_issued_to};
@@ -16,22 +16,22 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// In the authorities' names. Those of development clusters are marked otherwise, and refused in production.
+/// The organization name of the CAs. Unlike `DEVELOPMENT_MARK`, production nodes accept it.
 const MARK: &str = "Concord KMS";
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Authorities outlive what they issue.
+/// The lifetime of a CA, which must exceed that of the certificates it issues.
 const AUTHORITY_VALID_FOR: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// Where things go, and what helps.
+/// The output folders and the `kmsd` binary.
 #[derive(Debug)]
 pub struct Paths {
-    /// The nodes' and operators' folders.
+    /// The parent of the nodes' and operators' folders.
     pub out: PathBuf,
-    /// The authorities' private keys, which stay with the operator.
+    /// The folder of the CAs' private keys, which never goes to a node.
     pub authorities: PathBuf,
-    /// The program that makes root keys.
+    /// The binary that generates root keys.
     pub kmsd: PathBuf,
 }
 
@@ -46,10 +46,10 @@ struct Writer<'a> {
     written: Vec<PathBuf>,
 }
 
-/// Writes what is missing or ends soon.
+/// Writes the files that are missing, outdated or about to expire, and returns their paths.
 ///
 /// # Errors
-/// When something is lost that cannot be made again; what the file system says, or the program that makes root keys.
+/// If an existing region's root key or CA key is missing, a file cannot be written, or `kmsd` fails.
 pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>> {
     private_folder(&paths.out)?;
     let mut writer = Writer {
@@ -74,8 +74,8 @@ impl Writer<'_> {
         Authority::open_or_create_with_lifetime(&self.paths.authorities, name, MARK, AUTHORITY_VALID_FOR)
     }
 
-    /// Refuses to put new authorities or a new root key in the place of those that a region was made with: its nodes would
-    /// shut each other out, or open nothing that they hold.
+    /// Fails if an existing region's CA keys or root key are missing. With new CAs its nodes would reject
+    /// each other, and with a new root key they could not decrypt their data.
     fn check_secrets_are_present(&self, region: &str) -> anyhow::Result<()> {
         let folder = self.paths.out.join(region);
         let has_key = |authority: &str| {
@@ -166,7 +166,8 @@ impl Writer<'_> {
         self.write_config(&folder, "kmsd.toml", &node_config(self.topology, node, region)?)
     }
 
-    /// A configuration that an operator may have changed since: a new one comes beside it.
+    /// Writes a configuration file. The operator may have edited an existing one, so different settings go to
+    /// `<name>.new` instead.
     fn write_config(&mut self, folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
         let path = folder.join(name);
         match std::fs::read(&path) {
@@ -179,7 +180,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Who is who among the regions, the pinned identities say.
+    /// Returns the bundle of all regions' replication CAs. One bundle is safe, because each pinned identity
+    /// names the only CA that is accepted for that region.
     fn replication_authorities(&self) -> anyhow::Result<String> {
         let mut all = String::new();
         for region in self.topology.regions.keys() {
@@ -189,7 +191,8 @@ impl Writer<'_> {
         Ok(all)
     }
 
-    /// A certificate, unless the one that is there is for the same and more than a third of its time is left.
+    /// Issues a certificate, unless the existing one has the same names and over a third of its lifetime
+    /// left.
     fn issue(
         &mut self,
         authority: &str,

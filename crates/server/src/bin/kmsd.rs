@@ -1,4 +1,4 @@
-//! `kmsd`: one node of Concord KMS.
+//! `kmsd`, the server binary: runs one node, and has the offline commands for root keys and restores.
 
 #[path = "kmsd/dev.rs"]
 mod dev;
@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// How long the end of the process waits for the reader of standard error.
+/// How long the exiting process waits for a blocked standard error.
 const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[global_allocator]
@@ -140,12 +140,12 @@ fn main() -> ExitCode {
     );
     let (written, done) = mpsc::channel();
     std::thread::spawn(move || written.send(std::io::stderr().write_all(text.as_bytes())));
-    // Nobody is left who could be told that it failed.
+    // A failed write to standard error cannot be reported anywhere.
     let _ = done.recv_timeout(STDERR_TIMEOUT);
     ExitCode::FAILURE
 }
 
-/// An error and its causes. Most errors here name their cause in their own text: what has been said is not said again.
+/// Formats an error with its causes. A cause is omitted if an outer message already includes it.
 fn format_error_chain(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
@@ -180,12 +180,13 @@ fn run_command() -> anyhow::Result<()> {
     }
 }
 
-/// Whoever started this node holds the other end, and may die without a word.
+/// Shuts the node down when standard input closes, which detects that the parent process has died.
 fn exit_when_stdin_closes() {
     std::thread::spawn(|| {
         let ended = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         let signal = nix::sys::signal::Signal::SIGTERM;
-        // The process ends by itself if it cannot be told to: nobody is left to hear of it.
+        // If a graceful shutdown cannot be triggered, exit immediately. The parent is gone, so nothing is
+        // printed.
         if ended.is_err() || nix::sys::signal::raise(signal).is_err() {
             std::process::exit(1);
         }
@@ -282,7 +283,7 @@ fn verify_backup(config: &Config, file: &std::path::Path) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Memory is protected before the first secret exists.
+/// Runs a node. Memory is locked before any secret is loaded.
 fn run(config: Config) -> anyhow::Result<()> {
     logging::start(&config.log)?;
     let outcome = memory::protect(config.mode)
@@ -303,8 +304,9 @@ fn run_protected(config: Config) -> Result<(), node::NodeError> {
     runtime.block_on(node::run(config))
 }
 
-/// Tasks run in the order in which they were woken. By tokio's own choice a connection would run at once when one of its
-/// calls has been answered, while others are about to be; a busy node would do some per cent less.
+/// Builds a runtime that runs tasks in the order in which they were woken. With tokio's LIFO slot, a
+/// connection would run as soon as one of its calls completes instead of batching several, which costs a busy
+/// node a few per cent of its throughput.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.enable_all().thread_name("kmsd");
@@ -349,7 +351,7 @@ mod tests {
         let message = format_error_chain(&anyhow::Error::from(error).context("the node failed"));
         let expected = "the node failed: client: cannot listen on 127.0.0.1:7101: address in use";
         assert_eq!(message, expected);
-        // A cause that its error does not name is not lost.
+        // A cause that the outer message does not include is appended.
         let silent = anyhow::Error::from(refused()).context("no log");
         assert_eq!(format_error_chain(&silent), "no log: address in use");
     }

@@ -1,4 +1,4 @@
-//! The nodes of a region: bootstrap, membership, leader, snapshots, wrapping keys.
+//! The `kmsctl region` commands for bootstrap, membership, leadership, snapshots and wrapping keys.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output, pages};
 
-/// How long a region may be without a leader before a change of its members is refused.
+/// How long a membership change waits for a leader election before it fails.
 const ELECTION_WAIT: Duration = Duration::from_secs(5);
 
-/// The wait between two looks.
+/// The pause between status queries during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn bootstrap(
@@ -57,8 +57,8 @@ pub(super) async fn bootstrap(
     })
 }
 
-/// Refuses at once where no node serves, for changes of the members go through a leader that a majority confirms. A
-/// fail-over is waited for.
+/// Fails early if no node serves, because a membership change needs a leader with a quorum. Waits up to
+/// `ELECTION_WAIT` for an election that is under way.
 async fn require_serving_node(session: &Session) -> Result<(), Failure> {
     let until = Instant::now() + ELECTION_WAIT;
     loop {
@@ -104,7 +104,7 @@ pub(super) async fn set_address(session: &Session, node: &NodeAddress) -> Result
         node: Some(node.clone()),
     };
     let send = async |channel, request| AdminClient::new(channel).set_node_address(request).await;
-    // Repeating it changes nothing.
+    // The call is idempotent.
     let value = message::of(
         &session
             .admin(LONG_TIMEOUT)?
@@ -143,7 +143,7 @@ pub(super) async fn raise_feature_level(
 ) -> Result<(), Failure> {
     let request = RaiseFeatureLevelRequest { feature_level };
     let send = async |channel, request| AdminClient::new(channel).raise_feature_level(request).await;
-    // A level that the region has changes nothing.
+    // The call is idempotent: raising to the current level changes nothing.
     let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
     output::print(session.format(), &message::of(&response), || {
         format!("the region has feature level {}", response.feature_level)
@@ -164,8 +164,8 @@ pub(super) async fn transfer_leader(session: &Session, target_node_id: Option<u6
     })
 }
 
-/// Asks every node. One that cannot be reached is shown and passed over, since it has nothing to purge; one that
-/// fails makes the command fail, after the others were asked.
+/// Triggers a snapshot on every node. An unreachable node is reported but tolerated, unless no node succeeds.
+/// Any other error fails the command after all nodes have been tried.
 pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
     let mut rows = Vec::new();
     let mut unreachable = None;

@@ -1,4 +1,5 @@
-//! Trust between regions: identities, and their pinning by an operator who compares fingerprints.
+//! `kmsctl region pair`, `unpair`, `identity` and `peers`. An operator establishes trust between regions by
+//! comparing fingerprints and pinning the peer's identity.
 
 use std::fmt::Write as _;
 
@@ -83,7 +84,7 @@ pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
                 let mut row = message::of(pair);
                 let identity = pair.identity.clone().unwrap_or_default();
                 row["SigningKeyFingerprint"] = json!(fingerprint(&identity.signing_public_key));
-                row["Heard"] = json!(pair.greeting.as_ref().map(heard));
+                row["Heard"] = json!(pair.greeting.as_ref().map(format_last_response));
                 row
             })
             .collect();
@@ -109,7 +110,7 @@ pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
     })
 }
 
-/// How long ago a region answered.
+/// Formats the time since a peer last responded to a heartbeat.
 fn format_last_response(greeting: &RegionGreeting) -> String {
     let seconds = greeting.last_heard_ms / 1_000;
     match greeting.last_heard_at {
@@ -137,7 +138,7 @@ async fn pin(
     connection.call(Repeat::Safe, request, send).await
 }
 
-/// An identity with its fingerprints, as an operator compares them.
+/// Formats an identity with the fingerprints that an operator compares.
 fn describe(response: &GetRegionIdentityResponse) -> Result<String, Failure> {
     let identity = response
         .identity
@@ -173,7 +174,7 @@ fn fingerprint(public_key: &[u8]) -> String {
     hex_pairs(&Sha256::digest(public_key))
 }
 
-/// `ab:cd:…`
+/// Formats bytes as colon-separated hex, such as `ab:cd`.
 fn hex_pairs(bytes: &[u8]) -> String {
     bytes
         .chunks(1)
@@ -205,7 +206,7 @@ mod tests {
             endpoints: Vec::new(),
         };
         let shown = describe(&response).unwrap();
-        // SHA-256 of "abc" and of nothing, FIPS 180-4.
+        // The SHA-256 digests of "abc" and of the empty string (FIPS 180-4).
         assert!(shown.contains("ba:78:16:bf:8f:01:cf:ea"), "{shown}");
         assert!(shown.contains("e3:b0:c4:42:98:fc:1c:14"), "{shown}");
         assert!(shown.contains("ab:01"), "{shown}");

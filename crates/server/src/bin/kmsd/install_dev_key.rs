@@ -149,6 +149,7 @@ fn node_options(config: &Config, keyring: &Keyring, clock: Clock) -> anyhow::Res
         image: ImageOptions::default(),
         root_key_id: keyring.root().id().0,
         clock: Arc::new(move || clock.own()),
+        recorder: Arc::new(kms_raft::DiscardEvents),
         feature_level: feature_level::known(&config.data_dir),
     })
 }
