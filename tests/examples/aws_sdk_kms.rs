@@ -19,9 +19,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let kms = Client::from_conf(settings);
 
     let secret = Blob::new("attack at dawn");
-    let sealing = kms.encrypt().key_id("alias/app").plaintext(secret.clone());
-    let sealed = sealing.send().await?.ciphertext_blob.ok_or("no ciphertext")?;
-    let opened = kms.decrypt().ciphertext_blob(sealed).send().await?;
-    assert_eq!(opened.plaintext, Some(secret));
+    let request = kms.encrypt().key_id("alias/app").plaintext(secret.clone());
+    let ciphertext = request.send().await?.ciphertext_blob.ok_or("no ciphertext")?;
+    let decrypted = kms.decrypt().ciphertext_blob(ciphertext).send().await?;
+    assert_eq!(decrypted.plaintext, Some(secret));
     Ok(())
 }
