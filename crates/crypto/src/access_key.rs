@@ -13,7 +13,7 @@ pub const ACCESS_KEY_SECRET_CHARS: usize = 40;
 const RANDOM_BYTES: usize = 30;
 
 const PURPOSE: &str = "sigv4";
-const PLACE_LABEL: &str = "concord.kms/access-key-place/v1";
+const CONTEXT_LABEL: &str = "concord.kms/access-key-place/v1";
 
 /// Makes a secret.
 ///
@@ -51,7 +51,7 @@ pub struct AccessKeyPlace<'a> {
 
 impl AccessKeyPlace<'_> {
     fn fields(&self) -> Fields {
-        Fields::new(PLACE_LABEL)
+        Fields::new(CONTEXT_LABEL)
             .text(self.cluster)
             .region(self.region)
             .account(&self.account)
@@ -67,11 +67,11 @@ impl WrappingKey {
     /// [`CryptoError::Library`].
     pub fn wrap_access_key_secret(
         &self,
-        place: &AccessKeyPlace<'_>,
+        context: &AccessKeyPlace<'_>,
         secret: &SecretBytes,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        self.wrap(PURPOSE, place.fields().as_bytes(), secret.expose(), rng)
+        self.wrap(PURPOSE, context.fields().as_bytes(), secret.expose(), rng)
     }
 
     /// Unwraps what [`WrappingKey::wrap_access_key_secret`] made for the same place.
@@ -80,10 +80,10 @@ impl WrappingKey {
     /// [`CryptoError::Unwrap`], whatever is wrong; [`CryptoError::StoredFormat`] when the bytes open but are no secret.
     pub fn unwrap_access_key_secret(
         &self,
-        place: &AccessKeyPlace<'_>,
+        context: &AccessKeyPlace<'_>,
         wrapped: &[u8],
     ) -> Result<SecretBytes, CryptoError> {
-        let secret = self.unwrap(PURPOSE, place.fields().as_bytes(), wrapped)?;
+        let secret = self.unwrap(PURPOSE, context.fields().as_bytes(), wrapped)?;
         if !is_secret(secret.expose()) {
             return Err(CryptoError::StoredFormat("not the secret of an access key"));
         }
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
     use crate::testing::test_rng;
 
-    fn place<'a>(
+    fn context<'a>(
         cluster: &'a str,
         region: &'a RegionName,
         account: &str,
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_forty_characters_of_base64_and_never_the_same() {
+    fn secrets_are_unique_and_forty_base64_characters() {
         let rng = &mut test_rng();
         let first = generate_access_key_secret(rng).unwrap();
         let second = generate_access_key_secret(rng).unwrap();
@@ -124,22 +124,22 @@ mod tests {
     }
 
     #[test]
-    fn a_wrapped_secret_opens_in_its_place_and_nowhere_else() {
+    fn wrapped_secret_unwraps_only_in_its_own_context() {
         let rng = &mut test_rng();
         let dublin: RegionName = "eu-west-1".parse().unwrap();
         let paris: RegionName = "eu-west-3".parse().unwrap();
         let key = WrappingKey::generate(1, rng);
         let secret = generate_access_key_secret(rng).unwrap();
-        let own = place("c", &dublin, "111122223333", [1; 10]);
+        let own = context("c", &dublin, "111122223333", [1; 10]);
         let wrapped = key.wrap_access_key_secret(&own, &secret, rng).unwrap();
-        let opened = key.unwrap_access_key_secret(&own, &wrapped).unwrap();
-        assert!(opened.ct_eq(&secret));
+        let decrypted = key.unwrap_access_key_secret(&own, &wrapped).unwrap();
+        assert!(decrypted.ct_eq(&secret));
         let other_format = AccessKeyPlace { row_format: 2, ..own };
         let others = [
-            place("d", &dublin, "111122223333", [1; 10]),
-            place("c", &paris, "111122223333", [1; 10]),
-            place("c", &dublin, "444455556666", [1; 10]),
-            place("c", &dublin, "111122223333", [2; 10]),
+            context("d", &dublin, "111122223333", [1; 10]),
+            context("c", &paris, "111122223333", [1; 10]),
+            context("c", &dublin, "444455556666", [1; 10]),
+            context("c", &dublin, "111122223333", [2; 10]),
             other_format,
         ];
         for other in others {
@@ -151,11 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_secret_are_refused_though_they_open() {
+    fn malformed_secret_is_rejected_after_unwrapping() {
         let rng = &mut test_rng();
         let dublin: RegionName = "eu-west-1".parse().unwrap();
         let key = WrappingKey::generate(1, rng);
-        let own = place("c", &dublin, "111122223333", [1; 10]);
+        let own = context("c", &dublin, "111122223333", [1; 10]);
         for bytes in [[b'A'; 39].as_slice(), &[b'='; 40]] {
             let wrapped = key.wrap(PURPOSE, own.fields().as_bytes(), bytes, rng).unwrap();
             let refused = key.unwrap_access_key_secret(&own, &wrapped).err();

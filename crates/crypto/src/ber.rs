@@ -33,7 +33,7 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
         return None;
     }
     let (length, after_length) = read_length(after_tag)?;
-    let (mut body, is_open) = match length {
+    let (mut body, is_indefinite) = match length {
         Some(length) => {
             let (body, rest) = after_length.split_at_checked(length)?;
             *input = rest;
@@ -44,32 +44,32 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
     // As long as it can get, so that no growing buffer leaves copies behind.
     let mut contents = Zeroizing::new(Vec::with_capacity(body.len()));
     if tag & CONSTRUCTED == 0 {
-        contents.extend_from_slice(Some(body).filter(|_| !is_open)?);
-        return Some(unfold(Element { tag, contents }, depth));
+        contents.extend_from_slice(Some(body).filter(|_| !is_indefinite)?);
+        return Some(convert_inner_key(Element { tag, contents }, depth));
     }
-    let is_cut_string = tag == OCTET_STRING | CONSTRUCTED;
+    let is_constructed_string = tag == OCTET_STRING | CONSTRUCTED;
     loop {
         match body.strip_prefix(&END_OF_CONTENTS) {
-            Some(rest) if is_open => {
+            Some(rest) if is_indefinite => {
                 *input = rest;
                 break;
             }
-            _ if !is_open && body.is_empty() => break,
+            _ if !is_indefinite && body.is_empty() => break,
             _ => {}
         }
         let part = read(&mut body, depth + 1)?;
-        match is_cut_string {
+        match is_constructed_string {
             true if part.tag != OCTET_STRING => return None,
             true => contents.extend_from_slice(&part.contents),
             false => part.write_to(&mut contents),
         }
     }
-    let tag = if is_cut_string { OCTET_STRING } else { tag };
-    Some(unfold(Element { tag, contents }, depth))
+    let tag = if is_constructed_string { OCTET_STRING } else { tag };
+    Some(convert_inner_key(Element { tag, contents }, depth))
 }
 
 /// The string that is a direct part of PKCS#8 holds the private key, which is BER, too.
-fn unfold(element: Element, depth: usize) -> Element {
+fn convert_inner_key(element: Element, depth: usize) -> Element {
     let mut rest = &element.contents[..];
     if depth != 1 || element.tag != OCTET_STRING {
         return element;
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn der_stays_as_it_is() {
+    fn der_input_is_unchanged() {
         for spec in [
             KeySpec::Rsa2048,
             KeySpec::EccNistP256,
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_shortened_and_closed_and_strings_joined() {
+    fn ber_lengths_and_constructed_strings_become_der() {
         for (ber, expected) in [
             // A long length.
             ("30820003020105", "3003020105"),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_ber_is_none() {
+    fn invalid_ber_is_rejected() {
         for bytes in [
             "",
             "30",
@@ -186,7 +186,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_comes_is_written_once_and_for_all(bytes: Vec<u8>, open in any::<bool>()) {
+        fn conversion_to_der_is_idempotent(bytes: Vec<u8>, open in any::<bool>()) {
             let start: &[u8] = if open { &[0x30, 0x80] } else { &[] };
             let end: &[u8] = if open { &[0, 0] } else { &[] };
             if let Some(once) = der(&[start, &bytes, end].concat()) {

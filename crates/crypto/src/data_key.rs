@@ -50,7 +50,7 @@ mod tests {
     use crate::testing::test_rng;
 
     #[test]
-    fn a_number_of_bytes_is_1_to_1024() {
+    fn number_of_bytes_must_be_1_to_1024() {
         for refused in [0, 1_025, 65_536 + 16, u32::MAX] {
             assert_eq!(
                 NumberOfBytes::new(refused),
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn data_keys_have_the_length_asked_for_and_differ() {
+    fn data_keys_are_unique_and_have_the_requested_length() {
         let rng = &mut test_rng();
         for length in [
             NumberOfBytes::AES_128,

@@ -34,10 +34,10 @@ pub(crate) struct Binding<'a> {
 }
 
 /// The envelope does not open. Whoever calls turns it into the error of the party at fault.
-pub(crate) struct DoesNotOpen;
+pub(crate) struct DecryptionFailed;
 
 /// Seals `plaintext` under a key derived for this one message.
-pub(crate) fn seal(
+pub(crate) fn encrypt(
     key: &SecretKey256,
     prefix: &[u8],
     binding: &Binding<'_>,
@@ -47,50 +47,52 @@ pub(crate) fn seal(
     let body_start = prefix.len() + SALT_BYTES + COMMITMENT_BYTES;
     // The plaintext is encrypted where it lies in the output: the capacity is exact, so the buffer never
     // moves and leaves a copy behind.
-    let mut sealed = Vec::with_capacity(prefix.len() + plaintext.len() + OVERHEAD_BYTES);
-    sealed.extend_from_slice(prefix);
-    sealed.resize(prefix.len() + SALT_BYTES, 0);
-    rng.fill_bytes(&mut sealed[prefix.len()..]);
+    let mut envelope = Vec::with_capacity(prefix.len() + plaintext.len() + OVERHEAD_BYTES);
+    envelope.extend_from_slice(prefix);
+    envelope.resize(prefix.len() + SALT_BYTES, 0);
+    rng.fill_bytes(&mut envelope[prefix.len()..]);
 
-    let context = derivation_context(&sealed, binding.bound);
+    let context = derivation_context(&envelope, binding.bound);
     let commitment = derive(key, COMMIT_LABEL, &context)?;
-    sealed.extend_from_slice(commitment.expose());
-    let aad = [sealed.as_slice(), binding.aad].concat();
+    envelope.extend_from_slice(commitment.expose());
+    let aad = [envelope.as_slice(), binding.aad].concat();
 
-    sealed.extend_from_slice(plaintext);
+    envelope.extend_from_slice(plaintext);
     let tag = cipher(key, &context)?
-        .encrypt_inout_detached(&Nonce::default(), &aad, (&mut sealed[body_start..]).into())
+        .encrypt_inout_detached(&Nonce::default(), &aad, (&mut envelope[body_start..]).into())
         .map_err(|_| CryptoError::Library("AES-256-GCM refused a plaintext"))?;
-    sealed.extend_from_slice(&tag);
-    Ok(sealed)
+    envelope.extend_from_slice(&tag);
+    Ok(envelope)
 }
 
-/// Opens what [`seal`] made with the same key, prefix and binding. `sealed` must begin with a prefix of
+/// Opens what [`encrypt`] made with the same key, prefix and binding. `envelope` must begin with a prefix of
 /// `prefix_bytes` that the caller has already examined.
-pub(crate) fn open(
+pub(crate) fn decrypt(
     key: &SecretKey256,
     prefix_bytes: usize,
     binding: &Binding<'_>,
-    sealed: &[u8],
-) -> Result<SecretBytes, DoesNotOpen> {
-    let (salted, rest) = sealed
+    envelope: &[u8],
+) -> Result<SecretBytes, DecryptionFailed> {
+    let (salted, rest) = envelope
         .split_at_checked(prefix_bytes + SALT_BYTES)
-        .ok_or(DoesNotOpen)?;
-    let (presented, rest) = rest.split_first_chunk::<COMMITMENT_BYTES>().ok_or(DoesNotOpen)?;
-    let (body, tag) = rest.split_last_chunk::<TAG_BYTES>().ok_or(DoesNotOpen)?;
+        .ok_or(DecryptionFailed)?;
+    let (presented, rest) = rest
+        .split_first_chunk::<COMMITMENT_BYTES>()
+        .ok_or(DecryptionFailed)?;
+    let (body, tag) = rest.split_last_chunk::<TAG_BYTES>().ok_or(DecryptionFailed)?;
 
     let context = derivation_context(salted, binding.bound);
-    let commitment = derive(key, COMMIT_LABEL, &context).map_err(|_| DoesNotOpen)?;
+    let commitment = derive(key, COMMIT_LABEL, &context).map_err(|_| DecryptionFailed)?;
     let committed = commitment.expose().ct_eq(presented);
 
     let aad = [
-        &sealed[..prefix_bytes + SALT_BYTES + COMMITMENT_BYTES],
+        &envelope[..prefix_bytes + SALT_BYTES + COMMITMENT_BYTES],
         binding.aad,
     ]
     .concat();
     let mut plaintext = SecretBytes::copy_of(body);
     let authentic = cipher(key, &context)
-        .map_err(|_| DoesNotOpen)?
+        .map_err(|_| DecryptionFailed)?
         .decrypt_inout_detached(
             &Nonce::default(),
             &aad,
@@ -102,7 +104,7 @@ pub(crate) fn open(
     if bool::from(committed & Choice::from(u8::from(authentic))) {
         Ok(plaintext)
     } else {
-        Err(DoesNotOpen)
+        Err(DecryptionFailed)
     }
 }
 
@@ -138,9 +140,9 @@ mod tests {
         aad: b"aad",
     };
 
-    /// Seals like [`seal`], except that the commitment is replaced before the AEAD covers it: the tag is right
+    /// Seals like [`encrypt`], except that the commitment is replaced before the AEAD covers it: the tag is right
     /// and only the comparison of the commitment can refuse.
-    fn sealed_with_commitment(key: &SecretKey256, replace: impl FnOnce(&mut [u8; 32])) -> Vec<u8> {
+    fn encrypt_with_commitment(key: &SecretKey256, replace: impl FnOnce(&mut [u8; 32])) -> Vec<u8> {
         let salted = [PREFIX, &[7; SALT_BYTES]].concat();
         let context = derivation_context(&salted, BINDING.bound);
         let mut commitment = *derive(key, COMMIT_LABEL, &context).expect("derives").expose();
@@ -159,19 +161,19 @@ mod tests {
     }
 
     #[test]
-    fn a_right_tag_does_not_make_up_for_a_wrong_commitment() {
+    fn wrong_commitment_is_rejected_despite_a_valid_tag() {
         let key = SecretKey256::random(&mut test_rng());
-        let right = sealed_with_commitment(&key, |_| {});
-        assert!(open(&key, PREFIX.len(), &BINDING, &right).is_ok());
-        let wrong = sealed_with_commitment(&key, |commitment| commitment[31] ^= 1);
-        assert!(open(&key, PREFIX.len(), &BINDING, &wrong).is_err());
+        let right = encrypt_with_commitment(&key, |_| {});
+        assert!(decrypt(&key, PREFIX.len(), &BINDING, &right).is_ok());
+        let wrong = encrypt_with_commitment(&key, |commitment| commitment[31] ^= 1);
+        assert!(decrypt(&key, PREFIX.len(), &BINDING, &wrong).is_err());
     }
 
     #[test]
-    fn both_parts_of_a_binding_count() {
+    fn decryption_requires_both_parts_of_the_binding() {
         let key = SecretKey256::random(&mut test_rng());
-        let sealed = seal(&key, PREFIX, &BINDING, b"secret", &mut test_rng()).expect("seals");
-        assert!(open(&key, PREFIX.len(), &BINDING, &sealed).is_ok());
+        let envelope = encrypt(&key, PREFIX, &BINDING, b"secret", &mut test_rng()).expect("encrypts");
+        assert!(decrypt(&key, PREFIX.len(), &BINDING, &envelope).is_ok());
         let (bound, aad) = (BINDING.bound, BINDING.aad);
         for other in [
             Binding { bound: b"", aad },
@@ -181,7 +183,7 @@ mod tests {
                 aad: bound,
             },
         ] {
-            assert!(open(&key, PREFIX.len(), &other, &sealed).is_err());
+            assert!(decrypt(&key, PREFIX.len(), &other, &envelope).is_err());
         }
     }
 }

@@ -53,12 +53,14 @@ impl ImportTokens {
     /// [`CryptoError::ImportToken`] for every other token.
     pub fn open(&self, region: &Region, key: &KeyName, token: &[u8]) -> Result<ImportToken, CryptoError> {
         let refused = CryptoError::ImportToken;
-        let (said, tag) = token.split_last_chunk::<TAG_BYTES>().ok_or(refused.clone())?;
-        if token.len() != BYTES || said[0] != VERSION {
+        let (payload, tag) = token.split_last_chunk::<TAG_BYTES>().ok_or(refused.clone())?;
+        if token.len() != BYTES || payload[0] != VERSION {
             return Err(refused);
         }
-        hmac::verify(&self.key, bound(region, key, said).as_bytes(), tag).map_err(|_| refused.clone())?;
-        let (id, expires) = said[1..].split_first_chunk::<ID_BYTES>().ok_or(refused.clone())?;
+        hmac::verify(&self.key, bound(region, key, payload).as_bytes(), tag).map_err(|_| refused.clone())?;
+        let (id, expires) = payload[1..]
+            .split_first_chunk::<ID_BYTES>()
+            .ok_or(refused.clone())?;
         let expires = expires.try_into().map_err(|_| refused)?;
         Ok(ImportToken {
             id: ImportTokenId(*id),
@@ -68,13 +70,13 @@ impl ImportTokens {
 }
 
 /// The key id is bound as text: an ordinary and a multi-Region key may have the same 16 bytes.
-fn bound(region: &Region, key: &KeyName, said: &[u8]) -> Fields {
+fn bound(region: &Region, key: &KeyName, payload: &[u8]) -> Fields {
     Fields::new(LABEL)
         .text(&region.cluster)
         .region(&region.name)
         .account(&key.account)
         .text(&key.key_id.to_string())
-        .bytes(said)
+        .bytes(payload)
 }
 
 #[cfg(test)]
@@ -109,32 +111,32 @@ mod tests {
     }
 
     #[test]
-    fn a_token_opens_only_unaltered_and_only_for_its_own_key_and_region() {
+    fn token_is_rejected_if_altered_or_for_another_key_or_region() {
         let here = region("us-east-1");
         let tokens = ImportTokens::new(&[7; 32]);
         let token = ImportToken {
             id: ImportTokenId([9; 32]),
             expires: Timestamp(1_700_000_000_000),
         };
-        let sealed = tokens.seal(&here, &key(1), &token);
-        assert_eq!(tokens.open(&here, &key(1), &sealed), Ok(token));
+        let issued = tokens.seal(&here, &key(1), &token);
+        assert_eq!(tokens.open(&here, &key(1), &issued), Ok(token));
         let refused = Err(CryptoError::ImportToken);
-        assert_eq!(tokens.open(&here, &key(2), &sealed), refused);
+        assert_eq!(tokens.open(&here, &key(2), &issued), refused);
         let multi_region = KeyName {
             key_id: KeyId::multi_region([1; 16]),
             ..key(1)
         };
-        assert_eq!(tokens.open(&here, &multi_region, &sealed), refused);
-        assert_eq!(tokens.open(&region("eu-west-1"), &key(1), &sealed), refused);
-        assert_eq!(ImportTokens::new(&[8; 32]).open(&here, &key(1), &sealed), refused);
-        for bit in 0..sealed.len() * 8 {
-            let mut altered = sealed.clone();
+        assert_eq!(tokens.open(&here, &multi_region, &issued), refused);
+        assert_eq!(tokens.open(&region("eu-west-1"), &key(1), &issued), refused);
+        assert_eq!(ImportTokens::new(&[8; 32]).open(&here, &key(1), &issued), refused);
+        for bit in 0..issued.len() * 8 {
+            let mut altered = issued.clone();
             altered[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(tokens.open(&here, &key(1), &altered), refused);
         }
-        for length in 0..sealed.len() {
-            assert_eq!(tokens.open(&here, &key(1), &sealed[..length]), refused);
+        for length in 0..issued.len() {
+            assert_eq!(tokens.open(&here, &key(1), &issued[..length]), refused);
         }
-        assert_eq!(tokens.open(&here, &key(1), &[sealed, vec![0]].concat()), refused);
+        assert_eq!(tokens.open(&here, &key(1), &[issued, vec![0]].concat()), refused);
     }
 }

@@ -9,8 +9,8 @@ mod council;
 mod handover;
 mod hpke_key;
 mod identity;
+mod log_position;
 mod possession;
-mod reach;
 mod session;
 mod shipment;
 mod signing;
@@ -21,8 +21,8 @@ pub use council::{consent_fields, motion_digest, vote_fields};
 pub use handover::handover_fields;
 pub use hpke_key::{HpkeKeyPair, HpkePublicKey, SignedHpkeKey};
 pub use identity::{RegionIdentity, RegionLife};
+pub use log_position::reach_fields;
 pub use possession::possession;
-pub use reach::reach_fields;
 pub use session::{SessionKey, SessionKeyPlace};
 pub use shipment::{
     SHIPMENT_BYTES_MAX, ShipmentHeader, ShipmentPlace, open_commitment, open_material, seal_commitment,

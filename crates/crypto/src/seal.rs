@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_key_survives_its_file() {
+    fn root_key_round_trips_through_its_file() {
         let (root, file) = sealed_file();
         assert_eq!(file.len(), ROOT_FILE_BYTES);
         assert_eq!(SealKind::of(&file), Ok(SealKind::File));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn any_changed_bit_or_length_of_a_root_file_is_found() {
+    fn altered_root_key_file_is_rejected() {
         let (_, file) = sealed_file();
         for bit in 0..file.len() * 8 {
             let mut changed = file.clone();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_and_another_provider_are_named_in_the_refusal() {
+    fn unseal_error_names_a_newer_version_or_other_provider() {
         let (_, file) = sealed_file();
         let mut newer = file.clone();
         newer[8] = 2;

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_256_bit_key_takes_exactly_32_bytes() {
+    fn secret_key_requires_exactly_32_bytes() {
         assert!(SecretKey256::copy_of(&[7; 31]).is_none());
         assert!(SecretKey256::copy_of(&[7; 33]).is_none());
         let key = SecretKey256::copy_of(&[7; 32]).expect("32 bytes");

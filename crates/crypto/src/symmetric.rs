@@ -104,7 +104,7 @@ pub fn encrypt(
         bound: bound.as_bytes(),
         aad: &context,
     };
-    envelope::seal(&material.0, &header.to_bytes(), &binding, plaintext, rng)
+    envelope::encrypt(&material.0, &header.to_bytes(), &binding, plaintext, rng)
 }
 
 /// Decrypts what [`encrypt`] made with the same material, name and context.
@@ -127,7 +127,7 @@ pub fn decrypt(
         bound: bound.as_bytes(),
         aad: &context,
     };
-    envelope::open(&material.0, PREFIX_BYTES, &binding, ciphertext)
+    envelope::decrypt(&material.0, PREFIX_BYTES, &binding, ciphertext)
         .map_err(|_| CryptoError::InvalidCiphertext)
 }
 

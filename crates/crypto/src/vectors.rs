@@ -91,16 +91,21 @@ impl Vector {
 
     /// Checks bytes that were made again from the vector's inputs.
     #[track_caller]
-    pub(crate) fn expect(&self, field: &str, made: &[u8]) {
-        assert_eq!(self.text(field), to_hex(made), "{field} of {}", self.text("name"));
+    pub(crate) fn expect(&self, field: &str, generated: &[u8]) {
+        assert_eq!(
+            self.text(field),
+            to_hex(generated),
+            "{field} of {}",
+            self.text("name")
+        );
     }
 
     /// Runs `make` with the vector's randomness, all of which must be used.
     fn with_randomness<T>(&self, make: impl FnOnce(&mut PreparedBytes) -> T) -> T {
         let mut rng = PreparedBytes::new(self.bytes("randomness"));
-        let made = make(&mut rng);
+        let generated = make(&mut rng);
         assert!(rng.is_used_up(), "unused randomness in {}", self.text("name"));
-        made
+        generated
     }
 }
 
@@ -156,11 +161,11 @@ fn ciphertexts_of_version_1_stay_readable() {
         let context = EncryptionContext::new(pairs.collect()).expect("a context");
         let plaintext = vector.bytes("plaintext");
 
-        let sealed =
+        let encrypted =
             vector.with_randomness(|rng| symmetric::encrypt(material, &name, &context, &plaintext, rng));
-        vector.expect("ciphertext", &sealed.expect("encrypts"));
-        let opened = symmetric::decrypt(material, &name, &context, &vector.bytes("ciphertext"));
-        assert_eq!(opened.expect("opens").expose(), plaintext);
+        vector.expect("ciphertext", &encrypted.expect("encrypts"));
+        let decrypted = symmetric::decrypt(material, &name, &context, &vector.bytes("ciphertext"));
+        assert_eq!(decrypted.expect("decrypts").expose(), plaintext);
 
         let kind = u8::from(name.key_id.is_multi_region());
         let prefix = [&[1, 1, kind], name.key_id.bytes.as_slice(), &name.material_id.0].concat();
@@ -182,7 +187,7 @@ fn wrapped_material_of_version_1_stays_readable() {
     for vector in Vector::all(include_str!("../tests/vectors/wrapped_material.json")) {
         let key = WrappingKey::from_parts(vector.number("wrapping_key_id"), vector.key("wrapping_key"));
         let region: RegionName = vector.parsed("region");
-        let place = MaterialPlace {
+        let context = MaterialPlace {
             cluster: vector.text("cluster"),
             region: &region,
             name: vector.name(),
@@ -190,24 +195,24 @@ fn wrapped_material_of_version_1_stays_readable() {
             origin: vector.parsed("origin"),
             row_format: vector.number("row_format"),
         };
-        let wrapped = vector.with_randomness(|rng| key.wrap_material(&place, &vector.material(), rng));
+        let wrapped = vector.with_randomness(|rng| key.wrap_material(&context, &vector.material(), rng));
         vector.expect("wrapped", &wrapped.expect("wraps"));
-        let unwrapped = key.unwrap_material(&place, &vector.bytes("wrapped"));
+        let unwrapped = key.unwrap_material(&context, &vector.bytes("wrapped"));
         assert_eq!(unwrapped.expect("unwraps").bytes(), vector.bytes("material"));
 
         let id = key.id().to_be_bytes();
         let bound = fields_by_hand(&[
             b"concord.kms/wrap/v1",
-            place.cluster.as_bytes(),
+            context.cluster.as_bytes(),
             region.as_str().as_bytes(),
-            place.name.account.digits(),
-            &place.name.key_id.bytes,
-            &place.name.material_id.0,
+            context.name.account.digits(),
+            &context.name.key_id.bytes,
+            &context.name.material_id.0,
             vector.text("spec").as_bytes(),
             vector.text("origin").as_bytes(),
             b"material",
             &id,
-            &place.row_format.to_be_bytes(),
+            &context.row_format.to_be_bytes(),
         ]);
         let by_hand = envelope_by_hand(
             &vector.bytes("wrapping_key"),
@@ -332,7 +337,7 @@ impl Shipment {
         }
     }
 
-    fn place<'a>(&'a self, vector: &'a Vector) -> ShipmentPlace<'a> {
+    fn context<'a>(&'a self, vector: &'a Vector) -> ShipmentPlace<'a> {
         ShipmentPlace {
             cluster: vector.text("cluster"),
             source: &self.source,
@@ -349,13 +354,18 @@ impl Shipment {
 fn shipments_of_version_1_stay_readable() {
     for vector in Vector::all(include_str!("../tests/vectors/shipment.json")) {
         let shipment = Shipment::of(&vector);
-        let (place, signer, recipient) = (shipment.place(&vector), &shipment.signer, &shipment.recipient);
+        let (context, signer, recipient) = (shipment.context(&vector), &shipment.signer, &shipment.recipient);
         let frame = vector.with_randomness(|rng| {
-            seal_material(&vector.material(), &place, recipient.public(), signer, rng)
+            seal_material(&vector.material(), &context, recipient.public(), signer, rng)
         });
-        vector.expect("frame", &frame.expect("seals"));
-        let opened = open_material(&vector.bytes("frame"), &place, recipient, &signer.verifying_key());
-        assert_eq!(opened.expect("opens").bytes(), vector.bytes("material"));
+        vector.expect("frame", &frame.expect("encrypts"));
+        let decrypted = open_material(
+            &vector.bytes("frame"),
+            &context,
+            recipient,
+            &signer.verifying_key(),
+        );
+        assert_eq!(decrypted.expect("decrypts").bytes(), vector.bytes("material"));
     }
 }
 
@@ -363,13 +373,18 @@ fn shipments_of_version_1_stay_readable() {
 fn shipments_of_commitments_of_version_1_stay_readable() {
     for vector in Vector::all(include_str!("../tests/vectors/commitment_shipment.json")) {
         let shipment = Shipment::of(&vector);
-        let (place, signer, recipient) = (shipment.place(&vector), &shipment.signer, &shipment.recipient);
+        let (context, signer, recipient) = (shipment.context(&vector), &shipment.signer, &shipment.recipient);
         let commitment = MaterialCommitment::from_bytes(vector.array("commitment"));
         let frame = vector
-            .with_randomness(|rng| seal_commitment(&commitment, &place, recipient.public(), signer, rng));
-        vector.expect("frame", &frame.expect("seals"));
-        let opened = open_commitment(&vector.bytes("frame"), &place, recipient, &signer.verifying_key());
-        vector.expect("commitment", opened.expect("opens").as_bytes());
+            .with_randomness(|rng| seal_commitment(&commitment, &context, recipient.public(), signer, rng));
+        vector.expect("frame", &frame.expect("encrypts"));
+        let decrypted = open_commitment(
+            &vector.bytes("frame"),
+            &context,
+            recipient,
+            &signer.verifying_key(),
+        );
+        vector.expect("commitment", decrypted.expect("decrypts").as_bytes());
     }
 }
 

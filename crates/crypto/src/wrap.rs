@@ -38,7 +38,7 @@ fn parse_key_id<const N: usize>(kind: u8, wrapped: &[u8]) -> Result<[u8; N], Cry
         ))
 }
 
-fn seal(
+fn encrypt_bound(
     key: &SecretKey256,
     prefix: &[u8],
     bound: &Fields,
@@ -46,10 +46,10 @@ fn seal(
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
     let bound = bound.as_bytes();
-    envelope::seal(key, prefix, &Binding { bound, aad: bound }, plaintext, rng)
+    envelope::encrypt(key, prefix, &Binding { bound, aad: bound }, plaintext, rng)
 }
 
-fn open(
+fn decrypt_bound(
     key: &SecretKey256,
     prefix: &[u8],
     bound: &Fields,
@@ -59,7 +59,7 @@ fn open(
         return Err(CryptoError::Unwrap);
     }
     let bound = bound.as_bytes();
-    envelope::open(key, prefix.len(), &Binding { bound, aad: bound }, wrapped)
+    envelope::decrypt(key, prefix.len(), &Binding { bound, aad: bound }, wrapped)
         .map_err(|_| CryptoError::Unwrap)
 }
 

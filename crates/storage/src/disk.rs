@@ -14,12 +14,12 @@
 //! has found out as an old copy is marked, and never opened again.
 
 mod boot;
+mod copy;
 mod format;
 mod owner;
 mod peers;
 mod regions;
 mod superseded;
-mod surviving;
 mod trail;
 
 use std::fs::{self, File, TryLockError};
@@ -34,10 +34,10 @@ pub(crate) use format::sync_folder;
 pub use owner::{FolderOwner, StoreId};
 pub use peers::{PeerPresence, PeerRefused};
 
-use crate::disk_space::{DiskSpace, FEWER_CHANGES, Keeper, Reserve};
+use crate::disk_space::{DiskSpace, LOG_DISK_FULL_MESSAGE, Reserve, ReserveRefiller};
+use crate::encryption::{RootKey, StorageCipher};
 use crate::error::StorageError;
 use crate::log::{LogOptions, LogStore, table};
-use crate::seal::{RootKey, Sealer};
 use boot::BootCounter;
 use peers::PeerTable;
 
@@ -57,16 +57,16 @@ pub struct DataFolder {
     path: PathBuf,
     identity: FolderOwner,
     store_id: StoreId,
-    sealer: Arc<Sealer>,
+    cipher: Arc<StorageCipher>,
     boot: BootCounter,
     peers: PeerTable,
     log: LogStore,
-    _keeper: Keeper,
+    _refiller: ReserveRefiller,
     _lock: File,
 }
 
 /// A log file whose identity has been checked.
-struct Opened {
+struct OpenedLogFile {
     store_id: StoreId,
     storage_key: Zeroizing<[u8; 32]>,
     database: Database,
@@ -87,10 +87,10 @@ impl DataFolder {
         root_key: &dyn RootKey,
         options: LogOptions,
     ) -> Result<Self, StorageError> {
-        let lock = make_and_lock(path)?;
-        refuse_unfinished(path)?;
+        let lock = create_and_lock(path)?;
+        refuse_unfinished_restore(path)?;
         if !path.join(LOG_FILE).exists() {
-            refuse_leftovers(path)?;
+            refuse_snapshots_without_log(path)?;
             format::format(path, identity, root_key)?;
         }
         Self::open_locked(path, identity, root_key, options, lock)
@@ -109,8 +109,8 @@ impl DataFolder {
         if !path.join(LOG_FILE).exists() {
             return Err(StorageError::NotFormatted(path.to_owned()));
         }
-        let lock = take_lock(path)?;
-        refuse_unfinished(path)?;
+        let lock = acquire_lock(path)?;
+        refuse_unfinished_restore(path)?;
         Self::open_locked(path, identity, root_key, options, lock)
     }
 
@@ -125,9 +125,9 @@ impl DataFolder {
         root_key: &dyn RootKey,
         options: LogOptions,
     ) -> Result<Self, StorageError> {
-        let lock = make_and_lock(path)?;
+        let lock = create_and_lock(path)?;
         let mark = path.join(RESTORING_FILE);
-        empty_unless_in_use(path, mark.exists())?;
+        prepare_for_restore(path, mark.exists())?;
         File::create(&mark).map_err(StorageError::io(format!("cannot create {}", mark.display())))?;
         sync_folder(path)?;
         format::format(path, identity, root_key)?;
@@ -156,12 +156,12 @@ impl DataFolder {
             path,
             options.reserve_bytes,
             Arc::clone(&options.disk),
-            FEWER_CHANGES,
+            LOG_DISK_FULL_MESSAGE,
         )?;
         let reserve = Arc::new(reserve);
         let database = table::open_database(&path.join(LOG_FILE), options.cache_bytes, &reserve)?;
         let (store_id, storage_key) = format::read_identity(&database, identity, root_key)?;
-        let opened = Opened {
+        let opened = OpenedLogFile {
             store_id,
             storage_key,
             database,
@@ -173,11 +173,11 @@ impl DataFolder {
     fn start(
         path: &Path,
         identity: &FolderOwner,
-        opened: Opened,
+        opened: OpenedLogFile,
         options: LogOptions,
         lock: File,
     ) -> Result<Self, StorageError> {
-        let Opened {
+        let OpenedLogFile {
             store_id,
             storage_key,
             database,
@@ -189,9 +189,9 @@ impl DataFolder {
                 .map_err(StorageError::io(format!("cannot create {}", folder.display())))?;
         }
         sync_folder(path)?;
-        let sealer = Arc::new(Sealer::new(storage_key, identity.node_id));
-        let keeper = Keeper::start(&reserve)?;
-        let log = LogStore::start(Arc::new(database), Arc::clone(&sealer), options, reserve)?;
+        let cipher = Arc::new(StorageCipher::new(storage_key, identity.node_id));
+        let refiller = ReserveRefiller::start(&reserve)?;
+        let log = LogStore::start(Arc::new(database), Arc::clone(&cipher), options, reserve)?;
         superseded::refuse_superseded(&log)?;
         let boot = BootCounter::open(&log)?;
         let peers = PeerTable::open(&log)?;
@@ -199,11 +199,11 @@ impl DataFolder {
             path: path.to_owned(),
             identity: identity.clone(),
             store_id,
-            sealer,
+            cipher,
             boot,
             peers,
             log,
-            _keeper: keeper,
+            _refiller: refiller,
             _lock: lock,
         })
     }
@@ -273,7 +273,7 @@ impl DataFolder {
     /// # Errors
     /// When the log's store is poisoned.
     pub async fn note_trail_head(&self, sequence: u64, digest: [u8; 32]) -> Result<(), StorageError> {
-        trail::note_head(&self.log, sequence, digest).await
+        trail::record_head(&self.log, sequence, digest).await
     }
 
     /// How the disk stands: what is free, what is kept aside for the log, and whether changes are refused. Asks the
@@ -298,22 +298,22 @@ impl DataFolder {
     }
 
     /// Seals with this folder's storage key.
-    pub fn sealer(&self) -> Arc<Sealer> {
-        Arc::clone(&self.sealer)
+    pub fn cipher(&self) -> Arc<StorageCipher> {
+        Arc::clone(&self.cipher)
     }
 }
 
 /// Locks a folder, which is made if it is not there, and which only its owner may look into.
-fn make_and_lock(path: &Path) -> Result<File, StorageError> {
+fn create_and_lock(path: &Path) -> Result<File, StorageError> {
     fs::create_dir_all(path).map_err(StorageError::io(format!(
         "cannot create data folder {}",
         path.display()
     )))?;
     restrict_to_owner(path)?;
-    take_lock(path)
+    acquire_lock(path)
 }
 
-fn take_lock(path: &Path) -> Result<File, StorageError> {
+fn acquire_lock(path: &Path) -> Result<File, StorageError> {
     let lock_path = path.join(LOCK_FILE);
     let what = format!("cannot lock {}", lock_path.display());
     let lock = File::options()
@@ -329,7 +329,7 @@ fn take_lock(path: &Path) -> Result<File, StorageError> {
     }
 }
 
-fn refuse_unfinished(path: &Path) -> Result<(), StorageError> {
+fn refuse_unfinished_restore(path: &Path) -> Result<(), StorageError> {
     match path.join(RESTORING_FILE).exists() {
         true => Err(StorageError::RestoreUnfinished(path.to_owned())),
         false => Ok(()),
@@ -340,15 +340,15 @@ fn refuse_unfinished(path: &Path) -> Result<(), StorageError> {
 const FILE_SYSTEM_FOLDER: &str = "lost+found";
 
 /// Removes what a restore has left that broke off; anything else is not touched.
-fn empty_unless_in_use(path: &Path, broke_off: bool) -> Result<(), StorageError> {
+fn prepare_for_restore(path: &Path, was_interrupted: bool) -> Result<(), StorageError> {
     let cannot = || format!("cannot empty {}", path.display());
     for entry in fs::read_dir(path).map_err(StorageError::io(cannot()))? {
         let entry = entry.map_err(StorageError::io(cannot()))?;
-        let stays = [LOCK_FILE, RESTORING_FILE, FILE_SYSTEM_FOLDER];
-        if stays.iter().any(|name| entry.file_name() == *name) {
+        let preserved = [LOCK_FILE, RESTORING_FILE, FILE_SYSTEM_FOLDER];
+        if preserved.iter().any(|name| entry.file_name() == *name) {
             continue;
         }
-        if !broke_off {
+        if !was_interrupted {
             return Err(StorageError::NotEmpty(path.to_owned()));
         }
         let removed = match entry.path().is_dir() {
@@ -361,7 +361,7 @@ fn empty_unless_in_use(path: &Path, broke_off: bool) -> Result<(), StorageError>
 }
 
 /// A folder that holds snapshots but no log has lost its log: formatting it would hide that.
-fn refuse_leftovers(path: &Path) -> Result<(), StorageError> {
+fn refuse_snapshots_without_log(path: &Path) -> Result<(), StorageError> {
     let folder = path.join(SNAPSHOT_FOLDER);
     let Ok(mut entries) = fs::read_dir(&folder) else {
         return Ok(());

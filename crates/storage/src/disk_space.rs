@@ -18,9 +18,9 @@ use std::time::Duration;
 use crate::error::StorageError;
 use crate::random;
 
-mod kept_room;
+mod reserved_space;
 
-pub use kept_room::KeptRoom;
+pub use reserved_space::KeptRoom;
 
 const RESERVE_FILE: &str = "reserve";
 
@@ -28,7 +28,7 @@ const RESERVE_FILE: &str = "reserve";
 const STEP_BYTES: u64 = 4 << 20;
 
 /// How often a reserve that is not whole asks the disk for more.
-const TOP_UP_INTERVAL: Duration = Duration::from_secs(1);
+const REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the log asks of the disk. The standard library has no calls for the first two, and tests make the others fail.
 pub trait DiskCalls: Debug + Send + Sync {
@@ -143,11 +143,11 @@ pub(crate) struct Reserve {
     bytes_max: u64,
     short: AtomicBool,
     /// What it means that the disk is full.
-    meaning: &'static str,
+    disk_full_message: &'static str,
 }
 
 /// What a full disk means for the log.
-pub(crate) const FEWER_CHANGES: &str =
+pub(crate) const LOG_DISK_FULL_MESSAGE: &str =
     "the disk is full: only changes that revoke access are accepted until space is freed";
 
 impl Reserve {
@@ -156,7 +156,7 @@ impl Reserve {
         folder: &Path,
         bytes_max: u64,
         calls: Arc<dyn DiskCalls>,
-        meaning: &'static str,
+        disk_full_message: &'static str,
     ) -> Result<Self, StorageError> {
         let path = folder.join(RESERVE_FILE);
         let file = (bytes_max > 0).then(|| {
@@ -176,7 +176,7 @@ impl Reserve {
             bytes_max,
             short: AtomicBool::new(false),
             file: Mutex::new(None),
-            meaning,
+            disk_full_message,
         };
         if let Some(file) = file {
             let found = file.metadata().map_err(cannot())?;
@@ -186,7 +186,7 @@ impl Reserve {
             file.set_len(held).map_err(cannot())?;
             reserve.held_bytes.store(held, Ordering::Relaxed);
             *reserve.lock() = Some(file);
-            reserve.top_up();
+            reserve.refill();
         }
         Ok(reserve)
     }
@@ -200,7 +200,7 @@ impl Reserve {
             held_bytes: AtomicU64::new(0),
             bytes_max: 0,
             short: AtomicBool::new(false),
-            meaning: FEWER_CHANGES,
+            disk_full_message: LOG_DISK_FULL_MESSAGE,
         })
     }
 
@@ -260,12 +260,12 @@ impl Reserve {
             tracing::error!(%error, folder = %self.folder.display(), "cannot release reserved disk space");
             return false;
         }
-        self.note(left);
+        self.set_held(left);
         true
     }
 
     /// Takes what the disk has, until the reserve is whole.
-    pub(crate) fn top_up(&self) {
+    pub(crate) fn refill(&self) {
         let file = self.lock();
         let Some(file) = file.as_ref() else { return };
         let mut held = self.held();
@@ -283,12 +283,12 @@ impl Reserve {
             }
             held += step;
         }
-        self.note(held);
+        self.set_held(held);
     }
 
     /// Remembers how much is held, and tells when changes begin or cease to be refused. Between the two lies an eighth of
     /// the reserve, so that they do not take turns.
-    fn note(&self, held: u64) {
+    fn set_held(&self, held: u64) {
         self.held_bytes.store(held, Ordering::Relaxed);
         let was_short = self.short.load(Ordering::Relaxed);
         let enough = if was_short {
@@ -303,7 +303,7 @@ impl Reserve {
             (false, true) => tracing::error!(
                 %folder,
                 kept_aside_bytes = held,
-                "{}", self.meaning
+                "{}", self.disk_full_message
             ),
             (true, false) => tracing::info!(%folder, "the disk has free space again"),
             _ => {}
@@ -312,12 +312,12 @@ impl Reserve {
 }
 
 /// Tops the reserve up in the background, until it is dropped.
-pub(crate) struct Keeper {
+pub(crate) struct ReserveRefiller {
     stop: Option<mpsc::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Keeper {
+impl ReserveRefiller {
     pub(crate) fn start(reserve: &Arc<Reserve>) -> Result<Self, StorageError> {
         if reserve.bytes_max == 0 {
             return Ok(Self {
@@ -330,9 +330,9 @@ impl Keeper {
         let thread = std::thread::Builder::new()
             .name("kms-reserve".to_owned())
             .spawn(move || {
-                while stopped.recv_timeout(TOP_UP_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                while stopped.recv_timeout(REFILL_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
                     if reserve.held() < reserve.bytes_max {
-                        reserve.top_up();
+                        reserve.refill();
                     }
                 }
             })
@@ -346,7 +346,7 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for ReserveRefiller {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take()

@@ -4,18 +4,18 @@
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
+use crate::encryption::StorageCipher;
 use crate::log::table;
-use crate::seal::Sealer;
 use crate::{LogMark, LogRecord, SnapshotInfo, StateHash, StorageError};
 
 /// The same key in every run, so that a corpus of sealed bytes stays readable.
-fn sealer() -> Sealer {
-    Sealer::new(Zeroizing::new([0x5f; 32]), 1)
+fn cipher() -> StorageCipher {
+    StorageCipher::new(Zeroizing::new([0x5f; 32]), 1)
 }
 
 /// A log entry as it lies on disk.
 pub fn seal_log_entry(record: &LogRecord) -> Vec<u8> {
-    table::seal_entry(&sealer(), record)
+    table::encrypt_entry(&cipher(), record)
 }
 
 /// Reads the log entry that lies at `index`.
@@ -23,7 +23,7 @@ pub fn seal_log_entry(record: &LogRecord) -> Vec<u8> {
 /// # Errors
 /// [`StorageError::Corrupt`], [`StorageError::Tampered`].
 pub fn open_log_entry(index: u64, value: &[u8]) -> Result<LogRecord, StorageError> {
-    table::open_entry(&sealer(), index, value)
+    table::decrypt_entry(&cipher(), index, value)
 }
 
 /// Reads a log entry whose seal is right, whatever it holds.
@@ -31,8 +31,8 @@ pub fn open_log_entry(index: u64, value: &[u8]) -> Result<LogRecord, StorageErro
 /// # Errors
 /// [`StorageError::Corrupt`].
 pub fn open_log_plaintext(index: u64, term: u64, plaintext: &[u8]) -> Result<LogRecord, StorageError> {
-    let value = table::seal_entry_plaintext(&sealer(), index, term, plaintext);
-    table::open_entry(&sealer(), index, &value)
+    let value = table::encrypt_entry_plaintext(&cipher(), index, term, plaintext);
+    table::decrypt_entry(&cipher(), index, &value)
 }
 
 /// What is written for the log mark that was read; `None` when it does not read.

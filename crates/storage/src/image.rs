@@ -23,8 +23,8 @@ use crate::disk::DataFolder;
 use crate::log::LogMark;
 use crate::state_hash::StateHash;
 use load::Loaded;
-use tree::Place;
-use writer::{Shared, Written};
+use tree::ImageFolder;
+use writer::{Shared, WriterState};
 
 /// Limits of the image.
 #[derive(Clone, Debug)]
@@ -121,28 +121,34 @@ impl ImageStore {
         options: ImageOptions,
         on_row: &mut OnRow<'_>,
     ) -> (Self, ImageOutcome) {
-        let place = Place::new(disk.image_folder(), disk.sealer(), &options);
-        let (written, outcome) = match load::load(disk, &place, snapshot, on_row) {
+        let location = ImageFolder::new(disk.image_folder(), disk.cipher(), &options);
+        let (state, outcome) = match load::load(disk, &location, snapshot, on_row) {
             Ok(Loaded {
                 tree,
                 meta,
                 row_bytes,
-            }) => (Written::new(place, tree, row_bytes), ImageOutcome::Usable(meta)),
+            }) => (
+                WriterState::new(location, tree, row_bytes),
+                ImageOutcome::Usable(meta),
+            ),
             Err(reason) => {
                 // A new node has had none.
                 if snapshot.is_some() || disk.log().last().is_some() {
                     metrics::counter!("kms_image_rebuilds_total").increment(1);
                     tracing::warn!(%reason, "rebuilding the state image from the snapshot and the log");
                 }
-                if let Err(reason) = place.wipe() {
+                if let Err(reason) = location.wipe() {
                     tracing::warn!(%reason, "cannot delete the unusable state image");
                 }
-                (Written::nothing(place), ImageOutcome::Rebuild { reason })
+                (
+                    WriterState::without_image(location),
+                    ImageOutcome::Rebuild { reason },
+                )
             }
         };
         let following = matches!(outcome, ImageOutcome::Usable(_));
         let shared = Arc::new(Shared::new(disk.log().clone(), options, following));
-        let writer = writer::spawn(Arc::clone(&shared), written);
+        let writer = writer::spawn(Arc::clone(&shared), state);
         (
             Self {
                 owner: Arc::new(Owner {

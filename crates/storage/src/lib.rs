@@ -10,25 +10,24 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod disk;
+mod disk_space;
+mod encryption;
 mod error;
 mod field;
-// What is read back from disk can be had from outside only inside a redb file.
-mod disk_space;
 #[doc(hidden)]
 pub mod fuzzing;
 mod image;
 mod log;
 mod random;
-mod seal;
 mod snapshot;
 mod state_hash;
 
 pub use disk::{Boot, DATA_FORMAT_VERSION, DataFolder, FolderOwner, PeerPresence, PeerRefused, StoreId};
 pub use disk_space::{DiskCalls, DiskSpace, KeptRoom, PlainDisk, Writable, allocate_by_writing};
+pub use encryption::{ENCRYPTION_OVERHEAD_BYTES, RootKey, RootKeyError, StorageCipher};
 pub use error::StorageError;
 pub use image::{ImageBatch, ImageMeta, ImageOptions, ImageOutcome, ImageRows, ImageStore, OnRow};
 pub use log::{FatalHook, LogMark, LogOptions, LogRecord, LogStore};
-pub use seal::{RootKey, RootKeyError, SEAL_OVERHEAD_BYTES, Sealer};
 pub use snapshot::{
     SNAPSHOT_FORMAT_VERSION, SnapshotChunk, SnapshotInfo, SnapshotOptions, SnapshotReader, SnapshotReceiver,
     SnapshotRows, SnapshotStore,

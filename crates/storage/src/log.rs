@@ -31,8 +31,8 @@ pub use options::{FatalHook, LogOptions};
 pub use record::{LogMark, LogRecord};
 
 use crate::disk_space::{Reserve, Writable};
+use crate::encryption::StorageCipher;
 use crate::error::StorageError;
-use crate::seal::Sealer;
 use queue::{Done, FlushCallback, Operation, Shared};
 use view::View;
 
@@ -53,12 +53,12 @@ impl LogStore {
     /// Starts the store on an opened database whose tables exist, and its writer thread.
     pub(crate) fn start(
         database: Arc<Database>,
-        sealer: Arc<Sealer>,
+        cipher: Arc<StorageCipher>,
         options: LogOptions,
         reserve: Arc<Reserve>,
     ) -> Result<Self, StorageError> {
-        let view = View::new(table::read_found(&database, &sealer)?);
-        let shared = Arc::new(Shared::new(database, sealer, options, view, reserve));
+        let view = View::new(table::read_stored_log(&database, &cipher)?);
+        let shared = Arc::new(Shared::new(database, cipher, options, view, reserve));
         let writer = writer::spawn(Arc::clone(&shared))?;
         Ok(Self {
             owner: Arc::new(Owner {
@@ -95,7 +95,7 @@ impl LogStore {
                 bytes_max,
             });
         }
-        shared.wait_for_room().await;
+        shared.wait_for_queue_space().await;
         let mut state = shared.lock();
         state.check_usable()?;
         state.view.check_follows(&records)?;
@@ -170,7 +170,7 @@ impl LogStore {
         bytes_max: usize,
     ) -> Result<Vec<LogRecord>, StorageError> {
         let disk_end = plan.disk.end;
-        let mut records = table::read_entries(transaction, &self.shared().sealer, plan.disk, bytes_max)?;
+        let mut records = table::read_entries(transaction, &self.shared().cipher, plan.disk, bytes_max)?;
         if records.last().is_none_or(|record| record.index + 1 < disk_end) {
             return Ok(records);
         }
@@ -191,7 +191,7 @@ impl LogStore {
     /// When the store is poisoned.
     pub async fn truncate_after(&self, kept: Option<LogMark>) -> Result<(), StorageError> {
         let keep_index = kept.as_ref().map(|mark| mark.index);
-        let (done, waiting) = Self::durable();
+        let (done, waiting) = Self::completion_channel();
         self.enqueue(Operation::TruncateAfter { keep_index, done }, |view| {
             view.truncate_after(kept)
         })?;
@@ -215,7 +215,7 @@ impl LogStore {
     /// # Errors
     /// When the store is poisoned.
     pub async fn save_vote(&self, vote: Bytes) -> Result<(), StorageError> {
-        let (done, waiting) = Self::durable();
+        let (done, waiting) = Self::completion_channel();
         self.enqueue(Operation::SaveVote { vote, done }, |_| ())?;
         waiting.await
     }
@@ -286,22 +286,22 @@ impl LogStore {
     /// # Errors
     /// When the store is poisoned.
     pub async fn flush(&self) -> Result<(), StorageError> {
-        let (done, waiting) = Self::durable();
+        let (done, waiting) = Self::completion_channel();
         self.enqueue(Operation::Flush { done }, |_| ())?;
         waiting.await
     }
 
     /// Writes a named row through the ordered writer; returns when it is durable.
     pub(crate) async fn put_row(&self, name: String, value: Option<Bytes>) -> Result<(), StorageError> {
-        let (done, waiting) = Self::durable();
+        let (done, waiting) = Self::completion_channel();
         self.enqueue(Operation::PutRow { name, value, done }, |_| ())?;
         waiting.await
     }
 
     /// As [`LogStore::put_row`], but blocks the thread; for opening a folder, which blocks anyway.
     pub(crate) fn put_row_blocking(&self, name: String, value: Option<Bytes>) -> Result<(), StorageError> {
-        let (told, waiting) = mpsc::channel();
-        let done = Box::new(move |result| drop(told.send(result)));
+        let (sender, waiting) = mpsc::channel();
+        let done = Box::new(move |result| drop(sender.send(result)));
         self.enqueue(Operation::PutRow { name, value, done }, |_| ())?;
         waiting.recv().unwrap_or_else(|_| Err(Self::writer_gone()))
     }
@@ -313,7 +313,7 @@ impl LogStore {
             .database
             .begin_read()
             .map_err(StorageError::engine)?;
-        table::read_row(&transaction, &self.shared().sealer, name)
+        table::read_row(&transaction, &self.shared().cipher, name)
     }
 
     /// Reads all rows whose name starts with `prefix`.
@@ -323,7 +323,7 @@ impl LogStore {
             .database
             .begin_read()
             .map_err(StorageError::engine)?;
-        table::read_rows(&transaction, &self.shared().sealer, prefix)
+        table::read_rows(&transaction, &self.shared().cipher, prefix)
     }
 
     /// Puts an operation into the queue and changes the view in the same instant, so that the queue
@@ -340,9 +340,9 @@ impl LogStore {
     }
 
     /// The two ends of an answer: nobody minds if the one who waited is gone.
-    fn durable() -> (Done, impl Future<Output = Result<(), StorageError>>) {
-        let (told, waiting) = oneshot::channel();
-        let done = Box::new(move |result| drop(told.send(result)));
+    fn completion_channel() -> (Done, impl Future<Output = Result<(), StorageError>>) {
+        let (sender, waiting) = oneshot::channel();
+        let done = Box::new(move |result| drop(sender.send(result)));
         (done, async move {
             waiting.await.unwrap_or_else(|_| Err(Self::writer_gone()))
         })

@@ -31,9 +31,9 @@ pub use read::{SnapshotChunk, SnapshotReader, SnapshotRows};
 pub use receive::SnapshotReceiver;
 
 use crate::disk::{DataFolder, FolderOwner, sync_folder};
+use crate::encryption::StorageCipher;
 use crate::error::StorageError;
 use crate::log::{LogMark, LogStore};
-use crate::seal::Sealer;
 use crate::state_hash::StateHash;
 
 const ROW_SNAPSHOT: &str = "snapshot";
@@ -135,7 +135,7 @@ pub struct SnapshotStore {
 struct Shared {
     folder: PathBuf,
     identity: FolderOwner,
-    sealer: Arc<Sealer>,
+    cipher: Arc<StorageCipher>,
     log: LogStore,
     options: SnapshotOptions,
     /// Held while a snapshot is published, so that a newer one is never replaced by an older one.
@@ -160,7 +160,7 @@ impl SnapshotStore {
             shared: Arc::new(Shared {
                 folder: disk.snapshot_folder(),
                 identity: disk.identity().clone(),
-                sealer: disk.sealer(),
+                cipher: disk.cipher(),
                 log,
                 options,
                 current: Mutex::new(None),
@@ -169,7 +169,7 @@ impl SnapshotStore {
         if let Some(info) = current {
             match store.verify(&info) {
                 Ok(()) => *store.lock() = Some(info),
-                Err(error) => store.give_up(&info, error)?,
+                Err(error) => store.discard_unreadable(&info, error)?,
             }
         }
         store.check_covers_purged()?;
@@ -287,7 +287,7 @@ impl SnapshotStore {
             &self.path_of(info),
             info.clone(),
             self.shared.identity.clone(),
-            Arc::clone(&self.shared.sealer),
+            Arc::clone(&self.shared.cipher),
         )
     }
 
@@ -297,7 +297,7 @@ impl SnapshotStore {
 
     /// An unreadable snapshot: the log alone may do, if it was never purged. A disk that refuses and
     /// a snapshot of a newer program say nothing about the snapshot.
-    fn give_up(&self, info: &SnapshotInfo, error: StorageError) -> Result<(), StorageError> {
+    fn discard_unreadable(&self, info: &SnapshotInfo, error: StorageError) -> Result<(), StorageError> {
         let lost = match &error {
             StorageError::Io { source, .. } => {
                 matches!(

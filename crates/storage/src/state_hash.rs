@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_rows_does_not_matter_and_their_content_does() {
+    fn hash_depends_on_row_content_but_not_order() {
         assert_eq!(of(&[("a", "1"), ("b", "2")]), of(&[("b", "2"), ("a", "1")]));
         assert_ne!(of(&[("a", "1"), ("b", "2")]), of(&[("a", "2"), ("b", "1")]));
         assert_ne!(
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_row_hashes_as_if_it_had_always_been_so() {
+    fn incremental_hash_equals_recomputed_hash() {
         let mut hash = of(&[("a", "1"), ("b", "2")]);
         hash.apply(b"a", Some(b"1"), Some(b"3"));
         hash.apply(b"b", Some(b"2"), None);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn one_known_row_has_the_hash_that_the_format_says() {
+    fn single_row_hash_matches_the_format() {
         let digest = Sha256::digest(b"\x00\x00\x00\x03key\x00\x00\x00\x05value");
         let hash = of(&[("key", "value")]);
         assert_eq!(hash.to_bytes().as_slice(), digest.as_slice());

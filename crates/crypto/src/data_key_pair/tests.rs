@@ -21,7 +21,7 @@ const ML_KEM: [(DataKeyPairSpec, KeySpec); 3] = [
 ];
 
 #[test]
-fn an_elliptic_curve_pair_can_be_imported_and_has_its_public_key() {
+fn ecc_pair_is_importable_and_matches_its_public_key() {
     for (spec, key_spec) in ECC {
         let pair = generate(spec, &mut test_rng()).expect("generates");
         let material = KeyMaterial::import(key_spec, &pair.private_key_der).expect("imports");
@@ -44,7 +44,7 @@ fn pairs_differ_from_one_call_to_the_next() {
 
 /// RFC 9935: PKCS#8 of version 1 around `[0] IMPLICIT OCTET STRING` of the 64-byte seed.
 #[test]
-fn an_ml_kem_private_key_is_its_seed_and_the_public_key_follows_from_it() {
+fn ml_kem_private_key_is_the_seed_of_its_public_key() {
     for (number, (spec, key_spec)) in (1..).zip(ML_KEM) {
         let pair = generate(spec, &mut test_rng()).expect("generates");
         let header = format!("3054020100300b06096086480165030404{number:02x}04428040");
@@ -54,8 +54,8 @@ fn an_ml_kem_private_key_is_its_seed_and_the_public_key_follows_from_it() {
         let stored = expand_ml_kem_seed(key_spec, seed).expect("64 bytes");
         let material = KeyMaterial::from_slice(key_spec, &stored).expect("a pair");
         assert_eq!(material.public_key_der(), Some(pair.public_key_der.as_slice()));
-        let made = encapsulate(&material).expect("encapsulates");
-        let taken = decapsulate(&material, &made.ciphertext).expect("decapsulates");
-        assert!(taken.ct_eq(&made.shared_secret));
+        let generated = encapsulate(&material).expect("encapsulates");
+        let decapsulated = decapsulate(&material, &generated.ciphertext).expect("decapsulates");
+        assert!(decapsulated.ct_eq(&generated.shared_secret));
     }
 }

@@ -54,8 +54,9 @@ macro_rules! ecdsa_agrees {
                 let signing = SigningKey::from(&theirs);
                 let verifying = VerifyingKey::from(&signing);
                 for (message_type, bytes) in forms {
-                    let made = sign(&ours, algorithm, message_type, bytes, &mut test_rng()).expect("signs");
-                    let read = DerSignature::try_from(made.as_slice()).expect("DER");
+                    let generated =
+                        sign(&ours, algorithm, message_type, bytes, &mut test_rng()).expect("signs");
+                    let read = DerSignature::try_from(generated.as_slice()).expect("DER");
                     let mut read = Signature::try_from(read).expect("a signature");
                     // k256 demands the lower of two values of s, as Bitcoin does and FIPS 186-5 does not.
                     if $spec == KeySpec::EccSecgP256k1 {
@@ -66,9 +67,9 @@ macro_rules! ecdsa_agrees {
                 }
                 let whole: Signature = signing.sign(message);
                 let prehashed: Signature = signing.sign_prehash(hashed.as_ref()).expect("signs");
-                for made in [whole.to_der(), prehashed.to_der()] {
+                for generated in [whole.to_der(), prehashed.to_der()] {
                     for (message_type, bytes) in forms {
-                        let verified = verify(&ours, algorithm, message_type, bytes, made.as_bytes());
+                        let verified = verify(&ours, algorithm, message_type, bytes, generated.as_bytes());
                         prop_assert_eq!(verified, Ok(()));
                     }
                 }
@@ -117,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
-    fn shared_secrets_are_those_of_rustcrypto(
+    fn shared_secrets_match_rustcrypto(
         ours in any::<[u8; 66]>(),
         theirs in any::<[u8; 66]>(),
     ) {
@@ -128,7 +129,7 @@ proptest! {
 
     /// Ed25519 is deterministic, so that the signatures are the same.
     #[test]
-    fn ed25519_signatures_are_those_of_ed25519_dalek(
+    fn ed25519_signatures_match_ed25519_dalek(
         seed in any::<[u8; 32]>(),
         message in proptest::collection::vec(any::<u8>(), 0..300),
     ) {
@@ -139,17 +140,17 @@ proptest! {
         prop_assert!(ours.public_key_der().expect("a public key").ends_with(public_key.as_bytes()));
 
         let algorithm = SigningAlgorithm::Ed25519Sha512;
-        let made = sign(&ours, algorithm, MessageType::Raw, &message, &mut test_rng()).expect("signs");
+        let generated = sign(&ours, algorithm, MessageType::Raw, &message, &mut test_rng()).expect("signs");
         let expected = theirs.sign(&message);
-        prop_assert_eq!(&made, &expected.to_bytes().to_vec());
+        prop_assert_eq!(&generated, &expected.to_bytes().to_vec());
         prop_assert!(public_key.verify(&message, &expected).is_ok());
         prop_assert_eq!(verify(&ours, algorithm, MessageType::Raw, &message, &expected.to_bytes()), Ok(()));
 
         let algorithm = SigningAlgorithm::Ed25519PhSha512;
         let hashed = digest::digest(&digest::SHA512, &message);
-        let made = sign(&ours, algorithm, MessageType::Digest, hashed.as_ref(), &mut test_rng()).expect("signs");
+        let generated = sign(&ours, algorithm, MessageType::Digest, hashed.as_ref(), &mut test_rng()).expect("signs");
         let hashing = ed25519_dalek::Digest::new_with_prefix(hashed.as_ref());
         let expected = theirs.sign_prehashed::<ed25519_dalek::Sha512>(hashing, None).expect("signs");
-        prop_assert_eq!(made, expected.to_bytes().to_vec());
+        prop_assert_eq!(generated, expected.to_bytes().to_vec());
     }
 }

@@ -112,7 +112,7 @@ fn a_key(spec: KeySpec) -> (&'static Curve, Vec<u8>, Vec<u8>, Vec<u8>) {
 }
 
 #[test]
-fn the_same_key_in_any_encoding_becomes_the_same_bytes() {
+fn all_encodings_of_a_key_import_to_the_same_bytes() {
     for spec in WEIERSTRASS {
         let (curve, scalar, point, compressed) = a_key(spec);
         let expected = import(spec, &parts(curve, &scalar).to_der()).expect("imports");
@@ -137,7 +137,7 @@ fn the_same_key_in_any_encoding_becomes_the_same_bytes() {
 
 /// So that the stored encoding, which this crate writes, is one that others know.
 #[test]
-fn stored_keys_are_as_aws_lc_writes_them() {
+fn stored_encoding_matches_aws_lc() {
     for spec in WEIERSTRASS {
         let (curve, scalar, point, _) = a_key(spec);
         let pair = EcdsaKeyPair::from_private_key_and_public_key(curve.signing, &scalar, &point);
@@ -167,7 +167,7 @@ fn generated_and_imported_keys_are_read_back() {
 }
 
 #[test]
-fn another_encoding_than_the_stored_one_is_not_read_back() {
+fn stored_key_in_a_non_canonical_encoding_is_rejected() {
     for spec in WEIERSTRASS {
         let (curve, scalar, ..) = a_key(spec);
         let shorter = parts(curve, &scalar).to_der();
@@ -181,7 +181,7 @@ fn another_encoding_than_the_stored_one_is_not_read_back() {
 
 /// Every byte is bound: by DER, by the curve, or by the public key that must belong to the private one.
 #[test]
-fn every_bit_flip_truncation_and_extension_of_a_stored_key_is_refused() {
+fn altered_or_truncated_stored_key_is_rejected() {
     for spec in WEIERSTRASS {
         let bytes = generated(spec).bytes().to_vec();
         for bit in 0..bytes.len() * 8 {
@@ -200,7 +200,7 @@ fn every_bit_flip_truncation_and_extension_of_a_stored_key_is_refused() {
 }
 
 #[test]
-fn trailing_bytes_are_refused_by_name() {
+fn trailing_bytes_are_rejected_with_a_reason() {
     for spec in WEIERSTRASS.into_iter().chain([ED25519]) {
         let longer = [generated(spec).bytes(), &[0]].concat();
         assert_eq!(
@@ -227,7 +227,7 @@ fn trailing_bytes_are_refused_by_name() {
 }
 
 #[test]
-fn scalars_out_of_range_are_refused_by_name_and_the_outermost_ones_are_not() {
+fn scalar_must_be_between_one_and_the_order_minus_one() {
     for spec in WEIERSTRASS {
         let curve = Curve::of(spec).expect("a curve");
         let refused = |scalar: &[u8]| refusal(spec, &parts(curve, scalar).to_der());
@@ -253,7 +253,7 @@ fn scalars_out_of_range_are_refused_by_name_and_the_outermost_ones_are_not() {
 }
 
 #[test]
-fn keys_of_another_curve_or_algorithm_are_refused_by_name() {
+fn wrong_curve_or_algorithm_is_rejected_with_a_reason() {
     let another_curve = "the key is on a different curve";
     let another_algorithm = "the key is for a different algorithm";
     for spec in WEIERSTRASS {
@@ -290,7 +290,7 @@ fn keys_of_another_curve_or_algorithm_are_refused_by_name() {
 }
 
 #[test]
-fn public_keys_off_the_curve_or_of_another_key_are_refused_by_name() {
+fn invalid_or_mismatched_public_key_is_rejected() {
     for spec in WEIERSTRASS {
         let (curve, scalar, point, _) = a_key(spec);
         let other = generated(spec);
@@ -334,7 +334,7 @@ fn ed25519_der(private_key: &[u8], parameters: Option<AnyRef<'_>>, public_key: O
 }
 
 #[test]
-fn an_ed25519_key_is_imported_with_and_without_its_public_key() {
+fn ed25519_key_imports_with_or_without_its_public_key() {
     let material = generated(ED25519);
     let public_key = material.public_key_der()[12..].to_vec();
     let private_key = material.bytes()[14..].to_vec();
@@ -358,7 +358,7 @@ fn an_ed25519_key_is_imported_with_and_without_its_public_key() {
 }
 
 #[test]
-fn an_ed25519_key_of_another_length_or_form_is_refused_by_name() {
+fn malformed_ed25519_key_is_rejected_with_a_reason() {
     let not_wrapped = ed25519_der(&[7; 32], None, None);
     assert_eq!(
         refusal(ED25519, &not_wrapped),
@@ -379,7 +379,7 @@ fn an_ed25519_key_of_another_length_or_form_is_refused_by_name() {
 }
 
 #[test]
-fn no_bytes_make_the_reader_panic() {
+fn import_never_panics_on_arbitrary_bytes() {
     use proptest::prelude::any;
     use proptest::test_runner::{Config, TestRunner};
     let mut runner = TestRunner::new_with_rng(

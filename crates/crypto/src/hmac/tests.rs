@@ -22,7 +22,7 @@ fn material(spec: KeySpec) -> KeyMaterial {
 }
 
 #[test]
-fn keys_from_the_digests_length_to_1024_bits_are_imported() {
+fn import_accepts_keys_from_digest_length_to_1024_bits() {
     for (spec, algorithm) in SPECS {
         let shortest = key_bytes(spec).expect("an HMAC spec");
         for length in 0..=130 {
@@ -42,7 +42,7 @@ fn keys_from_the_digests_length_to_1024_bits_are_imported() {
             let imported = imported.expect("imports");
             assert_eq!(imported.bytes(), bytes);
             assert_eq!(imported.is_long(), length > shortest);
-            let stored = HmacMaterial::from_stored(spec, &bytes).expect("opens");
+            let stored = HmacMaterial::from_stored(spec, &bytes).expect("reads");
             let code = stored.generate_mac(algorithm, b"a message");
             assert_eq!(imported.verify_mac(algorithm, b"a message", &code), Ok(()));
         }
@@ -50,40 +50,43 @@ fn keys_from_the_digests_length_to_1024_bits_are_imported() {
 }
 
 #[test]
-fn every_bit_flip_truncation_and_extension_of_a_code_is_refused() {
+fn altered_truncated_or_extended_mac_is_rejected() {
     for (spec, algorithm) in SPECS {
         let material = material(spec);
-        let made = mac::generate(&material, algorithm, b"a message").expect("a code");
-        assert_eq!(made.len(), key_bytes(spec).expect("an HMAC spec"));
-        assert_eq!(mac::verify(&material, algorithm, b"a message", &made), Ok(()));
+        let generated = mac::generate(&material, algorithm, b"a message").expect("a code");
+        assert_eq!(generated.len(), key_bytes(spec).expect("an HMAC spec"));
+        assert_eq!(
+            mac::verify(&material, algorithm, b"a message", &generated),
+            Ok(())
+        );
         let refused = |message: &[u8], code: &[u8]| {
             assert_eq!(
                 mac::verify(&material, algorithm, message, code),
                 Err(CryptoError::InvalidMac)
             );
         };
-        for bit in 0..made.len() * 8 {
-            let mut flipped = made.clone();
+        for bit in 0..generated.len() * 8 {
+            let mut flipped = generated.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             refused(b"a message", &flipped);
         }
-        for length in 0..made.len() {
-            refused(b"a message", &made[..length]);
+        for length in 0..generated.len() {
+            refused(b"a message", &generated[..length]);
         }
-        refused(b"a message", &[made.as_slice(), &[0]].concat());
-        refused(b"another message", &made);
+        refused(b"a message", &[generated.as_slice(), &[0]].concat());
+        refused(b"another message", &generated);
     }
 }
 
 #[test]
-fn a_key_has_the_one_algorithm_of_its_spec() {
+fn key_supports_only_the_algorithm_of_its_spec() {
     for (spec, _) in SPECS {
         let material = material(spec);
         for (other, algorithm) in SPECS {
-            let made = mac::generate(&material, algorithm, b"");
-            assert_eq!(made.is_ok(), other == spec, "{spec} {algorithm}");
+            let generated = mac::generate(&material, algorithm, b"");
+            assert_eq!(generated.is_ok(), other == spec, "{spec} {algorithm}");
             if other != spec {
-                assert_eq!(made, Err(CryptoError::WrongSpec(spec)));
+                assert_eq!(generated, Err(CryptoError::WrongSpec(spec)));
             }
         }
     }
@@ -110,15 +113,15 @@ fn by_rustcrypto(algorithm: MacAlgorithm, key: &[u8], message: &[u8]) -> Vec<u8>
 
 proptest! {
     #[test]
-    fn codes_are_those_of_another_implementation(
+    fn macs_match_rustcrypto(
         bytes in any::<[u8; 64]>(),
         message in proptest::collection::vec(any::<u8>(), 0..300),
     ) {
         for (spec, algorithm) in SPECS {
             let key = &bytes[..key_bytes(spec).expect("an HMAC spec")];
             let material = KeyMaterial::import(spec, &SecretBytes::copy_of(key)).expect("imports");
-            let made = mac::generate(&material, algorithm, &message).expect("a code");
-            prop_assert_eq!(made, by_rustcrypto(algorithm, key, &message));
+            let generated = mac::generate(&material, algorithm, &message).expect("a code");
+            prop_assert_eq!(generated, by_rustcrypto(algorithm, key, &message));
         }
     }
 }

@@ -46,7 +46,7 @@ fn wrapped(
 }
 
 #[test]
-fn material_that_openssl_wrapped_unwraps_by_its_algorithm_and_no_other() {
+fn openssl_wrapped_material_needs_the_matching_algorithm() {
     assert_eq!(VECTORS.len(), 3, "a vector for each wrapping key spec");
     for vector in VECTORS.iter() {
         let key = key_pair(vector);
@@ -62,7 +62,7 @@ fn material_that_openssl_wrapped_unwraps_by_its_algorithm_and_no_other() {
 }
 
 #[test]
-fn any_changed_bit_and_any_length_of_wrapped_material_is_refused_alike() {
+fn altered_wrapped_material_always_gives_the_same_error() {
     let vector = &VECTORS[0];
     let key = key_pair(vector);
     for (algorithm, bits_apart) in ALGORITHMS.into_iter().zip([17, 5, 17, 5]) {
@@ -84,7 +84,7 @@ fn any_changed_bit_and_any_length_of_wrapped_material_is_refused_alike() {
 }
 
 #[test]
-fn the_aes_key_of_a_key_wrap_is_256_bits() {
+fn key_wrap_requires_a_256_bit_aes_key() {
     let key = key_pair(&VECTORS[0]);
     let algorithm = WrappingAlgorithm::RsaAesKeyWrapSha256;
     let right = wrapped(&key, OaepDigest::Sha256, &[7; 32], &[7; 32], b"material");
@@ -100,7 +100,7 @@ fn the_aes_key_of_a_key_wrap_is_256_bits() {
 
 /// The second unwrapping then runs with a key of zeros, which must not become a key that anyone can wrap with.
 #[test]
-fn material_under_the_key_that_stands_in_for_a_missing_one_is_refused() {
+fn material_wrapped_with_the_dummy_zero_key_is_rejected() {
     let key = key_pair(&VECTORS[0]);
     let mut encrypted = wrapped(&key, OaepDigest::Sha256, &[0; 32], &[0; 32], b"material");
     let algorithm = WrappingAlgorithm::RsaAesKeyWrapSha256;
@@ -123,7 +123,7 @@ fn material_of_any_length_unwraps() {
 }
 
 #[test]
-fn a_wrapping_key_survives_as_bytes_of_its_spec() {
+fn import_key_pair_round_trips_only_with_its_own_spec() {
     let key = ImportKeyPair::generate(WrappingKeySpec::Rsa2048).expect("generates");
     let bytes = crate::SecretBytes::copy_of(key.bytes());
     let restored = ImportKeyPair::from_bytes(WrappingKeySpec::Rsa2048, &bytes).expect("reads");

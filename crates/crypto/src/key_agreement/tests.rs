@@ -30,7 +30,7 @@ fn refusal(material: &KeyMaterial, peer: &[u8]) -> &'static str {
 }
 
 #[test]
-fn both_sides_derive_the_same_secret_as_long_as_the_field() {
+fn both_sides_derive_the_same_field_sized_secret() {
     for (spec, coordinate_bytes, _) in CURVES {
         let (one, other) = (material(spec), material(spec));
         let secret = derive_shared_secret(&one, &public_key(&other)).expect("derives");
@@ -63,7 +63,7 @@ fn points_off_the_curve_are_refused() {
 
 /// Infinity, the only point of low order on these curves; the hybrid form; and coordinates of nothing.
 #[test]
-fn infinity_and_other_forms_of_a_point_are_refused() {
+fn infinity_and_invalid_point_encodings_are_rejected() {
     for (spec, coordinate_bytes, point_at) in CURVES {
         let (one, other) = (material(spec), material(spec));
         let peer = public_key(&other);
@@ -123,7 +123,7 @@ fn element(tag: u8, content: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_compressed_point_is_the_same_point() {
+fn compressed_point_gives_the_same_secret() {
     for (spec, coordinate_bytes, point_at) in CURVES {
         let (one, other) = (material(spec), material(spec));
         let peer = public_key(&other);
@@ -136,7 +136,7 @@ fn a_compressed_point_is_the_same_point() {
 }
 
 #[test]
-fn keys_of_another_curve_or_kind_are_refused_by_name() {
+fn peer_key_of_another_curve_or_type_is_rejected() {
     let others = [
         (KeySpec::EccNistP256, "the key is on a different curve"),
         (KeySpec::EccNistP384, "the key is on a different curve"),

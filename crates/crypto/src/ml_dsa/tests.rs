@@ -28,7 +28,7 @@ fn public_key_by_ml_dsa<P: MlDsaParams>(seed: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn both_libraries_make_the_same_public_key_from_a_seed() {
+fn both_libraries_derive_the_same_public_key() {
     for (spec, length, _) in SPECS {
         for seed in [[0; 32], [0xff; 32], [0x5a; 32]] {
             let material = MlDsaMaterial::from_stored(spec, &seed).expect("any seed");
@@ -45,7 +45,7 @@ fn both_libraries_make_the_same_public_key_from_a_seed() {
 }
 
 #[test]
-fn only_32_bytes_are_a_seed() {
+fn seed_must_be_32_bytes() {
     for (spec, ..) in SPECS {
         for length in [0, 31, 33, 2_560, 4_032, 4_896] {
             assert_eq!(
@@ -58,7 +58,7 @@ fn only_32_bytes_are_a_seed() {
 
 /// RFC 9881: the object identifier 2.16.840.1.101.3.4.3.17, 18 or 19, no parameters, and the key as it is.
 #[test]
-fn public_keys_are_subject_public_key_infos_of_rfc_9881() {
+fn public_key_encoding_follows_rfc_9881() {
     let prefixes = [
         "30820532300b06096086480165030403110382052100",
         "308207b2300b0609608648016503040312038207a100",
@@ -73,7 +73,7 @@ fn public_keys_are_subject_public_key_infos_of_rfc_9881() {
 
 /// A signature over the representative is one over the message, and the other way round.
 #[test]
-fn a_message_and_its_representative_have_the_same_signatures() {
+fn raw_and_external_mu_signatures_are_interchangeable() {
     for (spec, _, signature_bytes) in SPECS {
         let material = material(spec);
         let message = b"a message of any length";
@@ -111,19 +111,19 @@ fn verifies_by_ml_dsa<P: MlDsaParams>(public_key: &[u8], message: &[u8], signatu
 }
 
 #[test]
-fn signatures_verify_by_the_other_library_both_ways() {
+fn each_library_verifies_the_others_signatures() {
     let rng = &mut test_rng();
     for (spec, ..) in SPECS {
         let material = material(spec);
         let (public_key, message) = (public_key(&material), [9; 100]);
-        let made = material.sign(MessageType::Raw, &message, rng).expect("signs");
+        let generated = material.sign(MessageType::Raw, &message, rng).expect("signs");
         let verifies = match spec {
             KeySpec::MlDsa44 => verifies_by_ml_dsa::<MlDsa44>,
             KeySpec::MlDsa65 => verifies_by_ml_dsa::<MlDsa65>,
             _ => verifies_by_ml_dsa::<MlDsa87>,
         };
-        assert!(verifies(public_key, &message, &made));
-        assert!(!verifies(public_key, &message[1..], &made));
+        assert!(verifies(public_key, &message, &generated));
+        assert!(!verifies(public_key, &message[1..], &generated));
 
         let mu = mu_of(spec, public_key, &message);
         let theirs = material.sign(MessageType::ExternalMu, &mu, rng).expect("signs");
@@ -135,7 +135,7 @@ fn signatures_verify_by_the_other_library_both_ways() {
 }
 
 #[test]
-fn a_public_key_has_exactly_its_length_and_is_not_der() {
+fn public_key_must_be_raw_bytes_of_the_exact_length() {
     for (spec, length, _) in SPECS {
         for other in [0, length - 1, length + 1] {
             assert!(MlDsaVerifyingKey::from_bytes(spec, &vec![0; other]).is_err());

@@ -35,28 +35,28 @@ fn shared_secrets_agree_and_have_32_bytes() {
     for (spec, ciphertext_bytes) in SPECS {
         let key = KeyMaterial::MlKem(material(spec));
         let read = KeyMaterial::from_slice(spec, key.bytes()).expect("reads");
-        let made = encapsulate(&read).expect("encapsulates");
-        assert_eq!(made.ciphertext.len(), ciphertext_bytes);
-        assert_eq!(made.shared_secret.len(), 32);
-        let taken = decapsulate(&key, &made.ciphertext).expect("decapsulates");
-        assert!(taken.ct_eq(&made.shared_secret));
+        let generated = encapsulate(&read).expect("encapsulates");
+        assert_eq!(generated.ciphertext.len(), ciphertext_bytes);
+        assert_eq!(generated.shared_secret.len(), 32);
+        let decapsulated = decapsulate(&key, &generated.ciphertext).expect("decapsulates");
+        assert!(decapsulated.ct_eq(&generated.shared_secret));
         let again = encapsulate(&read).expect("encapsulates");
-        assert!(!again.shared_secret.ct_eq(&made.shared_secret));
+        assert!(!again.shared_secret.ct_eq(&generated.shared_secret));
     }
 }
 
 /// FIPS 203 rejects implicitly: a changed ciphertext gives another secret, the same one each time, and no error.
 #[test]
-fn a_bit_flip_gives_another_secret_and_no_error() {
+fn altered_ciphertext_is_rejected_implicitly() {
     for (spec, ciphertext_bytes) in SPECS {
         let key = KeyMaterial::MlKem(material(spec));
-        let made = encapsulate(&key).expect("encapsulates");
+        let generated = encapsulate(&key).expect("encapsulates");
         for bit in 0..ciphertext_bytes * 8 {
-            let mut flipped = made.ciphertext.clone();
+            let mut flipped = generated.ciphertext.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let secret = decapsulate(&key, &flipped).expect("no error");
             assert_eq!(secret.len(), 32);
-            assert!(!secret.ct_eq(&made.shared_secret), "bit {bit}");
+            assert!(!secret.ct_eq(&generated.shared_secret), "bit {bit}");
             if bit % 997 == 0 {
                 assert!(decapsulate(&key, &flipped).expect("no error").ct_eq(&secret));
             }
@@ -65,15 +65,15 @@ fn a_bit_flip_gives_another_secret_and_no_error() {
 }
 
 #[test]
-fn only_a_wrong_length_of_a_ciphertext_is_an_error() {
+fn decapsulation_fails_only_for_a_wrong_length() {
     for (spec, ciphertext_bytes) in SPECS {
         let key = KeyMaterial::MlKem(material(spec));
-        let made = encapsulate(&key).expect("encapsulates");
+        let generated = encapsulate(&key).expect("encapsulates");
         for length in 0..ciphertext_bytes {
-            let error = decapsulate(&key, &made.ciphertext[..length]).err();
+            let error = decapsulate(&key, &generated.ciphertext[..length]).err();
             assert_eq!(error, Some(CryptoError::InvalidCiphertext), "length {length}");
         }
-        let longer = [made.ciphertext.as_slice(), &[0]].concat();
+        let longer = [generated.ciphertext.as_slice(), &[0]].concat();
         assert_eq!(
             decapsulate(&key, &longer).err(),
             Some(CryptoError::InvalidCiphertext)
@@ -83,7 +83,7 @@ fn only_a_wrong_length_of_a_ciphertext_is_an_error() {
 }
 
 #[test]
-fn stored_keys_that_are_no_pair_are_refused_by_name() {
+fn mismatched_stored_keys_are_rejected_with_a_reason() {
     for (spec, _) in SPECS {
         let parameters = ParameterSet::of(spec).expect("an ML-KEM spec");
         let bytes = material(spec).bytes().to_vec();
@@ -113,7 +113,7 @@ fn stored_keys_that_are_no_pair_are_refused_by_name() {
 
 /// FIPS 203, section 7.2, for a key that is otherwise a pair: each coefficient of a triple of bytes.
 #[test]
-fn an_encapsulation_key_with_a_coefficient_above_the_modulus_is_refused() {
+fn coefficient_above_the_modulus_is_rejected() {
     for (spec, _) in SPECS {
         let parameters = ParameterSet::of(spec).expect("an ML-KEM spec");
         let last = parameters.encoded_vector_bytes() - 3;
@@ -140,7 +140,7 @@ fn an_encapsulation_key_with_a_coefficient_above_the_modulus_is_refused() {
 
 /// RFC 9935: the object identifier 2.16.840.1.101.3.4.4.1, 2 or 3, no parameters, and the key as it is.
 #[test]
-fn public_keys_are_subject_public_key_infos_of_rfc_9935() {
+fn public_key_encoding_follows_rfc_9935() {
     let prefixes = [
         "30820332300b06096086480165030404010382032100",
         "308204b2300b0609608648016503040402038204a100",
@@ -159,15 +159,15 @@ fn public_keys_are_subject_public_key_infos_of_rfc_9935() {
 #[test]
 fn shared_secrets_agree_with_another_implementation_both_ways() {
     fn agree(material: &MlKemMaterial, theirs: &impl Decapsulate) {
-        let made = material.encapsulate().expect("encapsulates");
-        let taken = theirs
-            .decapsulate_slice(&made.ciphertext)
+        let generated = material.encapsulate().expect("encapsulates");
+        let decapsulated = theirs
+            .decapsulate_slice(&generated.ciphertext)
             .expect("the right length");
-        assert_eq!(taken.as_slice(), made.shared_secret.expose());
+        assert_eq!(decapsulated.as_slice(), generated.shared_secret.expose());
 
         let (ciphertext, secret) = theirs.encapsulation_key().encapsulate_with_rng(&mut test_rng());
-        let taken = material.decapsulate(&ciphertext).expect("decapsulates");
-        assert_eq!(taken.expose(), secret.as_slice());
+        let decapsulated = material.decapsulate(&ciphertext).expect("decapsulates");
+        assert_eq!(decapsulated.expose(), secret.as_slice());
     }
     let seed = [0x42; 64];
     for (spec, _) in SPECS {

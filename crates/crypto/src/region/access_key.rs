@@ -2,7 +2,7 @@
 //! alone, and the labels tell it from everything else (docs/reference/formats.md, "Between regions").
 
 use super::hpke_key::suite_id;
-use super::shipment::{Cargo, HpkeRecipient, open_bound, seal_bound};
+use super::shipment::{HpkeRecipient, PayloadKind, hpke_open, hpke_seal};
 use super::{HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, RegionVerifyingKey};
 use crate::access_key::is_secret;
 use crate::error::CryptoError;
@@ -29,7 +29,7 @@ pub struct AccessKeyShipmentPlace<'a> {
 
 impl AccessKeyShipmentPlace<'_> {
     fn info(&self, hpke_key_id: HpkeKeyId) -> Fields {
-        let fields = Fields::new(Cargo::AccessKeySecret.info_label())
+        let fields = Fields::new(PayloadKind::AccessKeySecret.info_label())
             .bytes(&suite_id())
             .text(self.cluster);
         let fields = self.source.append_to(fields);
@@ -48,14 +48,21 @@ impl AccessKeyShipmentPlace<'_> {
 /// [`CryptoError::Library`].
 pub fn seal_access_key_secret(
     secret: &SecretBytes,
-    place: &AccessKeyShipmentPlace<'_>,
+    context: &AccessKeyShipmentPlace<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
     let body = SecretBytes::copy_of(secret.expose());
-    let info = place.info(recipient.id());
-    seal_bound(Cargo::AccessKeySecret, body, &info, recipient, signing_key, rng)
+    let info = context.info(recipient.id());
+    hpke_seal(
+        PayloadKind::AccessKeySecret,
+        body,
+        &info,
+        recipient,
+        signing_key,
+        rng,
+    )
 }
 
 /// Checks the source's signature and opens the secret of an access key.
@@ -65,15 +72,15 @@ pub fn seal_access_key_secret(
 /// signature already.
 pub fn open_access_key_secret(
     frame: &[u8],
-    place: &AccessKeyShipmentPlace<'_>,
+    context: &AccessKeyShipmentPlace<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<SecretBytes, CryptoError> {
     let recipient = HpkeRecipient {
         pair: recipient,
-        info: &place.info(recipient.id()),
+        info: &context.info(recipient.id()),
     };
-    let secret = open_bound(Cargo::AccessKeySecret, frame, &recipient, source)?;
+    let secret = hpke_open(PayloadKind::AccessKeySecret, frame, &recipient, source)?;
     if is_secret(secret.expose()) {
         Ok(secret)
     } else {
@@ -116,7 +123,7 @@ mod tests {
             }
         }
 
-        fn place(&self) -> AccessKeyShipmentPlace<'_> {
+        fn context(&self) -> AccessKeyShipmentPlace<'_> {
             AccessKeyShipmentPlace {
                 cluster: "concord",
                 source: &self.source,
@@ -127,40 +134,47 @@ mod tests {
             }
         }
 
-        fn seal(&self, secret: &SecretBytes, place: &AccessKeyShipmentPlace<'_>) -> Vec<u8> {
+        fn encrypt(&self, secret: &SecretBytes, context: &AccessKeyShipmentPlace<'_>) -> Vec<u8> {
             let (recipient, rng) = (self.recipient.public(), &mut test_rng());
-            seal_access_key_secret(secret, place, recipient, &self.signing_key, rng).unwrap()
+            seal_access_key_secret(secret, context, recipient, &self.signing_key, rng).unwrap()
         }
 
-        fn open(&self, place: &AccessKeyShipmentPlace<'_>, frame: &[u8]) -> Result<SecretBytes, CryptoError> {
-            open_access_key_secret(frame, place, &self.recipient, &self.signing_key.verifying_key())
+        fn decrypt(
+            &self,
+            context: &AccessKeyShipmentPlace<'_>,
+            frame: &[u8],
+        ) -> Result<SecretBytes, CryptoError> {
+            open_access_key_secret(frame, context, &self.recipient, &self.signing_key.verifying_key())
         }
     }
 
     #[test]
-    fn a_secret_arrives_in_its_place() {
+    fn secret_round_trips_with_a_matching_context() {
         let f = Fixture::new();
-        let opened = f.open(&f.place(), &f.seal(&f.secret, &f.place())).ok().unwrap();
-        assert!(opened.ct_eq(&f.secret));
+        let decrypted = f
+            .decrypt(&f.context(), &f.encrypt(&f.secret, &f.context()))
+            .ok()
+            .unwrap();
+        assert!(decrypted.ct_eq(&f.secret));
     }
 
     #[test]
-    fn a_secret_sealed_for_another_place_does_not_open() {
+    fn secret_for_another_context_is_rejected() {
         let f = Fixture::new();
-        let own = f.place();
-        let frame = f.seal(&f.secret, &own);
-        let other_life = life("us-east-1", 9);
+        let own = f.context();
+        let frame = f.encrypt(&f.secret, &own);
+        let other_incarnation = life("us-east-1", 9);
         let others = [
             AccessKeyShipmentPlace {
                 cluster: "other",
                 ..own
             },
             AccessKeyShipmentPlace {
-                source: &other_life,
+                source: &other_incarnation,
                 ..own
             },
             AccessKeyShipmentPlace {
-                destination: &other_life,
+                destination: &other_incarnation,
                 ..own
             },
             AccessKeyShipmentPlace {
@@ -173,19 +187,28 @@ mod tests {
             },
             AccessKeyShipmentPlace { revision: 4, ..own },
         ];
-        for place in others {
-            assert_eq!(f.open(&place, &frame).err(), Some(CryptoError::PeerSignature));
+        for context in others {
+            assert_eq!(
+                f.decrypt(&context, &frame).err(),
+                Some(CryptoError::PeerSignature)
+            );
         }
     }
 
     #[test]
-    fn an_altered_frame_does_not_open_and_bytes_that_are_no_secret_are_refused() {
+    fn altered_frame_or_malformed_secret_is_rejected() {
         let f = Fixture::new();
-        let mut frame = f.seal(&f.secret, &f.place());
+        let mut frame = f.encrypt(&f.secret, &f.context());
         let middle = frame.len() / 2;
         frame[middle] ^= 1;
-        assert_eq!(f.open(&f.place(), &frame).err(), Some(CryptoError::PeerSignature));
-        let lie = f.seal(&SecretBytes::copy_of(&[b'='; 40]), &f.place());
-        assert_eq!(f.open(&f.place(), &lie).err(), Some(CryptoError::PeerFrame));
+        assert_eq!(
+            f.decrypt(&f.context(), &frame).err(),
+            Some(CryptoError::PeerSignature)
+        );
+        let forged = f.encrypt(&SecretBytes::copy_of(&[b'='; 40]), &f.context());
+        assert_eq!(
+            f.decrypt(&f.context(), &forged).err(),
+            Some(CryptoError::PeerFrame)
+        );
     }
 }

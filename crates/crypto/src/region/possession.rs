@@ -7,21 +7,21 @@ use aws_lc_rs::hmac;
 
 const LABEL: &str = "concord.kms/possession/v1";
 
-/// What only those can say who hold the material, or the commitment to it: `holder` says it to `asker` under one resolution of the
+/// What only those can say who hold the material, or the commitment to it: `holder` says it to `verifier` under one resolution of the
 /// council. Another region cannot repeat it as its own.
 pub fn possession(
     commitment: &MaterialCommitment,
     cluster: &str,
     holder: &RegionLife,
-    asker: &RegionLife,
+    verifier: &RegionLife,
     resolution: u64,
 ) -> [u8; 32] {
     let fields = Fields::new(LABEL)
         .text(cluster)
         .region(&holder.region)
         .incarnation(&holder.incarnation)
-        .region(&asker.region)
-        .incarnation(&asker.incarnation)
+        .region(&verifier.region)
+        .incarnation(&verifier.incarnation)
         .number(resolution);
     let key = hmac::Key::new(hmac::HMAC_SHA256, commitment.as_bytes());
     let mut tag = [0; 32];

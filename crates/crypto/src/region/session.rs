@@ -2,7 +2,7 @@
 //! key alone, and the labels tell it from everything else (docs/reference/formats.md, "Between regions").
 
 use super::hpke_key::suite_id;
-use super::shipment::{Cargo, HpkeRecipient, open_bound, seal_bound};
+use super::shipment::{HpkeRecipient, PayloadKind, hpke_open, hpke_seal};
 use super::{HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, RegionVerifyingKey};
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -11,7 +11,7 @@ use crate::{CryptoRng, SecretBytes, SecretKey256};
 use kms_domain::vocabulary::{AccessKeyId, HpkeKeyId};
 
 const PURPOSE: &str = "session";
-const PLACE_LABEL: &str = "concord.kms/session-place/v1";
+const CONTEXT_LABEL: &str = "concord.kms/session-place/v1";
 
 /// What seals one session, and nothing else.
 pub struct SessionKey(WrappingKey);
@@ -31,7 +31,7 @@ pub struct SessionKeyPlace<'a> {
 
 impl SessionKeyPlace<'_> {
     fn info(&self, hpke_key_id: HpkeKeyId) -> Fields {
-        let fields = Fields::new(Cargo::SessionKey.info_label())
+        let fields = Fields::new(PayloadKind::SessionKey.info_label())
             .bytes(&suite_id())
             .text(self.cluster);
         let fields = self.source.append_to(fields);
@@ -70,15 +70,15 @@ impl SessionKey {
         session: &[u8],
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        self.0.wrap(PURPOSE, place(id).as_bytes(), session, rng)
+        self.0.wrap(PURPOSE, context(id).as_bytes(), session, rng)
     }
 
     /// Opens what [`SessionKey::seal`] made for the same access key.
     ///
     /// # Errors
     /// [`CryptoError::Unwrap`], whatever is wrong.
-    pub fn open(&self, id: AccessKeyId, sealed: &[u8]) -> Result<SecretBytes, CryptoError> {
-        self.0.unwrap(PURPOSE, place(id).as_bytes(), sealed)
+    pub fn open(&self, id: AccessKeyId, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
+        self.0.unwrap(PURPOSE, context(id).as_bytes(), encrypted)
     }
 
     /// Seals the key to another region and signs it.
@@ -87,14 +87,14 @@ impl SessionKey {
     /// [`CryptoError::Library`].
     pub fn seal_to(
         &self,
-        place: &SessionKeyPlace<'_>,
+        context: &SessionKeyPlace<'_>,
         recipient: &HpkePublicKey,
         signing_key: &RegionSigningKey,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
         let body = SecretBytes::copy_of(self.bytes());
-        let info = place.info(recipient.id());
-        seal_bound(Cargo::SessionKey, body, &info, recipient, signing_key, rng)
+        let info = context.info(recipient.id());
+        hpke_seal(PayloadKind::SessionKey, body, &info, recipient, signing_key, rng)
     }
 
     /// Checks the source's signature and opens what [`SessionKey::seal_to`] made for the same place.
@@ -103,20 +103,20 @@ impl SessionKey {
     /// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`].
     pub fn open_from(
         frame: &[u8],
-        place: &SessionKeyPlace<'_>,
+        context: &SessionKeyPlace<'_>,
         recipient: &HpkeKeyPair,
         source: &RegionVerifyingKey,
     ) -> Result<Self, CryptoError> {
         let recipient = HpkeRecipient {
             pair: recipient,
-            info: &place.info(recipient.id()),
+            info: &context.info(recipient.id()),
         };
-        Self::from_bytes(&open_bound(Cargo::SessionKey, frame, &recipient, source)?)
+        Self::from_bytes(&hpke_open(PayloadKind::SessionKey, frame, &recipient, source)?)
     }
 }
 
-fn place(id: AccessKeyId) -> Fields {
-    Fields::new(PLACE_LABEL).text(id.as_str())
+fn context(id: AccessKeyId) -> Fields {
+    Fields::new(CONTEXT_LABEL).text(id.as_str())
 }
 
 #[cfg(test)]
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_opens_in_the_region_that_its_key_was_sealed_to() {
+    fn session_decrypts_only_in_the_destination_region() {
         let rng = &mut test_rng();
         let (source, destination, third) = (life("us-east-1"), life("eu-west-1"), life("sa-east-1"));
         let signing_key = RegionSigningKey::generate(rng).unwrap();
@@ -147,14 +147,14 @@ mod tests {
             id,
         };
         let key = SessionKey::generate(rng);
-        let sealed = key.seal(id, b"who", rng).unwrap();
+        let encrypted = key.seal(id, b"who", rng).unwrap();
         let frame = key.seal_to(&own, recipient.public(), &signing_key, rng).unwrap();
-        let open = |place: &SessionKeyPlace<'_>, frame: &[u8]| {
-            SessionKey::open_from(frame, place, &recipient, &signing_key.verifying_key())
+        let open = |context: &SessionKeyPlace<'_>, frame: &[u8]| {
+            SessionKey::open_from(frame, context, &recipient, &signing_key.verifying_key())
         };
-        let opened = open(&own, &frame).ok().unwrap();
-        assert_eq!(opened.open(id, &sealed).ok().unwrap().expose(), b"who");
-        assert!(opened.open(other, &sealed).is_err());
+        let decrypted = open(&own, &frame).ok().unwrap();
+        assert_eq!(decrypted.open(id, &encrypted).ok().unwrap().expose(), b"who");
+        assert!(decrypted.open(other, &encrypted).is_err());
         let others = [
             SessionKeyPlace { id: other, ..own },
             SessionKeyPlace {
@@ -166,8 +166,8 @@ mod tests {
                 ..own
             },
         ];
-        for place in others {
-            assert_eq!(open(&place, &frame).err(), Some(CryptoError::PeerSignature));
+        for context in others {
+            assert_eq!(open(&context, &frame).err(), Some(CryptoError::PeerSignature));
         }
         let mut altered = frame;
         altered[1_200] ^= 1;

@@ -31,7 +31,7 @@ pub const SHIPMENT_BYTES_MAX: usize = 8_192;
 
 /// What travels, as the labels tell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cargo {
+pub(super) enum PayloadKind {
     /// A commitment, then the material that it commits to.
     Material,
     /// A commitment alone.
@@ -42,7 +42,7 @@ pub(super) enum Cargo {
     SessionKey,
 }
 
-impl Cargo {
+impl PayloadKind {
     pub(super) const fn info_label(self) -> &'static str {
         match self {
             Self::Material => "concord.kms/hpke/v1",
@@ -82,8 +82,8 @@ pub struct ShipmentPlace<'a> {
 }
 
 impl ShipmentPlace<'_> {
-    pub(super) fn info(&self, cargo: Cargo, hpke_key_id: HpkeKeyId) -> Fields {
-        let fields = Fields::new(cargo.info_label())
+    pub(super) fn info(&self, kind: PayloadKind, hpke_key_id: HpkeKeyId) -> Fields {
+        let fields = Fields::new(kind.info_label())
             .bytes(&suite_id())
             .text(self.cluster);
         let fields = self.source.append_to(fields);
@@ -121,16 +121,16 @@ impl ShipmentHeader {
 /// [`CryptoError::Library`]; [`CryptoError::SpecNotSupported`] when the place names another spec than the material's.
 pub fn seal_material(
     material: &KeyMaterial,
-    place: &ShipmentPlace<'_>,
+    context: &ShipmentPlace<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
-    if material.spec() != place.spec {
-        return Err(CryptoError::SpecNotSupported(place.spec));
+    if material.spec() != context.spec {
+        return Err(CryptoError::SpecNotSupported(context.spec));
     }
-    let body = committed(&material.commitment(&place.name), material);
-    seal(Cargo::Material, body, place, recipient, signing_key, rng)
+    let body = committed(&material.commitment(&context.name), material);
+    encrypt(PayloadKind::Material, body, context, recipient, signing_key, rng)
 }
 
 /// Seals the commitment to imported material to another region and signs it.
@@ -139,30 +139,37 @@ pub fn seal_material(
 /// [`CryptoError::Library`].
 pub fn seal_commitment(
     commitment: &MaterialCommitment,
-    place: &ShipmentPlace<'_>,
+    context: &ShipmentPlace<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
     let body = SecretBytes::copy_of(commitment.as_bytes());
-    seal(Cargo::Commitment, body, place, recipient, signing_key, rng)
+    encrypt(
+        PayloadKind::Commitment,
+        body,
+        context,
+        recipient,
+        signing_key,
+        rng,
+    )
 }
 
-pub(super) fn seal(
-    cargo: Cargo,
+pub(super) fn encrypt(
+    kind: PayloadKind,
     body: SecretBytes,
-    place: &ShipmentPlace<'_>,
+    context: &ShipmentPlace<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
-    let info = place.info(cargo, recipient.id());
-    seal_bound(cargo, body, &info, recipient, signing_key, rng)
+    let info = context.info(kind, recipient.id());
+    hpke_seal(kind, body, &info, recipient, signing_key, rng)
 }
 
 /// Seals `body`, bound to `info`, and signs both.
-pub(super) fn seal_bound(
-    cargo: Cargo,
+pub(super) fn hpke_seal(
+    kind: PayloadKind,
     mut body: SecretBytes,
     info: &Fields,
     recipient: &HpkePublicKey,
@@ -180,7 +187,7 @@ pub(super) fn seal_bound(
     .map_err(|_| CryptoError::Library("HPKE encryption failed"))?;
     let enc = enc.to_bytes();
     let ct = [body.expose(), &tag.to_bytes()].concat();
-    let signature = signing_key.sign(&signed_fields(cargo, &enc, &ct, info))?;
+    let signature = signing_key.sign(&signed_fields(kind, &enc, &ct, info))?;
     Ok([
         [VERSION].as_slice(),
         &suite_id(),
@@ -199,20 +206,20 @@ pub(super) fn seal_bound(
 /// another place fails on its signature already.
 pub fn open_material(
     frame: &[u8],
-    place: &ShipmentPlace<'_>,
+    context: &ShipmentPlace<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<KeyMaterial, CryptoError> {
-    let opened = open(Cargo::Material, frame, place, recipient, source)?;
-    let (commitment, bytes) = opened
+    let decrypted = decrypt(PayloadKind::Material, frame, context, recipient, source)?;
+    let (commitment, bytes) = decrypted
         .expose()
         .split_first_chunk::<{ MaterialCommitment::BYTES }>()
         .ok_or(CryptoError::PeerFrame)?;
-    let material = KeyMaterial::from_slice(place.spec, bytes).map_err(|error| match error {
+    let material = KeyMaterial::from_slice(context.spec, bytes).map_err(|error| match error {
         CryptoError::StoredFormat(_) => CryptoError::PeerFrame,
         other => other,
     })?;
-    let expected = material.commitment(&place.name);
+    let expected = material.commitment(&context.name);
     if !expected.ct_eq(&MaterialCommitment::from_bytes(*commitment)) {
         return Err(CryptoError::PeerCommitment);
     }
@@ -226,27 +233,30 @@ pub fn open_material(
 /// signature already.
 pub fn open_commitment(
     frame: &[u8],
-    place: &ShipmentPlace<'_>,
+    context: &ShipmentPlace<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<MaterialCommitment, CryptoError> {
-    let opened = open(Cargo::Commitment, frame, place, recipient, source)?;
-    let bytes = opened.expose().try_into().map_err(|_| CryptoError::PeerFrame)?;
+    let decrypted = decrypt(PayloadKind::Commitment, frame, context, recipient, source)?;
+    let bytes = decrypted
+        .expose()
+        .try_into()
+        .map_err(|_| CryptoError::PeerFrame)?;
     Ok(MaterialCommitment::from_bytes(bytes))
 }
 
-fn open(
-    cargo: Cargo,
+fn decrypt(
+    kind: PayloadKind,
     frame: &[u8],
-    place: &ShipmentPlace<'_>,
+    context: &ShipmentPlace<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<SecretBytes, CryptoError> {
     let recipient = HpkeRecipient {
         pair: recipient,
-        info: &place.info(cargo, recipient.id()),
+        info: &context.info(kind, recipient.id()),
     };
-    open_bound(cargo, frame, &recipient, source)
+    hpke_open(kind, frame, &recipient, source)
 }
 
 /// The key pair that opens, and what it must have been sealed for.
@@ -255,9 +265,9 @@ pub(super) struct HpkeRecipient<'a> {
     pub(super) info: &'a Fields,
 }
 
-/// Checks the source's signature and opens what [`seal_bound`] made.
-pub(super) fn open_bound(
-    cargo: Cargo,
+/// Checks the source's signature and opens what [`hpke_seal`] made.
+pub(super) fn hpke_open(
+    kind: PayloadKind,
     frame: &[u8],
     recipient: &HpkeRecipient<'_>,
     source: &RegionVerifyingKey,
@@ -267,13 +277,17 @@ pub(super) fn open_bound(
         return Err(CryptoError::PeerFrame);
     }
     source.verify(
-        &signed_fields(cargo, frame.enc, frame.ct, recipient.info),
+        &signed_fields(kind, frame.enc, frame.ct, recipient.info),
         &frame.signature,
     )?;
-    decrypt(&frame, recipient.info, recipient.pair)
+    decrypt_frame(&frame, recipient.info, recipient.pair)
 }
 
-fn decrypt(frame: &Frame<'_>, info: &Fields, recipient: &HpkeKeyPair) -> Result<SecretBytes, CryptoError> {
+fn decrypt_frame(
+    frame: &Frame<'_>,
+    info: &Fields,
+    recipient: &HpkeKeyPair,
+) -> Result<SecretBytes, CryptoError> {
     let refused = |_| CryptoError::PeerFrame;
     let (body, tag) = frame
         .ct
@@ -303,8 +317,8 @@ pub(super) fn committed(commitment: &MaterialCommitment, material: &KeyMaterial)
     body
 }
 
-pub(super) fn signed_fields(cargo: Cargo, enc: &[u8], ct: &[u8], info: &Fields) -> Fields {
-    Fields::new(cargo.signature_label())
+pub(super) fn signed_fields(kind: PayloadKind, enc: &[u8], ct: &[u8], info: &Fields) -> Fields {
+    Fields::new(kind.signature_label())
         .bytes(enc)
         .bytes(ct)
         .bytes(info.as_bytes())

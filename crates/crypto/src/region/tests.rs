@@ -3,7 +3,7 @@
 
 mod published_keys;
 
-use super::shipment::{Cargo, signed_fields};
+use super::shipment::{PayloadKind, signed_fields};
 use super::{
     HpkeKeyPair, RegionLife, RegionSigningKey, ShipmentHeader, ShipmentPlace, Signature, open_commitment,
     open_material, seal_commitment, seal_material,
@@ -53,7 +53,7 @@ impl Fixture {
         }
     }
 
-    fn place(&self) -> ShipmentPlace<'_> {
+    fn context(&self) -> ShipmentPlace<'_> {
         ShipmentPlace {
             cluster: "concord",
             source: &self.source,
@@ -69,176 +69,179 @@ impl Fixture {
         }
     }
 
-    fn sealed(&self) -> Vec<u8> {
+    fn encrypted(&self) -> Vec<u8> {
         let (recipient, rng) = (self.recipient.public(), &mut test_rng());
-        seal_material(&self.material, &self.place(), recipient, &self.source_key, rng).expect("seals")
+        seal_material(&self.material, &self.context(), recipient, &self.source_key, rng).expect("encrypts")
     }
 
-    fn open(&self, place: &ShipmentPlace<'_>, frame: &[u8]) -> Result<KeyMaterial, CryptoError> {
-        open_material(frame, place, &self.recipient, &self.source_key.verifying_key())
+    fn decrypt(&self, context: &ShipmentPlace<'_>, frame: &[u8]) -> Result<KeyMaterial, CryptoError> {
+        open_material(frame, context, &self.recipient, &self.source_key.verifying_key())
     }
 
     fn commitment(&self) -> MaterialCommitment {
-        self.material.commitment(&self.place().name)
+        self.material.commitment(&self.context().name)
     }
 
-    fn sealed_commitment(&self) -> Vec<u8> {
+    fn encrypted_commitment(&self) -> Vec<u8> {
         let (recipient, rng) = (self.recipient.public(), &mut test_rng());
         seal_commitment(
             &self.commitment(),
-            &self.place(),
+            &self.context(),
             recipient,
             &self.source_key,
             rng,
         )
-        .expect("seals")
+        .expect("encrypts")
     }
 
-    fn open_commitment(&self, place: &ShipmentPlace<'_>, frame: &[u8]) -> Result<[u8; 32], CryptoError> {
-        open_commitment(frame, place, &self.recipient, &self.source_key.verifying_key())
+    fn open_commitment(&self, context: &ShipmentPlace<'_>, frame: &[u8]) -> Result<[u8; 32], CryptoError> {
+        open_commitment(frame, context, &self.recipient, &self.source_key.verifying_key())
             .map(|commitment| *commitment.as_bytes())
     }
 
-    /// Signs enc and ct again for `place`: what a region can do that sends something else than it should.
-    fn signed_again(&self, cargo: Cargo, frame: &[u8], place: &ShipmentPlace<'_>) -> Vec<u8> {
-        let info = place.info(cargo, self.recipient.id());
+    /// Signs enc and ct again for `context`: what a region can do that sends something else than it should.
+    fn signed_again(&self, kind: PayloadKind, frame: &[u8], context: &ShipmentPlace<'_>) -> Vec<u8> {
+        let info = context.info(kind, self.recipient.id());
         let body = &frame[15..frame.len() - Signature::BYTES];
         let signature = self
             .source_key
-            .sign(&signed_fields(cargo, &body[..1_120], &body[1_120..], &info));
+            .sign(&signed_fields(kind, &body[..1_120], &body[1_120..], &info));
         [&frame[..15], body, &signature.expect("signs").0].concat()
     }
 }
 
 #[test]
-fn material_arrives_with_1136_bytes_of_hpke_overhead() {
+fn material_round_trips_with_1136_bytes_of_hpke_overhead() {
     let f = Fixture::new();
-    let frame = f.sealed();
+    let frame = f.encrypted();
     assert_eq!(frame.len(), 15 + 1_136 + 32 + 32 + 64);
     assert_eq!(frame[..7], [1, 0x64, 0x7a, 0, 1, 0, 2]);
     assert_eq!(
         ShipmentHeader::parse(&frame).map(|header| header.hpke_key_id),
         Ok(5)
     );
-    let opened = f.open(&f.place(), &frame).expect("opens");
-    assert_eq!(opened.bytes(), f.material.bytes());
+    let decrypted = f.decrypt(&f.context(), &frame).expect("decrypts");
+    assert_eq!(decrypted.bytes(), f.material.bytes());
 }
 
 /// Each way runs twice: as replayed, and signed again by a source that lies about the place.
 #[test]
-fn a_shipment_opens_in_no_other_place_even_when_signed_for_it() {
+fn shipment_for_another_context_fails_even_if_re_signed() {
     let f = Fixture::new();
-    let (frame, commitment) = (f.sealed(), f.sealed_commitment());
-    let place = f.place();
-    let (other_region, other_life) = (life("ap-southeast-1", 2), life("eu-west-1", 3));
+    let (frame, commitment) = (f.encrypted(), f.encrypted_commitment());
+    let context = f.context();
+    let (other_region, other_incarnation) = (life("ap-southeast-1", 2), life("eu-west-1", 3));
     let (old_epoch, other_source) = (epoch(2), life("us-east-1", 9));
     let renamed = |change: fn(&mut MaterialName)| {
-        let mut name = place.name;
+        let mut name = context.name;
         change(&mut name);
-        ShipmentPlace { name, ..place }
+        ShipmentPlace { name, ..context }
     };
     let others = [
         ShipmentPlace {
             cluster: "other",
-            ..place
+            ..context
         },
         ShipmentPlace {
             source: &other_source,
-            ..place
+            ..context
         },
         ShipmentPlace {
             destination: &other_region,
-            ..place
+            ..context
         },
         ShipmentPlace {
-            destination: &other_life,
-            ..place
+            destination: &other_incarnation,
+            ..context
         },
         renamed(|name| name.account = "111122223334".parse().expect("an account")),
         renamed(|name| name.key_id = KeyId::multi_region([0x12; 16])),
         renamed(|name| name.material_id = MaterialId([0x23; 32])),
         ShipmentPlace {
             spec: KeySpec::Hmac256,
-            ..place
+            ..context
         },
         ShipmentPlace {
             epoch: &old_epoch,
-            ..place
+            ..context
         },
-        ShipmentPlace { revision: 8, ..place },
+        ShipmentPlace {
+            revision: 8,
+            ..context
+        },
     ];
     for other in others {
         assert_eq!(
-            f.open(&other, &frame).err(),
+            f.decrypt(&other, &frame).err(),
             Some(CryptoError::PeerSignature),
             "{other:?}"
         );
-        let lie = f.signed_again(Cargo::Material, &frame, &other);
+        let forged = f.signed_again(PayloadKind::Material, &frame, &other);
         assert_eq!(
-            f.open(&other, &lie).err(),
+            f.decrypt(&other, &forged).err(),
             Some(CryptoError::PeerFrame),
             "{other:?}"
         );
-        let opened = f.open_commitment(&other, &commitment);
-        assert_eq!(opened, Err(CryptoError::PeerSignature), "{other:?}");
-        let lie = f.signed_again(Cargo::Commitment, &commitment, &other);
-        let opened = f.open_commitment(&other, &lie);
-        assert_eq!(opened, Err(CryptoError::PeerFrame), "{other:?}");
+        let decrypted = f.open_commitment(&other, &commitment);
+        assert_eq!(decrypted, Err(CryptoError::PeerSignature), "{other:?}");
+        let forged = f.signed_again(PayloadKind::Commitment, &commitment, &other);
+        let decrypted = f.open_commitment(&other, &forged);
+        assert_eq!(decrypted, Err(CryptoError::PeerFrame), "{other:?}");
     }
-    let again = f.signed_again(Cargo::Material, &frame, &place);
-    assert!(f.open(&place, &again).is_ok());
-    let again = f.signed_again(Cargo::Commitment, &commitment, &place);
-    assert!(f.open_commitment(&place, &again).is_ok());
+    let again = f.signed_again(PayloadKind::Material, &frame, &context);
+    assert!(f.decrypt(&context, &again).is_ok());
+    let again = f.signed_again(PayloadKind::Commitment, &commitment, &context);
+    assert!(f.open_commitment(&context, &again).is_ok());
 }
 
 #[test]
-fn a_commitment_arrives_alone() {
+fn commitment_round_trips_without_material() {
     let f = Fixture::new();
-    let frame = f.sealed_commitment();
+    let frame = f.encrypted_commitment();
     assert_eq!(frame.len(), 15 + 1_136 + 32 + 64);
     assert_eq!(
         ShipmentHeader::parse(&frame).map(|header| header.hpke_key_id),
         Ok(5)
     );
-    let opened = f.open_commitment(&f.place(), &frame);
-    assert_eq!(opened, Ok(*f.commitment().as_bytes()));
+    let decrypted = f.open_commitment(&f.context(), &frame);
+    assert_eq!(decrypted, Ok(*f.commitment().as_bytes()));
 }
 
 /// Runs three times: as replayed, signed again as the other kind, and with the body of the other kind sealed afresh.
 #[test]
-fn material_never_opens_as_a_commitment_nor_a_commitment_as_material() {
+fn material_and_commitment_frames_are_not_interchangeable() {
     let f = Fixture::new();
-    let place = f.place();
-    let (material, commitment) = (f.sealed(), f.sealed_commitment());
-    let opened = f.open_commitment(&place, &material);
-    assert_eq!(opened, Err(CryptoError::PeerSignature));
-    let opened = f.open(&place, &commitment).err();
-    assert_eq!(opened, Some(CryptoError::PeerSignature));
+    let context = f.context();
+    let (material, commitment) = (f.encrypted(), f.encrypted_commitment());
+    let decrypted = f.open_commitment(&context, &material);
+    assert_eq!(decrypted, Err(CryptoError::PeerSignature));
+    let decrypted = f.decrypt(&context, &commitment).err();
+    assert_eq!(decrypted, Some(CryptoError::PeerSignature));
 
-    let lie = f.signed_again(Cargo::Commitment, &material, &place);
-    assert_eq!(f.open_commitment(&place, &lie), Err(CryptoError::PeerFrame));
-    let lie = f.signed_again(Cargo::Material, &commitment, &place);
-    assert_eq!(f.open(&place, &lie).err(), Some(CryptoError::PeerFrame));
+    let forged = f.signed_again(PayloadKind::Commitment, &material, &context);
+    assert_eq!(f.open_commitment(&context, &forged), Err(CryptoError::PeerFrame));
+    let forged = f.signed_again(PayloadKind::Material, &commitment, &context);
+    assert_eq!(f.decrypt(&context, &forged).err(), Some(CryptoError::PeerFrame));
 
-    let sealed = |cargo, body| {
+    let encrypted = |kind, body| {
         let (recipient, rng) = (f.recipient.public(), &mut test_rng());
-        super::shipment::seal(cargo, body, &place, recipient, &f.source_key, rng).expect("seals")
+        super::shipment::encrypt(kind, body, &context, recipient, &f.source_key, rng).expect("encrypts")
     };
     let both = super::shipment::committed(&f.commitment(), &f.material);
-    let lie = sealed(Cargo::Commitment, both);
-    assert_eq!(f.open_commitment(&place, &lie), Err(CryptoError::PeerFrame));
+    let forged = encrypted(PayloadKind::Commitment, both);
+    assert_eq!(f.open_commitment(&context, &forged), Err(CryptoError::PeerFrame));
     let alone = SecretBytes::copy_of(f.commitment().as_bytes());
-    let lie = sealed(Cargo::Material, alone);
-    assert_eq!(f.open(&place, &lie).err(), Some(CryptoError::PeerFrame));
+    let forged = encrypted(PayloadKind::Material, alone);
+    assert_eq!(f.decrypt(&context, &forged).err(), Some(CryptoError::PeerFrame));
 }
 
 #[test]
-fn every_changed_byte_and_every_truncation_of_a_sealed_commitment_is_refused() {
+fn altered_or_truncated_commitment_frame_is_rejected() {
     let f = Fixture::new();
-    let frame = f.sealed_commitment();
+    let frame = f.encrypted_commitment();
     let refused = |frame: &[u8]| {
         matches!(
-            f.open_commitment(&f.place(), frame),
+            f.open_commitment(&f.context(), frame),
             Err(CryptoError::PeerFrame | CryptoError::PeerSignature)
         )
     };
@@ -252,76 +255,76 @@ fn every_changed_byte_and_every_truncation_of_a_sealed_commitment_is_refused() {
 }
 
 #[test]
-fn a_shipment_signed_by_another_region_is_refused() {
+fn shipment_signed_by_another_region_is_rejected() {
     let f = Fixture::new();
     let stranger = RegionSigningKey::from_private_bytes(&SecretBytes::copy_of(&[8; 32])).expect("a key");
-    let frame = f.sealed();
-    let error = open_material(&frame, &f.place(), &f.recipient, &stranger.verifying_key()).err();
+    let frame = f.encrypted();
+    let error = open_material(&frame, &f.context(), &f.recipient, &stranger.verifying_key()).err();
     assert_eq!(error, Some(CryptoError::PeerSignature));
     assert_eq!(CryptoError::PeerSignature.fault(), Fault::Peer);
 }
 
 #[test]
-fn a_shipment_opens_under_no_other_key_pair() {
+fn shipment_for_another_key_pair_is_rejected() {
     let f = Fixture::new();
-    let frame = f.sealed();
+    let frame = f.encrypted();
     let verifying = f.source_key.verifying_key();
     for id in [5, 6] {
         let other = HpkeKeyPair::from_private_bytes(id, &SecretBytes::copy_of(&[8; 32]));
-        let error = open_material(&frame, &f.place(), &other.expect("a pair"), &verifying).err();
+        let error = open_material(&frame, &f.context(), &other.expect("a pair"), &verifying).err();
         assert_eq!(error, Some(CryptoError::PeerFrame));
     }
 }
 
 #[test]
-fn every_changed_byte_and_every_truncation_of_a_shipment_is_refused() {
+fn altered_or_truncated_shipment_is_rejected() {
     let f = Fixture::new();
-    let frame = f.sealed();
+    let frame = f.encrypted();
     for at in 0..frame.len() {
         let mut changed = frame.clone();
         changed[at] ^= 1 << (at % 8);
-        let error = f.open(&f.place(), &changed).err().expect("refused");
+        let error = f.decrypt(&f.context(), &changed).err().expect("refused");
         assert!(
             matches!(error, CryptoError::PeerFrame | CryptoError::PeerSignature),
             "byte {at}: {error}"
         );
     }
     for length in 0..frame.len() {
-        let error = f.open(&f.place(), &frame[..length]).err().expect("refused");
+        let error = f.decrypt(&f.context(), &frame[..length]).err().expect("refused");
         assert!(
             matches!(error, CryptoError::PeerFrame | CryptoError::PeerSignature),
             "length {length}: {error}"
         );
     }
-    assert!(f.open(&f.place(), &[frame, vec![0]].concat()).is_err());
+    assert!(f.decrypt(&f.context(), &[frame, vec![0]].concat()).is_err());
 }
 
 /// The commitment is what a source cannot fake for a name whose bytes it does not know: here it seals other bytes
 /// beside a commitment made for the right ones.
 #[test]
-fn bytes_that_do_not_match_their_commitment_are_refused() {
+fn material_that_mismatches_its_commitment_is_rejected() {
     let f = Fixture::new();
-    let place = f.place();
+    let context = f.context();
     let other = KeyMaterial::from_bytes(KeySpec::SymmetricDefault, &SecretBytes::copy_of(&[6; 32]));
     let other = other.expect("32 bytes");
     assert_ne!(other.bytes(), f.material.bytes());
-    let commitment = f.material.commitment(&place.name);
-    let frame = super::shipment::seal(
-        Cargo::Material,
+    let commitment = f.material.commitment(&context.name);
+    let frame = super::shipment::encrypt(
+        PayloadKind::Material,
         super::shipment::committed(&commitment, &other),
-        &place,
+        &context,
         f.recipient.public(),
         &f.source_key,
         &mut test_rng(),
     );
-    let error = f.open(&place, &frame.expect("seals")).err();
+    let error = f.decrypt(&context, &frame.expect("encrypts")).err();
     assert_eq!(error, Some(CryptoError::PeerCommitment));
 }
 
 #[test]
-fn a_commitment_recognizes_the_same_bytes_under_the_same_name_only() {
+fn commitment_matches_only_the_same_bytes_and_name() {
     let f = Fixture::new();
-    let name = f.place().name;
+    let name = f.context().name;
     let commitment = f.material.commitment(&name);
     let again = KeyMaterial::from_bytes(
         KeySpec::SymmetricDefault,
@@ -348,12 +351,20 @@ fn a_commitment_recognizes_the_same_bytes_under_the_same_name_only() {
 }
 
 #[test]
-fn private_keys_survive_as_bytes() {
+fn private_keys_round_trip_through_bytes() {
     let f = Fixture::new();
     let bytes = SecretBytes::copy_of(f.recipient.private_bytes());
     let restored = HpkeKeyPair::from_private_bytes(5, &bytes).expect("a pair");
     assert_eq!(restored.public(), f.recipient.public());
-    assert!(open_material(&f.sealed(), &f.place(), &restored, &f.source_key.verifying_key()).is_ok());
+    assert!(
+        open_material(
+            &f.encrypted(),
+            &f.context(),
+            &restored,
+            &f.source_key.verifying_key()
+        )
+        .is_ok()
+    );
     let bytes = SecretBytes::copy_of(f.source_key.private_bytes());
     let restored = RegionSigningKey::from_private_bytes(&bytes).expect("a key");
     assert_eq!(restored.verifying_key(), f.source_key.verifying_key());
@@ -364,7 +375,7 @@ fn private_keys_survive_as_bytes() {
 }
 
 #[test]
-fn signatures_hold_for_their_label_and_fields_only() {
+fn signature_is_bound_to_its_label_and_fields() {
     let key = RegionSigningKey::generate(&mut test_rng()).expect("generates");
     let fields = Fields::new("concord.kms/hand-over/v1").number(1).text("x");
     let signature = key.sign(&fields).expect("signs");
@@ -391,7 +402,7 @@ fn signatures_hold_for_their_label_and_fields_only() {
 }
 
 #[test]
-fn signatures_are_ed25519_as_another_implementation_knows_it() {
+fn region_signatures_match_ed25519_dalek() {
     let key = RegionSigningKey::generate(&mut test_rng()).expect("generates");
     let seed = key.private_bytes().try_into().expect("32 bytes");
     let other = ed25519_dalek::SigningKey::from_bytes(seed);

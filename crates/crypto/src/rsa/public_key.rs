@@ -78,7 +78,7 @@ impl RsaPublicKey {
     }
 
     fn verifying(&self, scheme: &Scheme) -> Result<&ParsedPublicKey, CryptoError> {
-        let parsed = &self.verifying[scheme.place];
+        let parsed = &self.verifying[scheme.index];
         if let Some(key) = parsed.get() {
             return Ok(key);
         }

@@ -17,7 +17,7 @@ pub(super) const SCHEMES: usize = 6;
 pub(super) struct Scheme {
     algorithm: SigningAlgorithm,
     /// Its place among the [`SCHEMES`].
-    pub(super) place: usize,
+    pub(super) index: usize,
     digest: &'static digest::Algorithm,
     pub(super) signing: &'static RsaSignatureEncoding,
     pub(super) verifying: &'static RsaParameters,
@@ -33,7 +33,7 @@ impl Scheme {
             &'static RsaSignatureEncoding,
             &'static RsaParameters,
         );
-        let (place, digest, signing, verifying): Parts = match algorithm {
+        let (index, digest, signing, verifying): Parts = match algorithm {
             A::RsassaPssSha256 => (0, &SHA256, &RSA_PSS_SHA256, &RSA_PSS_2048_8192_SHA256),
             A::RsassaPssSha384 => (1, &SHA384, &RSA_PSS_SHA384, &RSA_PSS_2048_8192_SHA384),
             A::RsassaPssSha512 => (2, &SHA512, &RSA_PSS_SHA512, &RSA_PSS_2048_8192_SHA512),
@@ -44,7 +44,7 @@ impl Scheme {
         };
         Some(Self {
             algorithm,
-            place,
+            index,
             digest,
             signing,
             verifying,

@@ -55,7 +55,7 @@ fn digest_of(algorithm: SigningAlgorithm, message: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn stored_rsa_keys_stay_readable_and_do_what_another_implementation_does() {
+fn stored_rsa_keys_stay_readable_and_match_openssl() {
     for vector in Vector::all(include_str!("../../tests/vectors/rsa_material.json")) {
         let spec: KeySpec = vector.parsed("spec");
         let (key, message) = (test_material(spec), vector.bytes("message"));
@@ -78,14 +78,14 @@ fn stored_rsa_keys_stay_readable_and_do_what_another_implementation_does() {
             (EncryptionAlgorithm::RsaesOaepSha1, "oaep_sha_1"),
             (EncryptionAlgorithm::RsaesOaepSha256, "oaep_sha_256"),
         ] {
-            let opened = crate::rsa_oaep::decrypt(test_key(spec), algorithm, &vector.bytes(field));
-            vector.expect("plaintext", opened.expect("opens").expose());
+            let decrypted = crate::rsa_oaep::decrypt(test_key(spec), algorithm, &vector.bytes(field));
+            vector.expect("plaintext", decrypted.expect("decrypts").expose());
         }
     }
 }
 
 #[test]
-fn a_new_key_has_the_size_of_its_spec_and_exponent_65537_and_one_encoding() {
+fn generated_key_has_the_right_size_exponent_and_encoding() {
     for (spec, bits) in SPECS.into_iter().zip([2_048, 3_072, 4_096]) {
         let (private, public) = generate_pair(spec).expect("generates");
         let stored = RsaMaterial::from_stored(spec, private.expose()).expect("reads");
@@ -105,7 +105,7 @@ fn a_new_key_has_the_size_of_its_spec_and_exponent_65537_and_one_encoding() {
 }
 
 #[test]
-fn stored_bytes_that_this_crate_did_not_write_are_refused() {
+fn non_canonical_stored_key_is_rejected() {
     let key = test_material(KeySpec::Rsa2048);
     let mut refused = vec![
         (KeySpec::Rsa2048, vec![]),
@@ -128,7 +128,7 @@ fn stored_bytes_that_this_crate_did_not_write_are_refused() {
 }
 
 #[test]
-fn an_imported_key_is_stored_in_one_encoding_whatever_it_came_in() {
+fn imported_key_is_stored_in_the_canonical_encoding() {
     for vector in Vector::all(include_str!("../../tests/vectors/rsa_import.json")) {
         let imported = KeyMaterial::import(vector.parsed("spec"), &vector.secret("imported"));
         vector.expect("material", imported.expect("imports").bytes());
@@ -142,7 +142,7 @@ fn an_imported_key_is_stored_in_one_encoding_whatever_it_came_in() {
 }
 
 #[test]
-fn malformed_and_weak_keys_are_refused_by_name() {
+fn malformed_and_weak_keys_are_rejected_with_a_reason() {
     for vector in Vector::all(include_str!("../../tests/vectors/rsa_import_refused.json")) {
         let error = KeyMaterial::import(vector.parsed("spec"), &vector.secret("imported"))
             .err()
@@ -155,7 +155,7 @@ fn malformed_and_weak_keys_are_refused_by_name() {
 }
 
 #[test]
-fn no_truncation_of_a_private_key_is_imported() {
+fn truncated_private_key_is_rejected() {
     let bytes = test_material(KeySpec::Rsa2048).bytes();
     for length in 0..bytes.len() {
         let refused = RsaMaterial::import(KeySpec::Rsa2048, &bytes[..length]).err();
@@ -167,7 +167,7 @@ fn no_truncation_of_a_private_key_is_imported() {
 }
 
 #[test]
-fn a_message_and_its_digest_have_the_same_signatures() {
+fn raw_and_digest_signatures_are_interchangeable() {
     let message = b"a message";
     for spec in SPECS {
         let key = test_material(spec);
@@ -191,7 +191,7 @@ fn a_message_and_its_digest_have_the_same_signatures() {
 }
 
 #[test]
-fn a_digest_of_another_length_is_refused_and_the_algorithm_named() {
+fn wrong_digest_length_error_names_the_algorithm() {
     let key = test_material(KeySpec::Rsa2048);
     for &algorithm in ALGORITHMS {
         let refused = Err(CryptoError::DigestLength(algorithm));
@@ -229,7 +229,7 @@ fn algorithms_and_message_types_of_other_keys_are_refused() {
 }
 
 #[test]
-fn a_signature_counts_for_its_algorithm_message_and_key_only() {
+fn signature_is_bound_to_its_algorithm_message_and_key() {
     let (key, stranger) = (test_material(KeySpec::Rsa2048), generate_pair(KeySpec::Rsa2048));
     let stranger = RsaMaterial::from_stored(KeySpec::Rsa2048, stranger.expect("generates").0.expose());
     let stranger = stranger.expect("reads");
@@ -259,7 +259,7 @@ fn a_signature_counts_for_its_algorithm_message_and_key_only() {
 }
 
 #[test]
-fn any_changed_bit_and_any_length_of_a_signature_is_refused_alike() {
+fn altered_signature_always_gives_the_same_error() {
     let key = test_material(KeySpec::Rsa2048);
     let refused = Err(CryptoError::InvalidSignature);
     for algorithm in [
@@ -347,7 +347,7 @@ fn two_implementations_accept_each_others_signatures() {
 }
 
 #[test]
-fn a_pss_signature_with_a_salt_of_another_length_is_refused() {
+fn pss_signature_with_the_wrong_salt_length_is_rejected() {
     let (key, second) = (
         test_material(KeySpec::Rsa2048),
         second_implementation(KeySpec::Rsa2048),

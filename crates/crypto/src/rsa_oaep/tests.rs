@@ -22,7 +22,7 @@ fn assert_refused(key: &KeyMaterial, algorithm: EncryptionAlgorithm, ciphertext:
 
 /// The numbers are those of the AWS KMS documentation of Encrypt.
 #[test]
-fn the_longest_plaintext_is_that_of_the_service_model() {
+fn plaintext_limits_match_aws_kms() {
     for (spec, sha_1, sha_256) in [
         (KeySpec::Rsa2048, 214, 190),
         (KeySpec::Rsa3072, 342, 318),
@@ -39,7 +39,7 @@ fn the_longest_plaintext_is_that_of_the_service_model() {
 }
 
 #[test]
-fn plaintexts_up_to_the_limit_return_and_longer_ones_are_told_it() {
+fn plaintext_round_trips_up_to_the_limit_and_fails_above() {
     for spec in SPECS {
         let key = test_key(spec);
         for algorithm in [SHA_1, SHA_256] {
@@ -47,8 +47,8 @@ fn plaintexts_up_to_the_limit_return_and_longer_ones_are_told_it() {
             for length in [0, 1, max_bytes - 1, max_bytes] {
                 let plaintext = vec![7; length];
                 let ciphertext = encrypt(key, algorithm, &plaintext).expect("encrypts");
-                let opened = decrypt(key, algorithm, &ciphertext).expect("opens");
-                assert_eq!(opened.expose(), plaintext);
+                let decrypted = decrypt(key, algorithm, &ciphertext).expect("decrypts");
+                assert_eq!(decrypted.expose(), plaintext);
             }
             let refused = encrypt(key, algorithm, &vec![7; max_bytes + 1]);
             assert_eq!(refused, Err(CryptoError::OaepPlaintextLength { max_bytes }));
@@ -57,7 +57,7 @@ fn plaintexts_up_to_the_limit_return_and_longer_ones_are_told_it() {
 }
 
 #[test]
-fn a_plaintext_never_has_the_same_ciphertext_twice() {
+fn encryption_is_randomized() {
     let key = test_key(KeySpec::Rsa2048);
     let ciphertext = || encrypt(key, SHA_256, b"attack at dawn").expect("encrypts");
     assert_ne!(ciphertext(), ciphertext());
@@ -78,7 +78,7 @@ fn material_and_algorithms_of_other_keys_are_refused() {
 }
 
 #[test]
-fn any_changed_bit_and_any_length_of_a_ciphertext_is_refused_alike() {
+fn altered_ciphertext_always_gives_the_same_error() {
     let key = test_key(KeySpec::Rsa2048);
     for (algorithm, bits_apart) in [(SHA_256, 1), (SHA_1, 13)] {
         let ciphertext = encrypt(key, algorithm, b"attack at dawn").expect("encrypts");
@@ -96,7 +96,7 @@ fn any_changed_bit_and_any_length_of_a_ciphertext_is_refused_alike() {
 }
 
 #[test]
-fn ciphertexts_of_another_key_or_digest_and_numbers_that_are_none_are_refused_alike() {
+fn wrong_key_digest_or_padding_gives_the_same_error() {
     let key = test_key(KeySpec::Rsa2048);
     let ciphertext = encrypt(key, SHA_256, b"attack at dawn").expect("encrypts");
     assert_refused(key, SHA_1, &ciphertext);
@@ -110,7 +110,7 @@ fn ciphertexts_of_another_key_or_digest_and_numbers_that_are_none_are_refused_al
 }
 
 #[test]
-fn a_ciphertext_with_a_label_is_refused() {
+fn ciphertext_with_a_label_is_rejected() {
     let second = second_implementation(KeySpec::Rsa2048);
     let labelled = rsa::Oaep::<Sha256>::new_with_label(b"label".to_vec());
     let ciphertext = second
@@ -133,7 +133,7 @@ fn two_implementations_decrypt_each_others_ciphertexts() {
             rng.fill_bytes(&mut plaintext);
             let ours = encrypt(key, algorithm, &plaintext).expect("encrypts");
             let public = second.as_public_key();
-            let (opened, theirs) = if algorithm == SHA_1 {
+            let (decrypted, theirs) = if algorithm == SHA_1 {
                 (
                     second.oaep_decrypt_with_rng::<Sha1, _>(rng, &ours),
                     public.oaep_encrypt_with_rng::<Sha1, _>(rng, &plaintext),
@@ -144,9 +144,9 @@ fn two_implementations_decrypt_each_others_ciphertexts() {
                     public.oaep_encrypt_with_rng::<Sha256, _>(rng, &plaintext),
                 )
             };
-            assert_eq!(opened.expect("opens"), plaintext);
-            let opened = decrypt(key, algorithm, &theirs.expect("encrypts"));
-            assert_eq!(opened.expect("opens").expose(), plaintext);
+            assert_eq!(decrypted.expect("decrypts"), plaintext);
+            let decrypted = decrypt(key, algorithm, &theirs.expect("encrypts"));
+            assert_eq!(decrypted.expect("decrypts").expose(), plaintext);
         }
     }
 }

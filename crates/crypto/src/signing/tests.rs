@@ -52,7 +52,7 @@ fn ways_to_sign(spec: KeySpec) -> Vec<(SigningAlgorithm, MessageType)> {
 }
 
 #[test]
-fn what_is_signed_verifies_and_under_no_other_key() {
+fn signature_verifies_only_under_its_own_key() {
     let mut ways = 0;
     for spec in SPECS {
         let rng = &mut test_rng();
@@ -77,7 +77,7 @@ fn what_is_signed_verifies_and_under_no_other_key() {
 
 /// But for Ed25519, whose digest is another scheme on purpose.
 #[test]
-fn a_signature_of_a_message_is_one_of_what_stands_for_it() {
+fn signature_verifies_for_every_form_of_its_message() {
     for spec in SPECS {
         let material = material(spec);
         let ways = ways_to_sign(spec);
@@ -86,20 +86,20 @@ fn a_signature_of_a_message_is_one_of_what_stands_for_it() {
             let signature = sign(&material, *algorithm, *signed, &bytes, &mut test_rng()).expect("signs");
             for (other, verified) in &ways {
                 let bytes = message(&material, *other, *verified);
-                let answer = verify(&material, *other, *verified, &bytes, &signature);
+                let result = verify(&material, *other, *verified, &bytes, &signature);
                 let expected = if algorithm == other {
                     Ok(())
                 } else {
                     Err(CryptoError::InvalidSignature)
                 };
-                assert_eq!(answer, expected, "{spec} {algorithm} {signed} {other} {verified}");
+                assert_eq!(result, expected, "{spec} {algorithm} {signed} {other} {verified}");
             }
         }
     }
 }
 
 #[test]
-fn every_bit_flip_truncation_and_extension_of_a_signature_is_refused() {
+fn altered_truncated_or_extended_signature_is_rejected() {
     for spec in SPECS {
         let material = material(spec);
         for (algorithm, message_type) in ways_to_sign(spec) {
@@ -130,7 +130,7 @@ fn every_bit_flip_truncation_and_extension_of_a_signature_is_refused() {
 }
 
 #[test]
-fn every_other_message_is_refused() {
+fn signature_is_rejected_for_an_altered_message() {
     for spec in SPECS {
         let material = material(spec);
         for (algorithm, message_type) in ways_to_sign(spec) {
@@ -151,7 +151,7 @@ fn every_other_message_is_refused() {
 
 /// All algorithms with all message types, for every spec that has a key of this crate's.
 #[test]
-fn a_key_signs_and_verifies_by_its_own_algorithms_and_message_types_only() {
+fn unsupported_algorithm_or_message_type_is_rejected() {
     let without = [KeySpec::SymmetricDefault, KeySpec::Hmac256, KeySpec::MlKem512];
     for spec in SPECS.into_iter().chain(without) {
         let material = material(spec);
@@ -172,7 +172,7 @@ fn a_key_signs_and_verifies_by_its_own_algorithms_and_message_types_only() {
 }
 
 #[test]
-fn a_digest_or_representative_of_another_length_is_named_by_its_algorithm() {
+fn wrong_digest_or_mu_length_error_names_the_algorithm() {
     for spec in SPECS {
         let material = material(spec);
         for (algorithm, message_type) in ways_to_sign(spec) {

@@ -68,14 +68,14 @@ fn a_ciphertext_is_131_bytes_longer_than_its_plaintext() {
 }
 
 #[test]
-fn a_ciphertext_opens_with_what_it_was_made_with() {
+fn ciphertext_decrypts_with_matching_inputs() {
     let f = fixture();
-    let opened = decrypt(&f.material, &f.name, &f.context, &f.ciphertext).expect("opens");
-    assert_eq!(opened.expose(), b"attack at dawn");
+    let decrypted = decrypt(&f.material, &f.name, &f.context, &f.ciphertext).expect("decrypts");
+    assert_eq!(decrypted.expose(), b"attack at dawn");
 }
 
 #[test]
-fn a_plaintext_is_1_to_4096_bytes() {
+fn plaintext_must_be_1_to_4096_bytes() {
     let f = fixture();
     for length in [0, PLAINTEXT_BYTES_MAX + 1] {
         let refused = encrypt(
@@ -116,7 +116,7 @@ fn every_single_bit_flip_is_refused_the_same_way() {
 
 /// Somebody who edits key id or material id and also presents the edited name gets no further.
 #[test]
-fn an_edited_header_is_refused_even_when_the_name_is_edited_alike() {
+fn edited_header_is_rejected_even_with_a_matching_name() {
     let f = fixture();
     for bit in 16..(3 + 16 + 32) * 8 {
         let mut flipped = f.ciphertext.clone();
@@ -145,7 +145,7 @@ fn every_truncation_and_extension_is_refused_the_same_way() {
 }
 
 #[test]
-fn another_account_key_material_or_kind_of_key_is_refused_the_same_way() {
+fn wrong_account_key_or_material_id_gives_the_same_error() {
     let f = fixture();
     let others = [
         MaterialName {
@@ -198,7 +198,7 @@ fn any_other_encryption_context_is_refused_the_same_way() {
 }
 
 #[test]
-fn the_order_in_which_a_context_was_given_does_not_matter() {
+fn encryption_context_order_does_not_matter() {
     let f = fixture();
     let reversed = context(&[("b", "2"), ("a", "1")]);
     assert!(decrypt(&f.material, &f.name, &reversed, &f.ciphertext).is_ok());
@@ -221,7 +221,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn whatever_is_encrypted_decrypts(
+    fn arbitrary_plaintext_round_trips(
         material in any::<[u8; 32]>(),
         key in any::<[u8; 16]>(),
         material_id in any::<[u8; 32]>(),
@@ -239,12 +239,12 @@ proptest! {
         let pairs: BTreeMap<String, String> = pairs;
         let context = EncryptionContext::new(pairs).expect("within bounds");
         let ciphertext = encrypt(&material, &name, &context, &plaintext, &mut test_rng()).expect("encrypts");
-        let opened = decrypt(&material, &name, &context, &ciphertext).expect("opens");
-        prop_assert_eq!(opened.expose(), plaintext.as_slice());
+        let decrypted = decrypt(&material, &name, &context, &ciphertext).expect("decrypts");
+        prop_assert_eq!(decrypted.expose(), plaintext.as_slice());
     }
 
     #[test]
-    fn no_bytes_make_the_parser_panic(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+    fn header_parser_never_panics_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         let _ = CiphertextHeader::parse(&bytes);
     }
 }

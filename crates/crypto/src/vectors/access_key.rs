@@ -18,7 +18,7 @@ fn wrapped_secrets_of_access_keys_stay_readable() {
     for vector in Vector::all(include_str!("../../tests/vectors/wrapped_access_key_secret.json")) {
         let key = WrappingKey::from_parts(vector.number("wrapping_key_id"), vector.key("wrapping_key"));
         let region: RegionName = vector.parsed("region");
-        let place = AccessKeyPlace {
+        let context = AccessKeyPlace {
             cluster: vector.text("cluster"),
             region: &region,
             account: vector.parsed("account"),
@@ -26,22 +26,22 @@ fn wrapped_secrets_of_access_keys_stay_readable() {
             row_format: vector.number("row_format"),
         };
         let wrapped = vector.with_randomness(|rng| {
-            let made = generate_access_key_secret(rng).expect("makes");
-            assert!(made.ct_eq(&secret(&vector)), "{}", vector.text("name"));
-            key.wrap_access_key_secret(&place, &made, rng)
+            let generated = generate_access_key_secret(rng).expect("makes");
+            assert!(generated.ct_eq(&secret(&vector)), "{}", vector.text("name"));
+            key.wrap_access_key_secret(&context, &generated, rng)
         });
         vector.expect("wrapped", &wrapped.expect("wraps"));
-        let unwrapped = key.unwrap_access_key_secret(&place, &vector.bytes("wrapped"));
+        let unwrapped = key.unwrap_access_key_secret(&context, &vector.bytes("wrapped"));
         assert!(unwrapped.expect("unwraps").ct_eq(&secret(&vector)));
 
         let id = key.id().to_be_bytes();
         let aad = fields_by_hand(&[
             b"concord.kms/access-key-place/v1",
-            place.cluster.as_bytes(),
+            context.cluster.as_bytes(),
             region.as_str().as_bytes(),
-            place.account.digits(),
+            context.account.digits(),
             vector.text("access_key_id").as_bytes(),
-            &place.row_format.to_be_bytes(),
+            &context.row_format.to_be_bytes(),
         ]);
         let bound = fields_by_hand(&[b"concord.kms/wrap-other/v1", b"sigv4", &aad, &id]);
         let by_hand = envelope_by_hand(
@@ -66,7 +66,7 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
             vector.life("source_region", "source_incarnation"),
             vector.life("destination_region", "destination_incarnation"),
         );
-        let place = AccessKeyShipmentPlace {
+        let context = AccessKeyShipmentPlace {
             cluster: vector.text("cluster"),
             source: &source,
             destination: &destination,
@@ -75,10 +75,11 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
             revision: vector.number("revision"),
         };
         let frame = vector.with_randomness(|rng| {
-            seal_access_key_secret(&secret(&vector), &place, pair.public(), &signer, rng)
+            seal_access_key_secret(&secret(&vector), &context, pair.public(), &signer, rng)
         });
-        vector.expect("frame", &frame.expect("seals"));
-        let opened = open_access_key_secret(&vector.bytes("frame"), &place, &pair, &signer.verifying_key());
-        assert!(opened.expect("opens").ct_eq(&secret(&vector)));
+        vector.expect("frame", &frame.expect("encrypts"));
+        let decrypted =
+            open_access_key_secret(&vector.bytes("frame"), &context, &pair, &signer.verifying_key());
+        assert!(decrypted.expect("decrypts").ct_eq(&secret(&vector)));
     }
 }

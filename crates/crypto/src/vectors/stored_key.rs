@@ -44,8 +44,8 @@ fn stored_hmac_keys_stay_readable() {
     assert_eq!(vectors.len(), 4);
     for vector in vectors {
         let algorithm: MacAlgorithm = vector.parsed("algorithm");
-        let made = mac::generate(&material(&vector), algorithm, &vector.bytes("message"));
-        vector.expect("mac", &made.expect("a code"));
+        let generated = mac::generate(&material(&vector), algorithm, &vector.bytes("message"));
+        vector.expect("mac", &generated.expect("a code"));
     }
 }
 

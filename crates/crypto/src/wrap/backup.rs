@@ -1,14 +1,14 @@
 //! The key of one backup of a region. It seals all that the backup holds, and lies in it wrapped by the root key: what opens the
 //! region opens its backup.
 
-use super::{KIND_BACKUP, RootKey, open, prefix, seal};
+use super::{KIND_BACKUP, RootKey, decrypt_bound, encrypt_bound, prefix};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::{CryptoRng, SecretBytes, SecretKey256};
 use kms_domain::vocabulary::RegionName;
 
 const PURPOSE: &str = "backup-key";
-const PLACE_LABEL: &str = "concord.kms/backup-key/v1";
+const CONTEXT_LABEL: &str = "concord.kms/backup-key/v1";
 const FRAME_LABEL: &str = "concord.kms/backup-frame/v1";
 
 /// The id of a backup: 128 random bits.
@@ -47,8 +47,8 @@ impl BackupKey {
         region: &RegionName,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        let place = place(cluster, region, &self.id);
-        root.wrap(PURPOSE, place.as_bytes(), self.key.expose(), rng)
+        let context = context(cluster, region, &self.id);
+        root.wrap(PURPOSE, context.as_bytes(), self.key.expose(), rng)
     }
 
     /// The key of a backup, from its head.
@@ -62,7 +62,7 @@ impl BackupKey {
         id: BackupId,
         wrapped: &[u8],
     ) -> Result<Self, CryptoError> {
-        let bytes = root.unwrap(PURPOSE, place(cluster, region, &id).as_bytes(), wrapped)?;
+        let bytes = root.unwrap(PURPOSE, context(cluster, region, &id).as_bytes(), wrapped)?;
         let key = SecretKey256::copy_of(bytes.expose())
             .ok_or(CryptoError::StoredFormat("a backup key must be 32 bytes"))?;
         Ok(Self { id, key })
@@ -78,15 +78,15 @@ impl BackupKey {
         plaintext: &[u8],
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        seal(&self.key, &self.prefix(), &self.bound(frame), plaintext, rng)
+        encrypt_bound(&self.key, &self.prefix(), &self.bound(frame), plaintext, rng)
     }
 
     /// Opens what [`BackupKey::seal`] made for the same place.
     ///
     /// # Errors
     /// [`CryptoError::Unwrap`], whatever is wrong.
-    pub fn open(&self, frame: u64, sealed: &[u8]) -> Result<SecretBytes, CryptoError> {
-        open(&self.key, &self.prefix(), &self.bound(frame), sealed)
+    pub fn open(&self, frame: u64, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
+        decrypt_bound(&self.key, &self.prefix(), &self.bound(frame), encrypted)
     }
 
     fn prefix(&self) -> Vec<u8> {
@@ -98,6 +98,6 @@ impl BackupKey {
     }
 }
 
-fn place(cluster: &str, region: &RegionName, id: &BackupId) -> Fields {
-    Fields::new(PLACE_LABEL).text(cluster).region(region).bytes(id)
+fn context(cluster: &str, region: &RegionName, id: &BackupId) -> Fields {
+    Fields::new(CONTEXT_LABEL).text(cluster).region(region).bytes(id)
 }

@@ -1,6 +1,6 @@
 //! The root key: one per region, the same on all its nodes, held by a seal provider and never by Raft.
 
-use super::{KIND_ROOT, WrappingKey, open, parse_key_id, prefix, seal};
+use super::{KIND_ROOT, WrappingKey, decrypt_bound, encrypt_bound, parse_key_id, prefix};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::{CryptoRng, SecretBytes, SecretKey256};
@@ -63,7 +63,7 @@ impl RootKey {
         bytes: &[u8],
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        seal(&self.key, &self.prefix(), &self.bound(purpose, aad), bytes, rng)
+        encrypt_bound(&self.key, &self.prefix(), &self.bound(purpose, aad), bytes, rng)
     }
 
     /// Unwraps what [`RootKey::wrap`] made for the same purpose and place.
@@ -71,7 +71,7 @@ impl RootKey {
     /// # Errors
     /// [`CryptoError::Unwrap`], whatever is wrong.
     pub fn unwrap(&self, purpose: &str, aad: &[u8], wrapped: &[u8]) -> Result<SecretBytes, CryptoError> {
-        open(&self.key, &self.prefix(), &self.bound(purpose, aad), wrapped)
+        decrypt_bound(&self.key, &self.prefix(), &self.bound(purpose, aad), wrapped)
     }
 
     /// Wraps a wrapping key for its row in a region of a cluster.
@@ -85,7 +85,7 @@ impl RootKey {
         wrapping_key: &WrappingKey,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        let aad = wrapping_key_place(cluster, region, wrapping_key.id());
+        let aad = wrapping_key_context(cluster, region, wrapping_key.id());
         let bytes = wrapping_key.key.expose();
         self.wrap(WRAPPING_KEY_PURPOSE, aad.as_bytes(), bytes, rng)
     }
@@ -101,7 +101,7 @@ impl RootKey {
         id: WrappingKeyId,
         wrapped: &[u8],
     ) -> Result<WrappingKey, CryptoError> {
-        let aad = wrapping_key_place(cluster, region, id);
+        let aad = wrapping_key_context(cluster, region, id);
         let bytes = self.unwrap(WRAPPING_KEY_PURPOSE, aad.as_bytes(), wrapped)?;
         let key = SecretKey256::copy_of(bytes.expose())
             .ok_or(CryptoError::StoredFormat("a wrapping key must be 32 bytes"))?;
@@ -135,7 +135,7 @@ impl RootKey {
     }
 }
 
-fn wrapping_key_place(cluster: &str, region: &RegionName, id: WrappingKeyId) -> Fields {
+fn wrapping_key_context(cluster: &str, region: &RegionName, id: WrappingKeyId) -> Fields {
     Fields::new(WRAPPING_KEY_LABEL)
         .text(cluster)
         .region(region)

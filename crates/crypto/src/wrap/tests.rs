@@ -12,7 +12,7 @@ fn region(name: &str) -> RegionName {
     name.parse().expect("a region")
 }
 
-fn place(region: &RegionName) -> MaterialPlace<'_> {
+fn context(region: &RegionName) -> MaterialPlace<'_> {
     MaterialPlace {
         cluster: "concord",
         region,
@@ -28,15 +28,17 @@ fn place(region: &RegionName) -> MaterialPlace<'_> {
 }
 
 #[test]
-fn material_survives_wrapping() {
+fn material_round_trips_through_wrapping() {
     let rng = &mut test_rng();
     let key = WrappingKey::generate(7, rng);
     let material = KeyMaterial::generate(KeySpec::SymmetricDefault, rng).expect("generates");
     let region = region("us-east-1");
-    let wrapped = key.wrap_material(&place(&region), &material, rng).expect("wraps");
+    let wrapped = key
+        .wrap_material(&context(&region), &material, rng)
+        .expect("wraps");
     assert_eq!(wrapped.len(), 3 + 8 + 32 + 32 + 32 + 16);
     assert_eq!(WrappingKey::id_of(&wrapped), Ok(7));
-    let unwrapped = key.unwrap_material(&place(&region), &wrapped).expect("unwraps");
+    let unwrapped = key.unwrap_material(&context(&region), &wrapped).expect("unwraps");
     assert_eq!(unwrapped.bytes(), material.bytes());
     assert!(
         !wrapped
@@ -46,42 +48,42 @@ fn material_survives_wrapping() {
 }
 
 #[test]
-fn material_wrapped_for_one_place_opens_in_no_other() {
+fn material_unwraps_only_in_its_own_context() {
     let rng = &mut test_rng();
     let key = WrappingKey::generate(7, rng);
     let material = KeyMaterial::generate(KeySpec::SymmetricDefault, rng).expect("generates");
     let (here, elsewhere) = (region("us-east-1"), region("eu-west-1"));
-    let place = place(&here);
-    let wrapped = key.wrap_material(&place, &material, rng).expect("wraps");
+    let context = context(&here);
+    let wrapped = key.wrap_material(&context, &material, rng).expect("wraps");
 
     let renamed = |change: fn(&mut MaterialName)| {
-        let mut name = place.name;
+        let mut name = context.name;
         change(&mut name);
-        MaterialPlace { name, ..place }
+        MaterialPlace { name, ..context }
     };
     let others = [
         MaterialPlace {
             cluster: "other",
-            ..place
+            ..context
         },
         MaterialPlace {
             region: &elsewhere,
-            ..place
+            ..context
         },
         renamed(|name| name.account = "111122223334".parse().expect("an account")),
         renamed(|name| name.key_id = KeyId::uuid([0x12; 16])),
         renamed(|name| name.material_id = MaterialId([0x23; 32])),
         MaterialPlace {
             spec: KeySpec::Hmac256,
-            ..place
+            ..context
         },
         MaterialPlace {
             origin: KeyOrigin::External,
-            ..place
+            ..context
         },
         MaterialPlace {
             row_format: 2,
-            ..place
+            ..context
         },
     ];
     for other in others {
@@ -91,30 +93,30 @@ fn material_wrapped_for_one_place_opens_in_no_other() {
 }
 
 #[test]
-fn a_commitment_survives_wrapping_in_its_place_only() {
+fn commitment_unwraps_only_in_its_own_context() {
     let rng = &mut test_rng();
     let key = WrappingKey::generate(7, rng);
     let material = KeyMaterial::generate(KeySpec::SymmetricDefault, rng).expect("generates");
     let (here, elsewhere) = (region("us-east-1"), region("eu-west-1"));
-    let place = place(&here);
-    let commitment = material.commitment(&place.name);
-    let wrapped = key.wrap_commitment(&place, &commitment, rng).expect("wraps");
-    let unwrapped = key.unwrap_commitment(&place, &wrapped).expect("unwraps");
+    let context = context(&here);
+    let commitment = material.commitment(&context.name);
+    let wrapped = key.wrap_commitment(&context, &commitment, rng).expect("wraps");
+    let unwrapped = key.unwrap_commitment(&context, &wrapped).expect("unwraps");
     assert!(unwrapped.ct_eq(&commitment));
-    let mut other_material = place.name;
+    let mut other_material = context.name;
     other_material.material_id = MaterialId([0x23; 32]);
     let others = [
         MaterialPlace {
             cluster: "other",
-            ..place
+            ..context
         },
         MaterialPlace {
             region: &elsewhere,
-            ..place
+            ..context
         },
         MaterialPlace {
             name: other_material,
-            ..place
+            ..context
         },
     ];
     for other in others {
@@ -125,57 +127,57 @@ fn a_commitment_survives_wrapping_in_its_place_only() {
 
 /// Both are 32 bytes of the same material in the same place: a commitment is no secret, material is.
 #[test]
-fn a_commitment_never_opens_as_material_nor_material_as_a_commitment() {
+fn wrapped_material_and_commitment_are_not_interchangeable() {
     let rng = &mut test_rng();
     let key = WrappingKey::generate(7, rng);
     let material = KeyMaterial::generate(KeySpec::SymmetricDefault, rng).expect("generates");
     let region = region("us-east-1");
-    let place = place(&region);
-    let commitment = material.commitment(&place.name);
-    let committed = key.wrap_commitment(&place, &commitment, rng).expect("wraps");
-    let wrapped = key.wrap_material(&place, &material, rng).expect("wraps");
+    let context = context(&region);
+    let commitment = material.commitment(&context.name);
+    let committed = key.wrap_commitment(&context, &commitment, rng).expect("wraps");
+    let wrapped = key.wrap_material(&context, &material, rng).expect("wraps");
     assert_eq!(
-        key.unwrap_material(&place, &committed).err(),
+        key.unwrap_material(&context, &committed).err(),
         Some(CryptoError::Unwrap)
     );
     assert_eq!(
-        key.unwrap_commitment(&place, &wrapped).err(),
+        key.unwrap_commitment(&context, &wrapped).err(),
         Some(CryptoError::Unwrap)
     );
 }
 
 #[test]
-fn another_wrapping_key_or_another_id_opens_nothing() {
+fn unwrap_fails_with_another_wrapping_key_or_id() {
     let rng = &mut test_rng();
     let key = WrappingKey::generate(7, rng);
     let material = KeyMaterial::generate(KeySpec::SymmetricDefault, rng).expect("generates");
     let region = region("us-east-1");
-    let place = place(&region);
-    let wrapped = key.wrap_material(&place, &material, rng).expect("wraps");
+    let context = context(&region);
+    let wrapped = key.wrap_material(&context, &material, rng).expect("wraps");
 
     let same_id = WrappingKey::generate(7, rng);
     assert_eq!(
-        same_id.unwrap_material(&place, &wrapped).err(),
+        same_id.unwrap_material(&context, &wrapped).err(),
         Some(CryptoError::Unwrap)
     );
 
     let same_bytes = SecretKey256::copy_of(key.key.expose()).expect("32 bytes");
     let other_id = WrappingKey::from_parts(8, same_bytes);
     assert_eq!(
-        other_id.unwrap_material(&place, &wrapped).err(),
+        other_id.unwrap_material(&context, &wrapped).err(),
         Some(CryptoError::Unwrap)
     );
     let mut relabelled = wrapped;
     relabelled[10] = 8;
     assert_eq!(
-        other_id.unwrap_material(&place, &relabelled).err(),
+        other_id.unwrap_material(&context, &relabelled).err(),
         Some(CryptoError::Unwrap)
     );
     assert_eq!(CryptoError::Unwrap.fault(), Fault::StoredData);
 }
 
 #[test]
-fn every_changed_bit_and_every_truncation_of_wrapped_bytes_is_refused() {
+fn altered_or_truncated_wrapped_bytes_are_rejected() {
     let rng = &mut test_rng();
     let root = RootKey::generate(rng);
     let wrapped = root.wrap("storage-key", b"place", b"secret", rng).expect("wraps");
@@ -196,15 +198,15 @@ fn every_changed_bit_and_every_truncation_of_wrapped_bytes_is_refused() {
 }
 
 #[test]
-fn bytes_wrapped_for_one_purpose_or_place_open_for_no_other() {
+fn unwrap_fails_for_another_purpose_or_context() {
     let rng = &mut test_rng();
     let root = RootKey::generate(rng);
     let wrapped = root
         .wrap("storage-key", b"node 1", b"secret", rng)
         .expect("wraps");
     assert_eq!(RootKey::id_of(&wrapped), Ok(root.id()));
-    let opened = root.unwrap("storage-key", b"node 1", &wrapped).expect("unwraps");
-    assert_eq!(opened.expose(), b"secret");
+    let decrypted = root.unwrap("storage-key", b"node 1", &wrapped).expect("unwraps");
+    assert_eq!(decrypted.expose(), b"secret");
     for (purpose, aad) in [
         ("region-signing-key", b"node 1".as_slice()),
         ("storage-key", b"node 2"),
@@ -231,7 +233,7 @@ fn bytes_wrapped_for_one_purpose_or_place_open_for_no_other() {
 }
 
 #[test]
-fn a_wrapping_key_survives_under_its_root_key_in_its_place_only() {
+fn wrapping_key_unwraps_only_in_its_own_context() {
     let rng = &mut test_rng();
     let root = RootKey::generate(rng);
     let key = WrappingKey::generate(1, rng);
@@ -256,7 +258,7 @@ fn a_wrapping_key_survives_under_its_root_key_in_its_place_only() {
 }
 
 #[test]
-fn bytes_of_a_root_key_and_of_a_wrapping_key_are_told_apart() {
+fn prefix_distinguishes_root_key_from_wrapping_key() {
     let rng = &mut test_rng();
     let by_root = RootKey::generate(rng)
         .wrap("p", b"", b"secret", rng)
@@ -274,17 +276,17 @@ fn bytes_of_a_root_key_and_of_a_wrapping_key_are_told_apart() {
 
 /// The same key bytes wrap material and other things: neither opens as the other.
 #[test]
-fn other_bytes_of_a_wrapping_key_never_open_as_material() {
+fn generic_wrapped_bytes_never_unwrap_as_material() {
     let rng = &mut test_rng();
     let key = WrappingKey::generate(7, rng);
     let region = region("us-east-1");
-    let place = place(&region);
-    let bound = key.bound_material(&place);
+    let context = context(&region);
+    let bound = key.bound_material(&context);
     let other = key
         .wrap("material", bound.as_bytes(), &[1; 32], rng)
         .expect("wraps");
     assert_eq!(
-        key.unwrap_material(&place, &other).err(),
+        key.unwrap_material(&context, &other).err(),
         Some(CryptoError::Unwrap)
     );
     assert_eq!(
@@ -297,19 +299,19 @@ fn other_bytes_of_a_wrapping_key_never_open_as_material() {
 
 /// RSA takes seconds to make, and its stored form is one of the vectors.
 #[test]
-fn material_of_every_spec_is_the_same_after_it_was_wrapped() {
+fn material_of_every_non_rsa_spec_round_trips() {
     let rng = &mut test_rng();
     let region = region("us-east-1");
     let key = WrappingKey::generate(7, rng);
     let rsa = [KeySpec::Rsa2048, KeySpec::Rsa3072, KeySpec::Rsa4096];
     for spec in KeySpec::ALL.iter().filter(|spec| !rsa.contains(spec)) {
-        let place = MaterialPlace {
+        let context = MaterialPlace {
             spec: *spec,
-            ..place(&region)
+            ..context(&region)
         };
         let material = KeyMaterial::generate(*spec, rng).expect("generates");
-        let wrapped = key.wrap_material(&place, &material, rng).expect("wraps");
-        let unwrapped = key.unwrap_material(&place, &wrapped).expect("unwraps");
+        let wrapped = key.wrap_material(&context, &material, rng).expect("wraps");
+        let unwrapped = key.unwrap_material(&context, &wrapped).expect("unwraps");
         assert_eq!(unwrapped.spec(), *spec);
         assert_eq!(unwrapped.bytes(), material.bytes(), "{spec}");
         assert_eq!(unwrapped.public_key_der(), material.public_key_der(), "{spec}");
@@ -323,7 +325,7 @@ fn material_of_every_spec_is_the_same_after_it_was_wrapped() {
 
 proptest! {
     #[test]
-    fn whatever_is_wrapped_unwraps(
+    fn arbitrary_bytes_round_trip_through_wrapping(
         purpose in "[a-z-]{1,16}",
         aad in proptest::collection::vec(any::<u8>(), 0..64),
         bytes in proptest::collection::vec(any::<u8>(), 0..3_000),
@@ -332,15 +334,15 @@ proptest! {
         let (root, key) = (RootKey::generate(rng), WrappingKey::generate(3, rng));
         let by_root = root.wrap(&purpose, &aad, &bytes, rng).expect("wraps");
         let by_key = key.wrap(&purpose, &aad, &bytes, rng).expect("wraps");
-        let opened = root.unwrap(&purpose, &aad, &by_root).expect("unwraps");
-        prop_assert_eq!(opened.expose(), bytes.as_slice());
-        let opened = key.unwrap(&purpose, &aad, &by_key).expect("unwraps");
-        prop_assert_eq!(opened.expose(), bytes.as_slice());
+        let decrypted = root.unwrap(&purpose, &aad, &by_root).expect("unwraps");
+        prop_assert_eq!(decrypted.expose(), bytes.as_slice());
+        let decrypted = key.unwrap(&purpose, &aad, &by_key).expect("unwraps");
+        prop_assert_eq!(decrypted.expose(), bytes.as_slice());
     }
 }
 
 #[test]
-fn a_root_key_derives_the_same_key_for_a_purpose_everywhere_and_others_for_others() {
+fn derived_key_depends_on_the_root_key_and_purpose() {
     let rng = &mut test_rng();
     let (first, second) = (RootKey::generate(rng), RootKey::generate(rng));
     let derived = |root: &RootKey, purpose| root.derive(purpose).expect("derives");

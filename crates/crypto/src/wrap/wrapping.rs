@@ -1,6 +1,6 @@
 //! Wrapping keys: a region's own keys, under which key material rests in rows, log and snapshots.
 
-use super::{KIND_WRAPPING, open, parse_key_id, prefix, seal};
+use super::{KIND_WRAPPING, decrypt_bound, encrypt_bound, parse_key_id, prefix};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::material::{KeyMaterial, MaterialCommitment, MaterialName};
@@ -57,14 +57,14 @@ impl WrappingKey {
     /// [`CryptoError::Library`].
     pub fn wrap_material(
         &self,
-        place: &MaterialPlace<'_>,
+        context: &MaterialPlace<'_>,
         material: &KeyMaterial,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        seal(
+        encrypt_bound(
             &self.key,
             &self.prefix(),
-            &self.bound_material(place),
+            &self.bound_material(context),
             material.bytes(),
             rng,
         )
@@ -77,11 +77,11 @@ impl WrappingKey {
     /// [`CryptoError::StoredFormat`] when the bytes open but are no material of that spec.
     pub fn unwrap_material(
         &self,
-        place: &MaterialPlace<'_>,
+        context: &MaterialPlace<'_>,
         wrapped: &[u8],
     ) -> Result<KeyMaterial, CryptoError> {
-        let bytes = open(&self.key, &self.prefix(), &self.bound_material(place), wrapped)?;
-        KeyMaterial::from_bytes(place.spec, &bytes)
+        let bytes = decrypt_bound(&self.key, &self.prefix(), &self.bound_material(context), wrapped)?;
+        KeyMaterial::from_bytes(context.spec, &bytes)
     }
 
     /// Wraps the commitment to key material for the material's place.
@@ -90,12 +90,12 @@ impl WrappingKey {
     /// [`CryptoError::Library`].
     pub fn wrap_commitment(
         &self,
-        place: &MaterialPlace<'_>,
+        context: &MaterialPlace<'_>,
         commitment: &MaterialCommitment,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        let place = commitment_place(place);
-        self.wrap(COMMITMENT_PURPOSE, place.as_bytes(), commitment.as_bytes(), rng)
+        let context = commitment_context(context);
+        self.wrap(COMMITMENT_PURPOSE, context.as_bytes(), commitment.as_bytes(), rng)
     }
 
     /// Unwraps what [`WrappingKey::wrap_commitment`] made for the same place.
@@ -104,11 +104,11 @@ impl WrappingKey {
     /// [`CryptoError::Unwrap`], whatever is wrong.
     pub fn unwrap_commitment(
         &self,
-        place: &MaterialPlace<'_>,
+        context: &MaterialPlace<'_>,
         wrapped: &[u8],
     ) -> Result<MaterialCommitment, CryptoError> {
-        let place = commitment_place(place);
-        let bytes = self.unwrap(COMMITMENT_PURPOSE, place.as_bytes(), wrapped)?;
+        let context = commitment_context(context);
+        let bytes = self.unwrap(COMMITMENT_PURPOSE, context.as_bytes(), wrapped)?;
         let bytes = bytes.expose().try_into().map_err(|_| CryptoError::Unwrap)?;
         Ok(MaterialCommitment::from_bytes(bytes))
     }
@@ -125,7 +125,7 @@ impl WrappingKey {
         bytes: &[u8],
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
-        seal(
+        encrypt_bound(
             &self.key,
             &self.prefix(),
             &self.bound_other(purpose, aad),
@@ -139,7 +139,7 @@ impl WrappingKey {
     /// # Errors
     /// [`CryptoError::Unwrap`], whatever is wrong.
     pub fn unwrap(&self, purpose: &str, aad: &[u8], wrapped: &[u8]) -> Result<SecretBytes, CryptoError> {
-        open(
+        decrypt_bound(
             &self.key,
             &self.prefix(),
             &self.bound_other(purpose, aad),
@@ -159,18 +159,18 @@ impl WrappingKey {
         prefix(KIND_WRAPPING, &self.id.to_be_bytes())
     }
 
-    pub(super) fn bound_material(&self, place: &MaterialPlace<'_>) -> Fields {
+    pub(super) fn bound_material(&self, context: &MaterialPlace<'_>) -> Fields {
         let fields = Fields::new(MATERIAL_LABEL)
-            .text(place.cluster)
-            .region(place.region);
-        place
+            .text(context.cluster)
+            .region(context.region);
+        context
             .name
             .append_to(fields)
-            .text(place.spec.as_str())
-            .text(place.origin.as_str())
+            .text(context.spec.as_str())
+            .text(context.origin.as_str())
             .text(MATERIAL_PURPOSE)
             .number(self.id)
-            .number(place.row_format)
+            .number(context.row_format)
     }
 
     fn bound_other(&self, purpose: &str, aad: &[u8]) -> Fields {
@@ -179,9 +179,9 @@ impl WrappingKey {
 }
 
 /// A commitment does not depend on how material is encoded, so it is bound to the material's name and region only.
-fn commitment_place(place: &MaterialPlace<'_>) -> Fields {
+fn commitment_context(context: &MaterialPlace<'_>) -> Fields {
     let fields = Fields::new(COMMITMENT_LABEL)
-        .text(place.cluster)
-        .region(place.region);
-    place.name.append_to(fields)
+        .text(context.cluster)
+        .region(context.region);
+    context.name.append_to(fields)
 }

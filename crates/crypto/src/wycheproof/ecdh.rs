@@ -51,9 +51,9 @@ fn run(name: TestName, spec: KeySpec, scalar_bytes: usize, accepted: usize, refu
                 );
             }
             if test.result == TestResult::Acceptable {
-                tally.decided(test.tc_id, decision(&test), secret.is_some());
+                tally.record_expected(test.tc_id, decision(&test), secret.is_some());
             } else {
-                tally.answered(test.tc_id, test.result, secret.is_some());
+                tally.record(test.tc_id, test.result, secret.is_some());
             }
         }
     }
@@ -61,7 +61,7 @@ fn run(name: TestName, spec: KeySpec, scalar_bytes: usize, accepted: usize, refu
 }
 
 #[test]
-fn every_vector_of_ecdh_is_answered_right() {
+fn ecdh_passes_all_vectors() {
     run(TestName::EcdhSecp256r1, KeySpec::EccNistP256, 32, 331, 281);
     run(TestName::EcdhSecp384r1, KeySpec::EccNistP384, 48, 772, 275);
     run(TestName::EcdhSecp521r1, KeySpec::EccNistP521, 66, 633, 283);
@@ -80,12 +80,12 @@ fn vectors_of_ecdh_with_a_bare_point_are_refused() {
         for group in TestSet::load(name).expect("a suite").test_groups {
             for test in group.tests {
                 let material = material(spec, &test.private_key, scalar_bytes);
-                tally.outside(
+                tally.record_unsupported(
                     test.tc_id,
                     material.derive_shared_secret(&test.public_key).is_ok(),
                 );
             }
         }
-        tally.finish_outside(200);
+        tally.finish_unsupported(200);
     }
 }

@@ -21,14 +21,14 @@ fn run(
             let message_digest = digest::digest(digest_algorithm, &test.msg);
             let by_digest = key.verify(MessageType::Digest, message_digest.as_ref(), &test.sig);
             assert_eq!(by_digest.is_ok(), accepted, "{name:?} {}", test.tc_id);
-            tally.answered(test.tc_id, test.result, accepted);
+            tally.record(test.tc_id, test.result, accepted);
         }
     }
     tally.finish(valid, invalid);
 }
 
 #[test]
-fn every_vector_of_ecdsa_with_the_services_digest_is_answered_right() {
+fn ecdsa_passes_all_vectors() {
     use KeySpec::{EccNistP256, EccNistP384, EccNistP521, EccSecgP256k1};
     run(
         TestName::EcdsaSecp256r1Sha256,
@@ -105,13 +105,13 @@ fn vectors_of_ecdsa_with_another_digest_or_encoding_are_refused() {
             for group in TestSet::load(name).expect("a suite").test_groups {
                 let key = EcdsaVerifyingKey::from_spki(spec, &group.der).expect("an acceptable public key");
                 for test in group.tests {
-                    tally.outside(
+                    tally.record_unsupported(
                         test.tc_id,
                         key.verify(MessageType::Raw, &test.msg, &test.sig).is_ok(),
                     );
                 }
             }
-            tally.finish_outside(200);
+            tally.finish_unsupported(200);
         }
     }
 }

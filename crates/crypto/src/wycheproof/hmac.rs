@@ -16,12 +16,12 @@ fn run(name: TestName, spec: KeySpec, algorithm: MacAlgorithm, digest_bits: usiz
                 .as_ref()
                 .is_ok_and(|key| key.verify_mac(algorithm, &test.msg, &test.tag).is_ok());
             if group.key_size < digest_bits || group.tag_size != digest_bits {
-                tally.outside(test.tc_id, verified);
+                tally.record_unsupported(test.tc_id, verified);
                 continue;
             }
-            tally.answered(test.tc_id, test.result, verified);
-            let made = material.map(|key| key.generate_mac(algorithm, &test.msg));
-            let same = made.is_ok_and(|made| made == *test.tag);
+            tally.record(test.tc_id, test.result, verified);
+            let generated = material.map(|key| key.generate_mac(algorithm, &test.msg));
+            let same = generated.is_ok_and(|generated| generated == *test.tag);
             assert_eq!(same, test.result == TestResult::Valid, "{name:?} {}", test.tc_id);
         }
     }
@@ -29,7 +29,7 @@ fn run(name: TestName, spec: KeySpec, algorithm: MacAlgorithm, digest_bits: usiz
 }
 
 #[test]
-fn every_vector_of_hmac_is_answered_right() {
+fn hmac_passes_all_vectors() {
     run(
         TestName::HmacSha224,
         KeySpec::Hmac224,

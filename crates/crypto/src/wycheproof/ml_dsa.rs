@@ -27,7 +27,7 @@ fn verified(
 }
 
 #[test]
-fn every_vector_of_ml_dsa_verification_is_answered_right() {
+fn ml_dsa_verification_passes_all_vectors() {
     let names = [
         (verify::TestName::MlDsa44Verify, 75, 98),
         (verify::TestName::MlDsa65Verify, 77, 126),
@@ -42,9 +42,9 @@ fn every_vector_of_ml_dsa_verification_is_answered_right() {
                     .as_ref()
                     .is_ok_and(|key| verified(key, (spec, &group.pubkey), &test.msg, &test.sig));
                 if has_context(test.ctx.as_ref()) {
-                    tally.outside(test.tc_id, accepted);
+                    tally.record_unsupported(test.tc_id, accepted);
                 } else {
-                    tally.answered(test.tc_id, test.result, accepted);
+                    tally.record(test.tc_id, test.result, accepted);
                 }
             }
         }
@@ -55,7 +55,7 @@ fn every_vector_of_ml_dsa_verification_is_answered_right() {
 /// Signing is hedged, so that a vector's signature is not made again: the key from the vector's seed must be the
 /// vector's public key, and verify the vector's signature.
 #[test]
-fn every_vector_of_ml_dsa_signing_from_a_seed_is_answered_right() {
+fn ml_dsa_signing_from_a_seed_passes_all_vectors() {
     let names = [
         (sign::TestName::MlDsa44SignSeed, 79),
         (sign::TestName::MlDsa65SignSeed, 98),
@@ -73,9 +73,9 @@ fn every_vector_of_ml_dsa_signing_from_a_seed_is_answered_right() {
                     verifies_signed(material, &test)
                 });
                 if has_context(test.ctx.as_ref()) {
-                    tally.outside(test.tc_id, accepted);
+                    tally.record_unsupported(test.tc_id, accepted);
                 } else {
-                    tally.answered(test.tc_id, test.result, accepted);
+                    tally.record(test.tc_id, test.result, accepted);
                 }
             }
         }
@@ -109,9 +109,9 @@ fn vectors_of_ml_dsa_signing_without_a_seed_are_refused() {
             let private_key = group.privkey.as_ref().expect("a private key");
             let accepted = MlDsaMaterial::from_stored(spec, private_key).is_ok();
             for test in group.tests {
-                tally.outside(test.tc_id, accepted);
+                tally.record_unsupported(test.tc_id, accepted);
             }
         }
-        tally.finish_outside(60);
+        tally.finish_unsupported(60);
     }
 }

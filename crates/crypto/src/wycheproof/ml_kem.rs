@@ -28,7 +28,7 @@ fn assert_same_secret(test: &Test, secret: Option<&Vec<u8>>) {
 }
 
 #[test]
-fn every_vector_of_ml_kem_from_a_seed_is_answered_right() {
+fn ml_kem_from_a_seed_passes_all_vectors() {
     let names = [TestName::MlKem512, TestName::MlKem768, TestName::MlKem1024];
     for (spec, name) in SPECS.into_iter().zip(names) {
         let mut tally = Tally::new(name);
@@ -41,14 +41,14 @@ fn every_vector_of_ml_kem_from_a_seed_is_answered_right() {
                 decapsulated(spec, &stored, &test)
             });
             assert_same_secret(&test, secret.as_ref());
-            tally.answered(test.tc_id, test.result, secret.is_some());
+            tally.record(test.tc_id, test.result, secret.is_some());
         }
         tally.finish(160, 40);
     }
 }
 
 #[test]
-fn every_vector_of_ml_kem_key_generation_is_answered_right() {
+fn ml_kem_key_generation_passes_all_vectors() {
     let names = [
         TestName::MlKem512KeyGenSeed,
         TestName::MlKem768KeyGenSeed,
@@ -62,7 +62,7 @@ fn every_vector_of_ml_kem_key_generation_is_answered_right() {
             let expected = [dk.expect("a key").as_slice(), ek.expect("a key").as_slice()].concat();
             assert_eq!(stored, Some(expected), "vector {}", test.tc_id);
             let accepted = stored.is_some_and(|stored| MlKemMaterial::from_stored(spec, &stored).is_ok());
-            tally.answered(test.tc_id, test.result, accepted);
+            tally.record(test.tc_id, test.result, accepted);
         }
         tally.finish(100, 0);
     }
@@ -71,7 +71,7 @@ fn every_vector_of_ml_kem_key_generation_is_answered_right() {
 /// The randomness m of a vector cannot be given to AWS-LC, so that a valid public key is accepted, and the vector's own
 /// ciphertext is left to the suite from a seed.
 #[test]
-fn every_vector_of_ml_kem_encapsulation_is_answered_right() {
+fn ml_kem_encapsulation_passes_all_vectors() {
     let names = [
         TestName::MlKem512Encaps,
         TestName::MlKem768Encaps,
@@ -83,17 +83,17 @@ fn every_vector_of_ml_kem_encapsulation_is_answered_right() {
             let public_key = test.encaps_key.as_ref().expect("a public key");
             let key = MlKemEncapsulationKey::from_bytes(spec, public_key);
             let encapsulated = key.ok().and_then(|key| key.encapsulate().ok());
-            if let (Some(made), Some(given)) = (&encapsulated, &test.ct) {
-                assert_eq!(made.ciphertext.len(), given.len(), "vector {}", test.tc_id);
+            if let (Some(generated), Some(given)) = (&encapsulated, &test.ct) {
+                assert_eq!(generated.ciphertext.len(), given.len(), "vector {}", test.tc_id);
             }
-            tally.answered(test.tc_id, test.result, encapsulated.is_some());
+            tally.record(test.tc_id, test.result, encapsulated.is_some());
         }
         tally.finish(133, 128);
     }
 }
 
 #[test]
-fn every_vector_of_ml_kem_decapsulation_keys_is_answered_right() {
+fn ml_kem_decapsulation_keys_passes_all_vectors() {
     let names = [
         TestName::MlKem512SemiExpandedDecaps,
         TestName::MlKem768SemiExpandedDecaps,
@@ -106,7 +106,7 @@ fn every_vector_of_ml_kem_decapsulation_keys_is_answered_right() {
             let stored = [dk.expect("a key").as_slice(), ek.expect("a key").as_slice()].concat();
             let secret = decapsulated(spec, &stored, &test);
             assert_same_secret(&test, secret.as_ref());
-            tally.answered(test.tc_id, test.result, secret.is_some());
+            tally.record(test.tc_id, test.result, secret.is_some());
         }
         tally.finish(3, 6);
     }

@@ -28,21 +28,21 @@ fn offered(group: &TestGroup) -> Option<(KeySpec, OaepDigest)> {
 fn run(group: TestGroup, (spec, digest): (KeySpec, OaepDigest), tally: &mut Tally) {
     let material = RsaMaterial::import(spec, &group.pkcs8).expect("a sound key");
     for test in group.tests {
-        let opened = material.decrypt(digest, &test.ct);
+        let decrypted = material.decrypt(digest, &test.ct);
         if !test.label.is_empty() {
-            tally.outside(test.tc_id, opened.is_some());
+            tally.record_unsupported(test.tc_id, decrypted.is_some());
             continue;
         }
-        tally.answered(test.tc_id, test.result, opened.is_some());
+        tally.record(test.tc_id, test.result, decrypted.is_some());
         if test.result == TestResult::Valid {
-            let opened = opened.expect("accepted");
-            assert_eq!(opened.expose(), test.pt.as_slice(), "{}", test.tc_id);
+            let decrypted = decrypted.expect("accepted");
+            assert_eq!(decrypted.expose(), test.pt.as_slice(), "{}", test.tc_id);
         }
     }
 }
 
 #[test]
-fn every_vector_of_rsa_oaep_is_answered_right() {
+fn rsa_oaep_passes_all_vectors() {
     let mut tally = Tally::new(format_args!("RSA-OAEP"));
     let mut of_other_digests_and_sizes = Tally::new(format_args!("RSA-OAEP, other digests and sizes"));
     for name in TestName::all() {
@@ -52,10 +52,10 @@ fn every_vector_of_rsa_oaep_is_answered_right() {
                 None => group
                     .tests
                     .iter()
-                    .for_each(|test| of_other_digests_and_sizes.outside(test.tc_id, false)),
+                    .for_each(|test| of_other_digests_and_sizes.record_unsupported(test.tc_id, false)),
             }
         }
     }
     tally.finish(58, 76);
-    of_other_digests_and_sizes.finish_outside(933);
+    of_other_digests_and_sizes.finish_unsupported(933);
 }

@@ -23,7 +23,7 @@ const fn algorithms(hash: HashFunction) -> Option<[SigningAlgorithm; 2]> {
 /// Acceptable are signatures whose DigestInfo lacks the NULL parameter, which RFC 8017 (section 9.2, note 2) lets a
 /// verifier accept. They are refused: AWS-LC compares with the one encoding that signers make.
 #[test]
-fn every_vector_of_rsa_pkcs1_v1_5_signatures_is_answered_right() {
+fn rsa_pkcs1_v1_5_signatures_passes_all_vectors() {
     use rsa_pkcs1_verify::{TestFlag, TestName, TestSet};
     let mut tally = Tally::new(format_args!("RSA PKCS#1 v1.5"));
     let mut of_other_digests_and_sizes = Tally::new(format_args!("RSA PKCS#1 v1.5, other digests and sizes"));
@@ -33,21 +33,21 @@ fn every_vector_of_rsa_pkcs1_v1_5_signatures_is_answered_right() {
             let key = offered.map(|(spec, _)| RsaPublicKey::from_der(spec, &group.der).expect("a sound key"));
             for test in group.tests {
                 let (Some(key), Some((_, [algorithm, _]))) = (&key, offered) else {
-                    of_other_digests_and_sizes.outside(test.tc_id, false);
+                    of_other_digests_and_sizes.record_unsupported(test.tc_id, false);
                     continue;
                 };
                 let verified = key.verify(algorithm, MessageType::Raw, &test.msg, &test.sig);
                 if test.result == TestResult::Acceptable {
                     assert_eq!(test.flags, [TestFlag::MissingNull], "{name:?} {}", test.tc_id);
-                    tally.decided(test.tc_id, false, verified.is_ok());
+                    tally.record_expected(test.tc_id, false, verified.is_ok());
                 } else {
-                    tally.answered(test.tc_id, test.result, verified.is_ok());
+                    tally.record(test.tc_id, test.result, verified.is_ok());
                 }
             }
         }
     }
     tally.finish(68, 2_262);
-    of_other_digests_and_sizes.finish_outside(3_872);
+    of_other_digests_and_sizes.finish_unsupported(3_872);
 }
 
 /// Keys that carry PSS parameters are refused as they are; their signatures are checked with the bare numbers.
@@ -63,7 +63,7 @@ fn key_of(spec: KeySpec, group: &rsa_pss_verify::TestGroup) -> RsaPublicKey {
 /// of another salt length calls invalid because its salt is as long as the digest is right here. There are no acceptable
 /// vectors.
 #[test]
-fn every_vector_of_rsa_pss_is_answered_right() {
+fn rsa_pss_passes_all_vectors() {
     use rsa_pss_verify::{TestName, TestSet};
     let mut tally = Tally::new(format_args!("RSA-PSS"));
     let mut of_other_digests_and_sizes = Tally::new(format_args!("RSA-PSS, other digests and sizes"));
@@ -73,22 +73,22 @@ fn every_vector_of_rsa_pss_is_answered_right() {
             let key = offered.map(|(spec, _)| key_of(spec, &group));
             for test in group.tests {
                 let (Some(key), Some((_, [_, algorithm]))) = (&key, offered) else {
-                    of_other_digests_and_sizes.outside(test.tc_id, false);
+                    of_other_digests_and_sizes.record_unsupported(test.tc_id, false);
                     continue;
                 };
                 let verified = key.verify(algorithm, MessageType::Raw, &test.msg, &test.sig);
                 let our_digest = group.mgf == Mgf::Mgf1 && group.mgf_hash == Some(group.hash);
                 let digest_bytes = algorithm.digest_bytes().expect("RSA's take a digest");
                 if our_digest && group.salt_size == digest_bytes {
-                    tally.answered(test.tc_id, test.result, verified.is_ok());
+                    tally.record(test.tc_id, test.result, verified.is_ok());
                 } else if our_digest && test.comment == format!("s_len changed to {digest_bytes}") {
-                    tally.decided(test.tc_id, true, verified.is_ok());
+                    tally.record_expected(test.tc_id, true, verified.is_ok());
                 } else {
-                    tally.outside(test.tc_id, verified.is_ok());
+                    tally.record_unsupported(test.tc_id, verified.is_ok());
                 }
             }
         }
     }
     tally.finish(777, 411);
-    of_other_digests_and_sizes.finish_outside(1_291);
+    of_other_digests_and_sizes.finish_unsupported(1_291);
 }

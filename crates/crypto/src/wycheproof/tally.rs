@@ -20,20 +20,20 @@ impl Tally {
         }
     }
 
-    /// A vector within the service's parameters. An acceptable one must be decided with [`Tally::decided`].
+    /// A vector within the service's parameters. An acceptable one must be decided with [`Tally::record_expected`].
     #[track_caller]
-    pub(super) fn answered(&mut self, vector: usize, expected: TestResult, accepted: bool) {
+    pub(super) fn record(&mut self, vector: usize, expected: TestResult, accepted: bool) {
         let expected = match expected {
             TestResult::Valid => true,
             TestResult::Invalid => false,
             TestResult::Acceptable => panic!("{} {vector}: no expected result for this vector", self.suite),
         };
-        self.decided(vector, expected, accepted);
+        self.record_expected(vector, expected, accepted);
     }
 
     /// A vector whose answer this project decides.
     #[track_caller]
-    pub(super) fn decided(&mut self, vector: usize, expected: bool, accepted: bool) {
+    pub(super) fn record_expected(&mut self, vector: usize, expected: bool, accepted: bool) {
         assert_eq!(accepted, expected, "{} {vector}: accepted", self.suite);
         if accepted {
             self.accepted += 1;
@@ -44,7 +44,7 @@ impl Tally {
 
     /// A vector outside the service's parameters.
     #[track_caller]
-    pub(super) fn outside(&mut self, vector: usize, accepted: bool) {
+    pub(super) fn record_unsupported(&mut self, vector: usize, accepted: bool) {
         assert!(
             !accepted,
             "{} {vector}: accepted outside the parameters",
@@ -72,7 +72,7 @@ impl Tally {
 
     /// As [`Tally::finish`], for a suite that lies outside the service's parameters as a whole.
     #[track_caller]
-    pub(super) fn finish_outside(self, refused_min: usize) {
+    pub(super) fn finish_unsupported(self, refused_min: usize) {
         assert!(
             self.refused_by_parameter >= refused_min,
             "{}: vectors are missing",

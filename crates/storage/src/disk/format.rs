@@ -12,11 +12,11 @@ use zeroize::Zeroizing;
 
 use super::{DATA_FORMAT_VERSION, FolderOwner, LOG_FILE, NEW_LOG_FILE, StoreId};
 use crate::disk_space::Reserve;
+use crate::encryption::RootKey;
 use crate::error::StorageError;
 use crate::field::Fields;
 use crate::log::table::{self, CLEAR};
 use crate::random;
-use crate::seal::RootKey;
 
 const ROW_FORMAT: &str = "format";
 const ROW_IDENTITY: &str = "identity";

@@ -116,11 +116,11 @@ impl PeerTable {
         presence: PeerPresence,
         expected: Option<StoreId>,
     ) -> Result<(), PeerRefused> {
-        if !self.judge(node_id, presence, expected)? {
+        if !self.validate(node_id, presence, expected)? {
             return Ok(());
         }
         let _one_at_a_time = self.changing.lock().await;
-        if !self.judge(node_id, presence, expected)? {
+        if !self.validate(node_id, presence, expected)? {
             return Ok(());
         }
         let row = PeerRow {
@@ -140,7 +140,7 @@ impl PeerTable {
 
     /// Whether the presence is new and must be remembered, or why it is refused. Membership is the
     /// authority on a node's store; without it the first store met counts.
-    fn judge(
+    fn validate(
         &self,
         node_id: u64,
         presence: PeerPresence,

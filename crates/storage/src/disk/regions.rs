@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::DataFolder;
 use crate::error::StorageError;
 
-fn row_of(region: &str) -> String {
+fn row_name(region: &str) -> String {
     format!("region/{region}")
 }
 
@@ -16,7 +16,7 @@ impl DataFolder {
     /// # Errors
     /// When the row does not open.
     pub fn seen_of(&self, region: &str) -> Result<Option<Bytes>, StorageError> {
-        self.log.row(&row_of(region))
+        self.log.row(&row_name(region))
     }
 
     /// Notes something else in its place, durably.
@@ -24,6 +24,6 @@ impl DataFolder {
     /// # Errors
     /// When the log's store is poisoned.
     pub async fn note_seen(&self, region: &str, seen: Bytes) -> Result<(), StorageError> {
-        self.log.put_row(row_of(region), Some(seen)).await
+        self.log.put_row(row_name(region), Some(seen)).await
     }
 }

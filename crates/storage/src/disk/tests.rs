@@ -4,7 +4,7 @@ use prost::Message;
 use tempfile::TempDir;
 
 use super::*;
-use crate::seal::RootKeyError;
+use crate::encryption::RootKeyError;
 
 /// A root key that seals under a fixed key, bound to purpose and additional data.
 pub(crate) struct TestRootKey(pub(crate) u8);
@@ -14,14 +14,14 @@ impl TestRootKey {
         crate::field::Fields::new(purpose).bytes(aad).finish()
     }
 
-    fn sealer(&self) -> Sealer {
-        Sealer::new(Zeroizing::new([self.0; 32]), 0)
+    fn cipher(&self) -> StorageCipher {
+        StorageCipher::new(Zeroizing::new([self.0; 32]), 0)
     }
 }
 
 impl RootKey for TestRootKey {
     fn wrap(&self, purpose: &str, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, RootKeyError> {
-        Ok(self.sealer().seal(&Self::bound(purpose, aad), plaintext))
+        Ok(self.cipher().encrypt(&Self::bound(purpose, aad), plaintext))
     }
 
     fn unwrap(
@@ -31,8 +31,8 @@ impl RootKey for TestRootKey {
         wrapped: &[u8],
     ) -> Result<Zeroizing<Box<[u8]>>, RootKeyError> {
         let opened = self
-            .sealer()
-            .open(&Self::bound(purpose, aad), wrapped, "storage key");
+            .cipher()
+            .decrypt(&Self::bound(purpose, aad), wrapped, "storage key");
         opened
             .map(|key| Zeroizing::new(key.into()))
             .map_err(|error| RootKeyError(error.to_string()))
@@ -75,7 +75,7 @@ fn presence(store: u8, boot_count: u64, nonce: u8) -> PeerPresence {
 }
 
 #[test]
-fn a_store_id_is_random_and_stays_with_its_disk() {
+fn store_id_is_random_and_survives_reopening() {
     let (one, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let store_id = open(one.path()).store_id();
     assert_eq!(open(one.path()).store_id(), store_id);
@@ -89,7 +89,7 @@ fn a_store_id_is_random_and_stays_with_its_disk() {
 }
 
 #[test]
-fn a_folder_of_another_cluster_region_or_node_is_refused() {
+fn folder_of_another_cluster_region_or_node_is_rejected() {
     let folder = TempDir::new().unwrap();
     drop(open(folder.path()));
     let others = [
@@ -119,7 +119,7 @@ fn a_folder_of_another_cluster_region_or_node_is_refused() {
 }
 
 #[test]
-fn a_newer_data_format_is_refused_with_both_versions_named() {
+fn newer_data_format_error_names_both_versions() {
     let folder = TempDir::new().unwrap();
     drop(open(folder.path()));
     let database = table::open_database(
@@ -142,20 +142,20 @@ fn a_newer_data_format_is_refused_with_both_versions_named() {
 }
 
 #[test]
-fn a_wrong_root_key_is_refused() {
+fn wrong_root_key_is_rejected() {
     let folder = TempDir::new().unwrap();
     drop(open(folder.path()));
     let refused = refusal(folder.path(), &identity(1), &TestRootKey(8));
     assert!(matches!(refused, StorageError::RootKey(_)));
-    let said = refused.to_string();
+    let message = refused.to_string();
     assert!(
-        said.contains("a different root key") && said.contains("give the node"),
-        "{said}"
+        message.contains("a different root key") && message.contains("give the node"),
+        "{message}"
     );
 }
 
 #[test]
-fn an_edited_identity_does_not_unwrap_the_storage_key() {
+fn edited_identity_cannot_unwrap_the_storage_key() {
     let folder = TempDir::new().unwrap();
     drop(open(folder.path()));
     let database = table::open_database(
@@ -179,7 +179,7 @@ fn an_edited_identity_does_not_unwrap_the_storage_key() {
 }
 
 #[test]
-fn a_folder_has_one_user_at_a_time() {
+fn open_folder_is_locked_against_a_second_open() {
     let folder = TempDir::new().unwrap();
     let first = open(folder.path());
     assert!(matches!(
@@ -191,14 +191,14 @@ fn a_folder_has_one_user_at_a_time() {
 }
 
 #[test]
-fn an_unformatted_folder_is_not_opened_by_open() {
+fn open_rejects_an_unformatted_folder() {
     let folder = TempDir::new().unwrap();
     let opened = DataFolder::open(folder.path(), &identity(1), &TestRootKey(9), options());
     assert!(matches!(opened.err(), Some(StorageError::NotFormatted(_))));
 }
 
 #[test]
-fn a_crash_while_formatting_leaves_a_folder_that_can_be_formatted() {
+fn formatting_restarts_after_a_crash() {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join(NEW_LOG_FILE), b"half a database").unwrap();
     drop(open(folder.path()));
@@ -206,7 +206,7 @@ fn a_crash_while_formatting_leaves_a_folder_that_can_be_formatted() {
 }
 
 #[test]
-fn snapshots_without_a_log_are_not_formatted_over() {
+fn folder_with_snapshots_but_no_log_is_not_formatted() {
     let folder = TempDir::new().unwrap();
     drop(open(folder.path()));
     fs::remove_file(folder.path().join(LOG_FILE)).unwrap();
@@ -218,7 +218,7 @@ fn snapshots_without_a_log_are_not_formatted_over() {
 }
 
 #[test]
-fn rubbish_in_the_log_file_is_a_clear_error_and_never_a_panic() {
+fn corrupt_log_file_returns_an_error_without_panicking() {
     let folder = TempDir::new().unwrap();
     drop(open(folder.path()));
     let file = folder.path().join(LOG_FILE);
@@ -240,7 +240,7 @@ fn rubbish_in_the_log_file_is_a_clear_error_and_never_a_panic() {
 }
 
 #[test]
-fn every_open_raises_the_boot_count_and_draws_a_nonce() {
+fn each_open_raises_the_boot_count_with_a_new_nonce() {
     let folder = TempDir::new().unwrap();
     let first = open(folder.path()).boot();
     let second = open(folder.path()).boot();
@@ -249,7 +249,7 @@ fn every_open_raises_the_boot_count_and_draws_a_nonce() {
 }
 
 #[tokio::test]
-async fn a_raised_boot_count_is_durable() {
+async fn raised_boot_count_is_durable() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     let raised = disk.raise_boot_count().await.unwrap();
@@ -259,7 +259,7 @@ async fn a_raised_boot_count_is_durable() {
 }
 
 #[tokio::test]
-async fn a_superseded_folder_is_never_opened_again_and_says_how_to_go_on() {
+async fn superseded_folder_is_rejected_with_recovery_advice() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     disk.mark_superseded(3, "it has seen boot count 9".to_owned())
@@ -289,7 +289,7 @@ async fn a_superseded_folder_is_never_opened_again_and_says_how_to_go_on() {
 }
 
 #[tokio::test]
-async fn an_older_boot_of_a_peer_is_refused_also_after_a_restart() {
+async fn older_peer_boot_count_is_rejected_after_restart() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     disk.check_peer(2, presence(7, 5, 1), None).await.unwrap();
@@ -310,7 +310,7 @@ async fn an_older_boot_of_a_peer_is_refused_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn two_copies_of_a_peers_disk_are_not_both_answered() {
+async fn same_boot_count_with_another_nonce_is_rejected() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     disk.check_peer(2, presence(7, 5, 1), None).await.unwrap();
@@ -319,7 +319,7 @@ async fn two_copies_of_a_peers_disk_are_not_both_answered() {
 }
 
 #[tokio::test]
-async fn a_peer_with_another_store_is_refused_unless_membership_names_it() {
+async fn new_peer_store_is_rejected_unless_membership_names_it() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     disk.check_peer(2, presence(7, 5, 1), None).await.unwrap();
@@ -346,7 +346,7 @@ async fn a_peer_with_another_store_is_refused_unless_membership_names_it() {
 }
 
 #[tokio::test]
-async fn a_peer_that_cannot_be_remembered_is_not_answered() {
+async fn peer_is_rejected_if_its_boot_count_cannot_be_stored() {
     let (log, disk) = crate::log::tests::log_on_test_disk(options());
     let peers = PeerTable::open(&log).unwrap();
     peers.check(&log, 2, presence(7, 5, 1), None).await.unwrap();
@@ -359,7 +359,7 @@ async fn a_peer_that_cannot_be_remembered_is_not_answered() {
 }
 
 #[tokio::test]
-async fn a_boot_count_that_is_not_durable_is_not_shown() {
+async fn boot_count_is_unchanged_if_the_write_fails() {
     let (log, disk) = crate::log::tests::log_on_test_disk(options());
     let counter = BootCounter::open(&log).unwrap();
     let before = counter.current();
@@ -369,7 +369,7 @@ async fn a_boot_count_that_is_not_durable_is_not_shown() {
 }
 
 #[test]
-fn a_restore_that_was_killed_is_begun_again_and_one_that_ended_is_not_overwritten() {
+fn restore_restarts_if_interrupted_but_not_if_finished() {
     let folder = TempDir::new().unwrap();
     let path = folder.path();
     let begin = || DataFolder::begin_restore(path, &identity(1), &TestRootKey(9), options());

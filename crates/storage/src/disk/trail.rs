@@ -27,7 +27,7 @@ pub(super) fn head(log: &LogStore) -> Result<Option<(u64, [u8; 32])>, StorageErr
     head.map(Some).ok_or_else(damaged)
 }
 
-pub(super) async fn note_head(log: &LogStore, sequence: u64, digest: [u8; 32]) -> Result<(), StorageError> {
+pub(super) async fn record_head(log: &LogStore, sequence: u64, digest: [u8; 32]) -> Result<(), StorageError> {
     let row = TrailRow {
         sequence,
         digest: digest.to_vec(),

@@ -108,7 +108,7 @@ fn count(folder: &DataFolder) -> usize {
 }
 
 #[tokio::test]
-async fn on_a_full_disk_the_log_goes_on_with_the_room_kept_aside_and_recovers_by_itself() {
+async fn log_uses_the_reserve_on_a_full_disk_and_recovers() {
     let path = TempDir::new().unwrap();
     let disk = SmallDisk::new(path.path());
     let folder = open_on(&disk);
@@ -157,7 +157,7 @@ async fn on_a_full_disk_the_log_goes_on_with_the_room_kept_aside_and_recovers_by
 
 /// The last that is refused is what the node cannot do without.
 #[tokio::test]
-async fn what_may_be_written_becomes_less_in_steps() {
+async fn writable_level_drops_in_steps_as_the_reserve_shrinks() {
     let path = TempDir::new().unwrap();
     let disk = SmallDisk::new(path.path());
     let folder = open_on(&disk);

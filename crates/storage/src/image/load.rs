@@ -1,6 +1,6 @@
 //! Deciding at start whether an image can be used: ARCHITECTURE.md, "Durability", the table.
 
-use super::tree::{Place, Tree};
+use super::tree::{ImageFolder, Tree};
 use super::{ImageMeta, OnRow};
 use crate::disk::DataFolder;
 use crate::log::{LogMark, LogStore};
@@ -16,11 +16,11 @@ pub(super) struct Loaded {
 /// Opens and reads the whole image, or says why it cannot be used.
 pub(super) fn load(
     disk: &DataFolder,
-    place: &Place,
+    location: &ImageFolder,
     snapshot: Option<&LogMark>,
     on_row: &mut OnRow<'_>,
 ) -> Result<Loaded, String> {
-    let tree = place.open()?;
+    let tree = location.open()?;
     let meta = tree.meta()?.ok_or("it is empty or was never completed")?;
     check_fits(&meta.applied, snapshot, disk.log())?;
     let (hash, row_bytes) = tree.for_each_row(on_row)?;

@@ -114,7 +114,7 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
 }
 
 /// A folder with a log of 20 entries and an image of all of them; the model is what it holds.
-async fn written(folder: &Path) -> Model {
+async fn write_image(folder: &Path) -> Model {
     let disk = open_disk(folder);
     append(&disk, 0..20).await;
     let (image, outcome, _) = open(&disk, None);
@@ -144,9 +144,9 @@ fn assert_rebuild(folder: &Path, snapshot: Option<&LogMark>, word: &str) {
 }
 
 #[tokio::test]
-async fn a_written_image_gives_back_the_same_rows_and_hash() {
+async fn image_round_trips_rows_and_hash() {
     let folder = TempDir::new().unwrap();
-    let model = written(folder.path()).await;
+    let model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let (image, outcome, rows) = open(&disk, None);
     assert_eq!(outcome, ImageOutcome::Usable(meta(19, model.hash)));
@@ -155,9 +155,9 @@ async fn a_written_image_gives_back_the_same_rows_and_hash() {
 }
 
 #[tokio::test]
-async fn an_image_whose_files_are_still_locked_is_waited_for_and_not_given_up() {
+async fn open_waits_for_a_briefly_locked_image() {
     let folder = TempDir::new().unwrap();
-    let model = written(folder.path()).await;
+    let model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let held = sled::Config::new().path(disk.image_folder()).open().unwrap();
     let closing = std::thread::spawn(move || {
@@ -170,9 +170,9 @@ async fn an_image_whose_files_are_still_locked_is_waited_for_and_not_given_up() 
 }
 
 #[tokio::test]
-async fn an_image_is_followed_after_a_reopen() {
+async fn reopened_image_accepts_further_changes() {
     let folder = TempDir::new().unwrap();
-    let mut model = written(folder.path()).await;
+    let mut model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     append(&disk, 20..40).await;
     let (image, _, _) = open(&disk, None);
@@ -190,9 +190,9 @@ async fn an_image_is_followed_after_a_reopen() {
 }
 
 #[tokio::test]
-async fn only_entries_that_are_flushed_reach_the_image() {
+async fn only_flushed_entries_reach_the_image() {
     let folder = TempDir::new().unwrap();
-    let mut model = written(folder.path()).await;
+    let mut model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let (image, _, _) = open(&disk, None);
     image.persist(model.apply(20));
@@ -205,17 +205,17 @@ async fn only_entries_that_are_flushed_reach_the_image() {
 }
 
 #[tokio::test]
-async fn a_deleted_image_is_rebuilt() {
+async fn deleted_image_is_rebuilt() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     fs::remove_dir_all(folder.path().join("image")).unwrap();
     assert_rebuild(folder.path(), None, "empty");
 }
 
 #[tokio::test]
-async fn rubbish_in_the_image_is_wiped_and_rebuilt_and_never_a_panic() {
+async fn corrupt_image_is_rebuilt_without_panicking() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let files: Vec<_> = fs::read_dir(folder.path().join("image"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -237,9 +237,9 @@ async fn rubbish_in_the_image_is_wiped_and_rebuilt_and_never_a_panic() {
 }
 
 #[tokio::test]
-async fn a_torn_image_is_used_only_if_it_is_whole() {
+async fn truncated_image_is_used_only_if_consistent() {
     let folder = TempDir::new().unwrap();
-    let model = written(folder.path()).await;
+    let model = write_image(folder.path()).await;
     let file = folder.path().join("image").join("db");
     let sound = fs::read(&file).unwrap();
     let used = sound.iter().rposition(|byte| *byte != 0).unwrap();
@@ -263,9 +263,9 @@ async fn a_torn_image_is_used_only_if_it_is_whole() {
 }
 
 #[tokio::test]
-async fn a_file_where_the_image_should_be_is_replaced() {
+async fn file_at_the_image_folder_path_is_replaced() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     fs::remove_dir_all(disk.image_folder()).unwrap();
     fs::write(disk.image_folder(), b"no folder").unwrap();
@@ -275,16 +275,16 @@ async fn a_file_where_the_image_should_be_is_replaced() {
 }
 
 #[tokio::test]
-async fn an_image_behind_the_snapshot_is_rebuilt() {
+async fn image_behind_the_snapshot_is_rebuilt() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     assert_rebuild(folder.path(), Some(&record(25).mark()), "behind the snapshot");
 }
 
 #[tokio::test]
-async fn an_image_ahead_of_the_log_is_rebuilt() {
+async fn image_ahead_of_the_log_is_rebuilt() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     disk.log().truncate_after(Some(record(10).mark())).await.unwrap();
     drop(disk);
@@ -292,9 +292,9 @@ async fn an_image_ahead_of_the_log_is_rebuilt() {
 }
 
 #[tokio::test]
-async fn an_image_of_another_history_is_rebuilt() {
+async fn image_of_a_diverged_log_is_rebuilt() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     disk.log().truncate_after(Some(record(10).mark())).await.unwrap();
     let other = (11..20).map(|index| LogRecord {
@@ -309,9 +309,9 @@ async fn an_image_of_another_history_is_rebuilt() {
 }
 
 #[tokio::test]
-async fn an_image_at_the_snapshot_needs_its_log_id() {
+async fn image_at_the_snapshot_index_must_match_its_log_id() {
     let folder = TempDir::new().unwrap();
-    let model = written(folder.path()).await;
+    let model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let (image, outcome, _) = open(&disk, Some(&record(19).mark()));
     assert_eq!(outcome, ImageOutcome::Usable(meta(19, model.hash)));
@@ -325,9 +325,9 @@ async fn an_image_at_the_snapshot_needs_its_log_id() {
 }
 
 #[tokio::test]
-async fn a_missing_or_stale_row_is_found_by_the_state_hash() {
+async fn state_hash_detects_a_missing_image_row() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let database = sled::open(disk.image_folder()).unwrap();
     let victim = database
@@ -343,9 +343,9 @@ async fn a_missing_or_stale_row_is_found_by_the_state_hash() {
 }
 
 #[tokio::test]
-async fn a_row_moved_to_another_name_is_found() {
+async fn swapped_image_rows_are_detected() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let database = sled::open(disk.image_folder()).unwrap();
     let names: Vec<_> = database
@@ -366,9 +366,9 @@ async fn a_row_moved_to_another_name_is_found() {
 }
 
 #[tokio::test]
-async fn an_unfinished_rebuild_is_not_used() {
+async fn unfinished_rebuild_leaves_the_old_image_usable() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let (image, _, _) = open(&disk, None);
     // The log entry is not durable, so the rebuild never completes before the node goes down.
@@ -382,9 +382,9 @@ async fn an_unfinished_rebuild_is_not_used() {
 }
 
 #[tokio::test]
-async fn an_image_that_cannot_keep_up_asks_for_a_rebuild_and_never_blocks() {
+async fn full_image_queue_requests_a_rebuild_without_blocking() {
     let folder = TempDir::new().unwrap();
-    let mut model = written(folder.path()).await;
+    let mut model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let small = ImageOptions {
         queue_bytes_max: 2_000,
@@ -407,9 +407,9 @@ async fn an_image_that_cannot_keep_up_asks_for_a_rebuild_and_never_blocks() {
 }
 
 #[tokio::test]
-async fn a_row_that_does_not_decode_makes_the_image_unusable() {
+async fn undecodable_row_makes_the_image_unusable() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let (_image, outcome) = ImageStore::open(&disk, None, options(), &mut |_, _| {
         Err("unknown row kind".to_owned())
@@ -423,9 +423,9 @@ async fn a_row_that_does_not_decode_makes_the_image_unusable() {
 }
 
 #[tokio::test]
-async fn a_row_above_the_limit_turns_the_image_off_and_nothing_else() {
+async fn oversized_row_only_disables_the_image() {
     let folder = TempDir::new().unwrap();
-    let mut model = written(folder.path()).await;
+    let mut model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     append(&disk, 20..22).await;
     let (image, _, _) = open(&disk, None);
@@ -446,32 +446,32 @@ async fn a_row_above_the_limit_turns_the_image_off_and_nothing_else() {
 
 /// A disk that says how much is free.
 #[derive(Debug)]
-struct ToldDisk(AtomicU64);
+struct FixedFreeSpaceDisk(AtomicU64);
 
-impl DiskCalls for ToldDisk {
+impl DiskCalls for FixedFreeSpaceDisk {
     fn free_bytes(&self, _: &Path) -> io::Result<Option<u64>> {
         Ok(Some(self.0.load(Ordering::Relaxed)))
     }
 }
 
 #[tokio::test]
-async fn an_image_gives_its_place_back_while_the_disk_is_nearly_full_and_returns_by_itself() {
+async fn image_is_deleted_on_a_full_disk_and_rebuilt_later() {
     let folder = TempDir::new().unwrap();
-    let mut model = written(folder.path()).await;
-    let told = Arc::new(ToldDisk(AtomicU64::new(1 << 30)));
+    let mut model = write_image(folder.path()).await;
+    let free_space = Arc::new(FixedFreeSpaceDisk(AtomicU64::new(1 << 30)));
     let log = LogOptions {
-        disk: told.clone(),
+        disk: free_space.clone(),
         ..log_options()
     };
     let disk = DataFolder::open_or_format(folder.path(), &identity(1), &TestRootKey(9), log).unwrap();
     append(&disk, 20..22).await;
     let (image, outcome, _) = open(&disk, None);
     assert!(matches!(outcome, ImageOutcome::Usable(_)));
-    told.0.store(1 << 20, Ordering::Relaxed);
+    free_space.0.store(1 << 20, Ordering::Relaxed);
     image.persist(model.apply(20));
     wait_until("the image is gone", || !disk.image_folder().exists());
     assert!(!image.needs_rebuild(), "the disk is still too full");
-    told.0.store(1 << 30, Ordering::Relaxed);
+    free_space.0.store(1 << 30, Ordering::Relaxed);
     wait_until("a rebuild is requested", || image.needs_rebuild());
     image.rebuild(model.image_rows(), meta(20, model.hash));
     image.persist(model.apply(21));
@@ -479,9 +479,9 @@ async fn an_image_gives_its_place_back_while_the_disk_is_nearly_full_and_returns
 }
 
 #[tokio::test]
-async fn neither_keys_nor_values_are_readable_on_disk() {
+async fn image_keys_and_values_are_encrypted_on_disk() {
     let folder = TempDir::new().unwrap();
-    written(folder.path()).await;
+    write_image(folder.path()).await;
     for entry in fs::read_dir(folder.path().join("image")).unwrap() {
         let path = entry.unwrap().path();
         let Ok(bytes) = fs::read(&path) else { continue };

@@ -14,9 +14,9 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::{ImageMeta, ImageOptions, OnRow};
+use crate::encryption::StorageCipher;
 use crate::field;
 use crate::log::LogMark;
-use crate::seal::Sealer;
 use crate::state_hash::StateHash;
 
 const META: &[u8] = b"meta";
@@ -24,9 +24,9 @@ const FLUSH_MS: u64 = 1_000;
 
 /// What sled says when its files are locked. Threads of an image that has just been closed may hold the lock for some moments
 /// more; another process never does, since the data folder has a lock of its own.
-const HELD: &str = "could not acquire lock";
-const HELD_MAX: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(5);
+const LOCK_ERROR: &str = "could not acquire lock";
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The meta row. Field numbers only grow.
 #[derive(Clone, PartialEq, Message)]
@@ -55,49 +55,51 @@ pub(super) type Changes = BTreeMap<Bytes, Option<Bytes>>;
 
 /// Where the image lies and how it is opened: what there is of it while it is closed.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct ImageFolder {
     folder: PathBuf,
-    sealer: Arc<Sealer>,
+    cipher: Arc<StorageCipher>,
     cache_bytes: u64,
 }
 
 /// The open image.
 pub(super) struct Tree {
-    place: Place,
+    location: ImageFolder,
     database: sled::Db,
 }
 
 /// Runs something that calls into sled, which may panic on damaged files.
-fn guarded<T>(what: &str, work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+fn catch_sled_panic<T>(what: &str, work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(work))
         .unwrap_or_else(|_| Err(format!("sled panicked while trying to {what} the image")))
 }
 
-impl Place {
-    pub(super) fn new(folder: PathBuf, sealer: Arc<Sealer>, options: &ImageOptions) -> Self {
+impl ImageFolder {
+    pub(super) fn new(folder: PathBuf, cipher: Arc<StorageCipher>, options: &ImageOptions) -> Self {
         Self {
             folder,
-            sealer,
+            cipher,
             cache_bytes: options.cache_bytes,
         }
     }
 
     pub(super) fn open(&self) -> Result<Tree, String> {
-        let began = Instant::now();
+        let started = Instant::now();
         let database = loop {
-            match self.open_unless_held() {
-                Err(held) if held.contains(HELD) && began.elapsed() < HELD_MAX => thread::sleep(PAUSE),
+            match self.try_open() {
+                Err(error) if error.contains(LOCK_ERROR) && started.elapsed() < LOCK_WAIT_MAX => {
+                    thread::sleep(LOCK_RETRY_INTERVAL)
+                }
                 opened => break opened?,
             }
         };
         Ok(Tree {
-            place: self.clone(),
+            location: self.clone(),
             database,
         })
     }
 
-    fn open_unless_held(&self) -> Result<sled::Db, String> {
-        guarded("open", || {
+    fn try_open(&self) -> Result<sled::Db, String> {
+        catch_sled_panic("open", || {
             sled::Config::new()
                 .path(&self.folder)
                 .cache_capacity(self.cache_bytes)
@@ -123,7 +125,7 @@ impl Place {
     }
 
     fn row_aad(&self, name: &[u8]) -> Vec<u8> {
-        self.sealer.row_aad("image", name, 0)
+        self.cipher.row_aad("image", name, 0)
     }
 }
 
@@ -142,25 +144,25 @@ fn folder_bytes(folder: &Path) -> u64 {
 
 impl Tree {
     /// Closes the image. Dropping a database whose background thread met an error may panic as well.
-    pub(super) fn close(self) -> Result<Place, String> {
-        let Self { place, database } = self;
-        guarded("close", || {
+    pub(super) fn close(self) -> Result<ImageFolder, String> {
+        let Self { location, database } = self;
+        catch_sled_panic("close", || {
             drop(database);
             Ok(())
         })?;
-        Ok(place)
+        Ok(location)
     }
 
     /// The meta row, if the image is complete.
     pub(super) fn meta(&self) -> Result<Option<ImageMeta>, String> {
-        guarded("read", || {
-            let Some(sealed) = self.database.get(META).map_err(|error| error.to_string())? else {
+        catch_sled_panic("read", || {
+            let Some(ciphertext) = self.database.get(META).map_err(|error| error.to_string())? else {
                 return Ok(None);
             };
-            let sealer = &self.place.sealer;
-            let aad = sealer.row_aad("image-meta", META, 0);
-            let plaintext = sealer
-                .open(&aad, &sealed, "image meta")
+            let cipher = &self.location.cipher;
+            let aad = cipher.row_aad("image-meta", META, 0);
+            let plaintext = cipher
+                .decrypt(&aad, &ciphertext, "image meta")
                 .map_err(|error| error.to_string())?;
             MetaRow::decode_meta(&plaintext)
                 .map(Some)
@@ -170,19 +172,19 @@ impl Tree {
 
     /// Hands every row to `on_row` and returns the hash of them all, and their bytes.
     pub(super) fn for_each_row(&self, on_row: &mut OnRow<'_>) -> Result<(StateHash, u64), String> {
-        guarded("read", || {
+        catch_sled_panic("read", || {
             let mut hash = StateHash::default();
             let mut bytes = 0;
             for entry in self.database.iter() {
-                let (name, sealed) = entry.map_err(|error| error.to_string())?;
+                let (name, ciphertext) = entry.map_err(|error| error.to_string())?;
                 if name.as_ref() == META {
                     continue;
                 }
-                bytes += (name.len() + sealed.len()) as u64;
-                let place = &self.place;
-                let plaintext = place
-                    .sealer
-                    .open(&place.row_aad(&name), &sealed, "image row")
+                bytes += (name.len() + ciphertext.len()) as u64;
+                let location = &self.location;
+                let plaintext = location
+                    .cipher
+                    .decrypt(&location.row_aad(&name), &ciphertext, "image row")
                     .map_err(|error| error.to_string())?;
                 let (key, value) = field::split(&plaintext).ok_or("a row has no key")?;
                 hash.apply(key, None, Some(value));
@@ -194,16 +196,16 @@ impl Tree {
 
     /// Writes rows and, if given, the meta row as one atomic batch.
     pub(super) fn write(&self, changes: &Changes, meta: Option<&ImageMeta>) -> Result<(), String> {
-        let Place { sealer, .. } = &self.place;
+        let ImageFolder { cipher, .. } = &self.location;
         let mut batch = sled::Batch::default();
         for (key, value) in changes {
-            let name = sealer.hidden_name(key);
+            let name = cipher.hashed_name(key);
             match value {
                 Some(value) => {
                     let mut plaintext = Vec::with_capacity(4 + key.len() + value.len());
                     field::append(&mut plaintext, key);
                     plaintext.extend_from_slice(value);
-                    batch.insert(&name, sealer.seal(&self.place.row_aad(&name), &plaintext));
+                    batch.insert(&name, cipher.encrypt(&self.location.row_aad(&name), &plaintext));
                 }
                 None => batch.remove(&name),
             }
@@ -214,10 +216,10 @@ impl Tree {
                 membership: meta.membership.to_vec(),
                 state_hash: meta.state_hash.to_bytes().to_vec(),
             };
-            let aad = sealer.row_aad("image-meta", META, 0);
-            batch.insert(META, sealer.seal(&aad, &row.encode_to_vec()));
+            let aad = cipher.row_aad("image-meta", META, 0);
+            batch.insert(META, cipher.encrypt(&aad, &row.encode_to_vec()));
         }
-        guarded("write", || {
+        catch_sled_panic("write", || {
             self.database
                 .apply_batch(batch)
                 .map_err(|error| error.to_string())

@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::tree::{Changes, Place, Tree};
+use super::tree::{Changes, ImageFolder, Tree};
 use super::{ImageBatch, ImageMeta, ImageOptions, ImageRows};
 use crate::disk_space::Writable;
 use crate::log::LogStore;
@@ -111,7 +111,7 @@ impl Shared {
                 bytes_max = self.options.row_bytes_max,
                 "a row is too large for the state image; the image is disabled until the node restarts"
             );
-            state.give_up(Mode::Off);
+            state.reset(Mode::Off);
             return;
         }
         if state.queue_bytes + bytes > self.options.queue_bytes_max {
@@ -119,7 +119,7 @@ impl Shared {
                 bytes_max = self.options.queue_bytes_max,
                 "the state image has fallen too far behind and will be rebuilt"
             );
-            state.give_up(Mode::NeedsRebuild);
+            state.reset(Mode::NeedsRebuild);
             return;
         }
         state.queue_bytes += bytes;
@@ -133,11 +133,11 @@ impl Shared {
         let pause = Duration::from_millis(self.options.rebuild_interval_ms_min);
         state.mode == Mode::NeedsRebuild
             && state.last_rebuild.is_none_or(|last| last.elapsed() >= pause)
-            && self.has_room(state.rebuild_free_bytes_min)
+            && self.has_free_space(state.rebuild_free_bytes_min)
     }
 
     /// Whether the disk has this much to spare, as far as that can be known.
-    fn has_room(&self, free_bytes_min: u64) -> bool {
+    fn has_free_space(&self, free_bytes_min: u64) -> bool {
         let free = self.log.reserve().free_bytes();
         self.log.writable() == Writable::Everything && free.is_none_or(|free| free >= free_bytes_min)
     }
@@ -147,7 +147,7 @@ impl Shared {
         if state.mode == Mode::Off {
             return;
         }
-        state.give_up(Mode::Following);
+        state.reset(Mode::Following);
         state.rebuild = Some((rows, meta));
         drop(state);
         self.work.notify_one();
@@ -157,7 +157,7 @@ impl Shared {
         let mut state = self.lock();
         if state.mode != Mode::Off {
             tracing::info!(reason, "the state image will be rebuilt");
-            state.give_up(Mode::NeedsRebuild);
+            state.reset(Mode::NeedsRebuild);
         }
     }
 
@@ -208,7 +208,7 @@ impl Shared {
         state.generation == generation && !state.closing
     }
 
-    fn wrote(&self, generation: u64, index: u64, rebuilt: bool) {
+    fn record_write(&self, generation: u64, index: u64, rebuilt: bool) {
         let mut state = self.lock();
         if rebuilt {
             state.last_rebuild = Some(Instant::now());
@@ -218,10 +218,10 @@ impl Shared {
         }
     }
 
-    fn failed(&self, mode: Mode) {
+    fn record_failure(&self, mode: Mode) {
         let mut state = self.lock();
         state.last_rebuild = Some(Instant::now());
-        state.give_up(mode);
+        state.reset(mode);
     }
 }
 
@@ -231,7 +231,7 @@ impl State {
     }
 
     /// Forgets what is queued.
-    fn give_up(&mut self, mode: Mode) {
+    fn reset(&mut self, mode: Mode) {
         self.mode = mode;
         self.generation += 1;
         self.queue.clear();
@@ -274,8 +274,8 @@ fn size_bytes(batch: &ImageBatch) -> usize {
 }
 
 /// The image as the writer has it.
-pub(super) struct Written {
-    place: Place,
+pub(super) struct WriterState {
+    location: ImageFolder,
     /// `None` while there is no image on the disk.
     tree: Option<Tree>,
     /// Bytes of all rows when they were last counted.
@@ -284,63 +284,63 @@ pub(super) struct Written {
     rows_written: usize,
     opened_at: Instant,
     /// How long the image is left open at least.
-    stays_open: Duration,
+    reopen_interval: Duration,
 }
 
-impl Written {
-    pub(super) fn new(place: Place, tree: Tree, row_bytes: u64) -> Self {
+impl WriterState {
+    pub(super) fn new(location: ImageFolder, tree: Tree, row_bytes: u64) -> Self {
         Self {
-            place,
+            location,
             tree: Some(tree),
             row_bytes,
             rows_written: 0,
             opened_at: Instant::now(),
-            stays_open: REOPEN_INTERVAL_MIN,
+            reopen_interval: REOPEN_INTERVAL_MIN,
         }
     }
 
-    pub(super) fn nothing(place: Place) -> Self {
+    pub(super) fn without_image(location: ImageFolder) -> Self {
         Self {
-            place,
+            location,
             tree: None,
             row_bytes: 0,
             rows_written: 0,
             opened_at: Instant::now(),
-            stays_open: REOPEN_INTERVAL_MIN,
+            reopen_interval: REOPEN_INTERVAL_MIN,
         }
     }
 
     /// Gives the disk back what the image takes.
     fn wipe(&mut self) -> Result<(), String> {
         let closed = self.tree.take().map(Tree::close);
-        self.place.wipe()?;
+        self.location.wipe()?;
         closed.transpose().map(drop)
     }
 
     fn open(&mut self) -> Result<&Tree, String> {
         self.rows_written = 0;
         self.opened_at = Instant::now();
-        Ok(self.tree.insert(self.place.open()?))
+        Ok(self.tree.insert(self.location.open()?))
     }
 
     /// Opens the image anew, which empties its memory.
     fn reopen(&mut self) -> Result<(), String> {
         if let Some(tree) = self.tree.take() {
-            let began = Instant::now();
+            let started = Instant::now();
             tree.close()?;
             self.open()?;
-            self.stays_open = REOPEN_INTERVAL_MIN.max(began.elapsed() * REOPEN_PAUSE_FACTOR);
+            self.reopen_interval = REOPEN_INTERVAL_MIN.max(started.elapsed() * REOPEN_PAUSE_FACTOR);
         }
         Ok(())
     }
 
     /// Keeps what the image takes of memory and disk within bounds.
-    fn tend(&mut self) -> Result<(), String> {
-        if self.rows_written < REOPEN_ROWS || self.opened_at.elapsed() < self.stays_open {
+    fn limit_resource_use(&mut self) -> Result<(), String> {
+        if self.rows_written < REOPEN_ROWS || self.opened_at.elapsed() < self.reopen_interval {
             return Ok(());
         }
         self.reopen()?;
-        let disk_bytes = self.place.disk_bytes();
+        let disk_bytes = self.location.disk_bytes();
         if disk_bytes > self.row_bytes * DISK_PER_ROW_BYTE_MAX + SURPLUS_BYTES {
             return Err(format!("it has grown to {disk_bytes} bytes"));
         }
@@ -349,15 +349,15 @@ impl Written {
 }
 
 /// Starts the writer thread. Without it there is no image, which is said and is no error.
-pub(super) fn spawn(shared: Arc<Shared>, written: Written) -> Option<JoinHandle<()>> {
+pub(super) fn spawn(shared: Arc<Shared>, image: WriterState) -> Option<JoinHandle<()>> {
     let own = Arc::clone(&shared);
     let spawned = std::thread::Builder::new()
         .name("kms-image-writer".to_owned())
-        .spawn(move || run(&own, written));
+        .spawn(move || run(&own, image));
     spawned
         .map_err(|error| {
             tracing::warn!(%error, "cannot start the image writer; the image is disabled until restart");
-            shared.failed(Mode::Off);
+            shared.record_failure(Mode::Off);
         })
         .ok()
 }
@@ -369,7 +369,7 @@ struct Failure {
 }
 
 impl Failure {
-    fn again(reason: String) -> Self {
+    fn rebuild(reason: String) -> Self {
         Self {
             mode: Mode::NeedsRebuild,
             reason,
@@ -383,24 +383,24 @@ impl Failure {
         }
     }
 
-    fn no_room() -> Self {
-        Self::again("the disk has too little free space".to_owned())
+    fn no_space() -> Self {
+        Self::rebuild("the disk has too little free space".to_owned())
     }
 }
 
 /// Works until the image is closed or off. The rows of a rebuild come from outside and may panic.
-fn run(shared: &Shared, mut written: Written) {
+fn run(shared: &Shared, mut image: WriterState) {
     while let Some((work, generation)) = shared.next_work() {
-        let done = catch_unwind(AssertUnwindSafe(|| write(shared, &mut written, work, generation)));
-        let done = done.unwrap_or_else(|_| Err(Failure::again("the image writer panicked".to_owned())));
+        let done = catch_unwind(AssertUnwindSafe(|| write(shared, &mut image, work, generation)));
+        let done = done.unwrap_or_else(|_| Err(Failure::rebuild("the image writer panicked".to_owned())));
         if let Err(Failure { mode, reason }) = done {
             let off = mode == Mode::Off;
             tracing::warn!(%reason, off_until_restart = off, "discarding the state image");
             // An image that does not follow is of no use, and others may need its place.
-            if let Err(reason) = written.wipe() {
+            if let Err(reason) = image.wipe() {
                 tracing::warn!(%reason, "cannot delete the state image");
             }
-            shared.failed(mode);
+            shared.record_failure(mode);
             if off {
                 return;
             }
@@ -409,24 +409,24 @@ fn run(shared: &Shared, mut written: Written) {
     }
 }
 
-fn write(shared: &Shared, written: &mut Written, work: Work, generation: u64) -> Result<(), Failure> {
-    if !shared.has_room(FREE_BYTES_MIN) {
-        return Err(Failure::no_room());
+fn write(shared: &Shared, image: &mut WriterState, work: Work, generation: u64) -> Result<(), Failure> {
+    if !shared.has_free_space(FREE_BYTES_MIN) {
+        return Err(Failure::no_space());
     }
     match work {
         Work::Changes(changes, meta) => {
-            let gone = || Failure::again("the image is not open".to_owned());
-            let tree = written.tree.as_ref().ok_or_else(gone)?;
-            tree.write(&changes, Some(&meta)).map_err(Failure::again)?;
-            written.rows_written += changes.len();
-            shared.wrote(generation, meta.applied.index, false);
-            written.tend().map_err(Failure::again)
+            let gone = || Failure::rebuild("the image is not open".to_owned());
+            let tree = image.tree.as_ref().ok_or_else(gone)?;
+            tree.write(&changes, Some(&meta)).map_err(Failure::rebuild)?;
+            image.rows_written += changes.len();
+            shared.record_write(generation, meta.applied.index, false);
+            image.limit_resource_use().map_err(Failure::rebuild)
         }
         Work::Rebuild(rows, meta) => {
-            written.wipe().map_err(Failure::again)?;
-            let tree = written.open().map_err(Failure::again)?;
-            written.row_bytes = write_all(shared, tree, rows, &meta, generation)?;
-            written.reopen().map_err(Failure::again)
+            image.wipe().map_err(Failure::rebuild)?;
+            let tree = image.open().map_err(Failure::rebuild)?;
+            image.row_bytes = write_all(shared, tree, rows, &meta, generation)?;
+            image.reopen().map_err(Failure::rebuild)
         }
     }
 }
@@ -453,20 +453,20 @@ fn write_all(
             if !shared.is_current(generation) {
                 return Ok(all_bytes);
             }
-            if !shared.has_room(FREE_BYTES_MIN) {
+            if !shared.has_free_space(FREE_BYTES_MIN) {
                 // All that was free did not do, so that more is waited for.
                 shared.lock().rebuild_free_bytes_min = free_before.unwrap_or(0) + FREE_BYTES_MIN;
-                return Err(Failure::no_room());
+                return Err(Failure::no_space());
             }
-            tree.write(&changes, None).map_err(Failure::again)?;
+            tree.write(&changes, None).map_err(Failure::rebuild)?;
             changes.clear();
             all_bytes += bytes as u64;
             bytes = 0;
         }
     }
-    tree.write(&changes, Some(meta)).map_err(Failure::again)?;
+    tree.write(&changes, Some(meta)).map_err(Failure::rebuild)?;
     shared.lock().rebuild_free_bytes_min = FREE_BYTES_MIN;
-    shared.wrote(generation, meta.applied.index, true);
+    shared.record_write(generation, meta.applied.index, true);
     tracing::info!(index = meta.applied.index, "finished rebuilding the state image");
     Ok(all_bytes + bytes as u64)
 }

@@ -11,8 +11,8 @@ use tokio::sync::{Notify, watch};
 use super::view::View;
 use super::{LogMark, LogOptions, LogRecord};
 use crate::disk_space::Reserve;
+use crate::encryption::StorageCipher;
 use crate::error::StorageError;
-use crate::seal::Sealer;
 
 pub(super) type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 pub(super) type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
@@ -119,7 +119,7 @@ impl State {
 /// Everything the handles and the writer thread share.
 pub(super) struct Shared {
     pub(super) database: Arc<Database>,
-    pub(super) sealer: Arc<Sealer>,
+    pub(super) cipher: Arc<StorageCipher>,
     pub(super) options: LogOptions,
     pub(super) reserve: Arc<Reserve>,
     pub(super) flushed_index: watch::Sender<Option<u64>>,
@@ -131,7 +131,7 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(
         database: Arc<Database>,
-        sealer: Arc<Sealer>,
+        cipher: Arc<StorageCipher>,
         options: LogOptions,
         view: View,
         reserve: Arc<Reserve>,
@@ -148,7 +148,7 @@ impl Shared {
         };
         Self {
             database,
-            sealer,
+            cipher,
             options,
             reserve,
             flushed_index: watch::Sender::new(flushed),
@@ -176,7 +176,7 @@ impl Shared {
     }
 
     /// Waits until fewer than `queue_bytes_max` bytes wait for the disk.
-    pub(super) async fn wait_for_room(&self) {
+    pub(super) async fn wait_for_queue_space(&self) {
         loop {
             let notified = self.space.notified();
             tokio::pin!(notified);

@@ -16,9 +16,9 @@ use redb::{
 use super::file::LogFile;
 use super::{LogMark, LogRecord};
 use crate::disk_space::Reserve;
+use crate::encryption::StorageCipher;
 use crate::error::StorageError;
 use crate::field;
-use crate::seal::Sealer;
 
 /// Log index -> term u64be || sealed(field(log id) || payload).
 pub(super) const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
@@ -46,7 +46,7 @@ pub(crate) fn open_database(
     };
     match catch_unwind(AssertUnwindSafe(open)) {
         Ok(Ok(database)) => Ok(database),
-        Ok(Err(error)) => Err(not_opened(path, error)),
+        Ok(Err(error)) => Err(open_error(path, error)),
         Err(_) => Err(StorageError::Corrupt(format!(
             "the storage engine panicked while opening {}; {REJOIN}",
             path.display()
@@ -58,7 +58,7 @@ const REJOIN: &str =
     "remove this node and let it rejoin as a new node with a new id and an empty data folder";
 
 /// Tells a file that is damaged from one that only cannot be had at the moment.
-pub(super) fn not_opened(path: &Path, error: DatabaseError) -> StorageError {
+pub(super) fn open_error(path: &Path, error: DatabaseError) -> StorageError {
     let cannot = format!("cannot open {}", path.display());
     match error {
         DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => {
@@ -87,28 +87,37 @@ pub(crate) fn create_tables(database: &Database) -> Result<(), StorageError> {
 }
 
 /// The value of a log entry as it lies on disk.
-pub(crate) fn seal_entry(sealer: &Sealer, record: &LogRecord) -> Vec<u8> {
+pub(crate) fn encrypt_entry(cipher: &StorageCipher, record: &LogRecord) -> Vec<u8> {
     let mut plaintext = Vec::with_capacity(4 + record.log_id.len() + record.payload.len());
     field::append(&mut plaintext, &record.log_id);
     plaintext.extend_from_slice(&record.payload);
-    seal_entry_plaintext(sealer, record.index, record.term, &plaintext)
+    encrypt_entry_plaintext(cipher, record.index, record.term, &plaintext)
 }
 
-/// As [`seal_entry`], with what is sealed given as it is.
-pub(crate) fn seal_entry_plaintext(sealer: &Sealer, index: u64, term: u64, plaintext: &[u8]) -> Vec<u8> {
-    let aad = sealer.row_aad("log", &index.to_be_bytes(), term);
+/// As [`encrypt_entry`], with what is sealed given as it is.
+pub(crate) fn encrypt_entry_plaintext(
+    cipher: &StorageCipher,
+    index: u64,
+    term: u64,
+    plaintext: &[u8],
+) -> Vec<u8> {
+    let aad = cipher.row_aad("log", &index.to_be_bytes(), term);
     let mut value = term.to_be_bytes().to_vec();
-    value.extend_from_slice(&sealer.seal(&aad, plaintext));
+    value.extend_from_slice(&cipher.encrypt(&aad, plaintext));
     value
 }
 
 /// The log entry that lies at `index`.
-pub(crate) fn open_entry(sealer: &Sealer, index: u64, value: &[u8]) -> Result<LogRecord, StorageError> {
+pub(crate) fn decrypt_entry(
+    cipher: &StorageCipher,
+    index: u64,
+    value: &[u8],
+) -> Result<LogRecord, StorageError> {
     let damaged = || StorageError::Corrupt(format!("log entry {index} is too short"));
-    let (term, sealed) = value.split_first_chunk::<8>().ok_or_else(damaged)?;
+    let (term, ciphertext) = value.split_first_chunk::<8>().ok_or_else(damaged)?;
     let term = u64::from_be_bytes(*term);
-    let aad = sealer.row_aad("log", &index.to_be_bytes(), term);
-    let plaintext = Bytes::from(sealer.open(&aad, sealed, &format!("log entry {index}"))?);
+    let aad = cipher.row_aad("log", &index.to_be_bytes(), term);
+    let plaintext = Bytes::from(cipher.decrypt(&aad, ciphertext, &format!("log entry {index}"))?);
     let (log_id, payload) = field::split(&plaintext).ok_or_else(damaged)?;
     Ok(LogRecord {
         index,
@@ -119,15 +128,15 @@ pub(crate) fn open_entry(sealer: &Sealer, index: u64, value: &[u8]) -> Result<Lo
 }
 
 /// Seals a named row.
-pub(super) fn seal_row(sealer: &Sealer, name: &str, value: &[u8]) -> Vec<u8> {
-    sealer.seal(&sealer.row_aad("row", name.as_bytes(), 0), value)
+pub(super) fn encrypt_row(cipher: &StorageCipher, name: &str, value: &[u8]) -> Vec<u8> {
+    cipher.encrypt(&cipher.row_aad("row", name.as_bytes(), 0), value)
 }
 
-fn open_row(sealer: &Sealer, name: &str, sealed: &[u8]) -> Result<Bytes, StorageError> {
-    let aad = sealer.row_aad("row", name.as_bytes(), 0);
-    Ok(Bytes::from(sealer.open(
+fn decrypt_row(cipher: &StorageCipher, name: &str, ciphertext: &[u8]) -> Result<Bytes, StorageError> {
+    let aad = cipher.row_aad("row", name.as_bytes(), 0);
+    Ok(Bytes::from(cipher.decrypt(
         &aad,
-        sealed,
+        ciphertext,
         &format!("row {name:?}"),
     )?))
 }
@@ -135,32 +144,32 @@ fn open_row(sealer: &Sealer, name: &str, sealed: &[u8]) -> Result<Bytes, Storage
 /// Reads one named row.
 pub(super) fn read_row(
     transaction: &ReadTransaction,
-    sealer: &Sealer,
+    cipher: &StorageCipher,
     name: &str,
 ) -> Result<Option<Bytes>, StorageError> {
     let table = transaction.open_table(ROWS).map_err(StorageError::engine)?;
-    let Some(sealed) = table.get(name).map_err(StorageError::engine)? else {
+    let Some(ciphertext) = table.get(name).map_err(StorageError::engine)? else {
         return Ok(None);
     };
-    open_row(sealer, name, sealed.value()).map(Some)
+    decrypt_row(cipher, name, ciphertext.value()).map(Some)
 }
 
 /// Reads all rows whose name starts with `prefix`, in the order of their names.
 pub(super) fn read_rows(
     transaction: &ReadTransaction,
-    sealer: &Sealer,
+    cipher: &StorageCipher,
     prefix: &str,
 ) -> Result<Vec<(String, Bytes)>, StorageError> {
     let table = transaction.open_table(ROWS).map_err(StorageError::engine)?;
     let mut rows = Vec::new();
     for row in table.range(prefix..).map_err(StorageError::engine)? {
-        let (name, sealed) = row.map_err(StorageError::engine)?;
+        let (name, ciphertext) = row.map_err(StorageError::engine)?;
         if !name.value().starts_with(prefix) {
             break;
         }
         rows.push((
             name.value().to_owned(),
-            open_row(sealer, name.value(), sealed.value())?,
+            decrypt_row(cipher, name.value(), ciphertext.value())?,
         ));
     }
     Ok(rows)
@@ -170,7 +179,7 @@ pub(super) fn read_rows(
 /// the first entry always comes, however large.
 pub(super) fn read_entries(
     transaction: &ReadTransaction,
-    sealer: &Sealer,
+    cipher: &StorageCipher,
     range: Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<LogRecord>, StorageError> {
@@ -183,7 +192,7 @@ pub(super) fn read_entries(
         if index.value() != expected {
             return Err(StorageError::Corrupt(format!("log entry {expected} is missing")));
         }
-        let record = open_entry(sealer, expected, value.value())?;
+        let record = decrypt_entry(cipher, expected, value.value())?;
         bytes = bytes.saturating_add(record.payload.len());
         if bytes > bytes_max && !records.is_empty() {
             return Ok(records);
@@ -198,7 +207,7 @@ pub(super) fn read_entries(
 }
 
 /// What the log of a freshly opened file looks like.
-pub(super) struct Found {
+pub(super) struct StoredLog {
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
     pub(super) purged: Option<LogMark>,
@@ -208,7 +217,10 @@ pub(super) struct Found {
 
 /// Reads vote, committed, purge point and the two ends of the log, and checks that nothing is
 /// missing between them.
-pub(super) fn read_found(database: &Database, sealer: &Sealer) -> Result<Found, StorageError> {
+pub(super) fn read_stored_log(
+    database: &Database,
+    cipher: &StorageCipher,
+) -> Result<StoredLog, StorageError> {
     let transaction = database.begin_read().map_err(StorageError::engine)?;
     let table = transaction.open_table(ENTRIES).map_err(StorageError::engine)?;
     let first = table
@@ -216,10 +228,10 @@ pub(super) fn read_found(database: &Database, sealer: &Sealer) -> Result<Found, 
         .map_err(StorageError::engine)?
         .map(|(index, _)| index.value());
     let last = match table.last().map_err(StorageError::engine)? {
-        Some((index, value)) => Some(open_entry(sealer, index.value(), value.value())?),
+        Some((index, value)) => Some(decrypt_entry(cipher, index.value(), value.value())?),
         None => None,
     };
-    let purged = match read_row(&transaction, sealer, ROW_PURGED)? {
+    let purged = match read_row(&transaction, cipher, ROW_PURGED)? {
         Some(row) => Some(LogMark::decode(&row)?),
         None => None,
     };
@@ -240,9 +252,9 @@ pub(super) fn read_found(database: &Database, sealer: &Sealer) -> Result<Found, 
             )));
         }
     }
-    Ok(Found {
-        vote: read_row(&transaction, sealer, ROW_VOTE)?,
-        committed: read_row(&transaction, sealer, ROW_COMMITTED)?,
+    Ok(StoredLog {
+        vote: read_row(&transaction, cipher, ROW_VOTE)?,
+        committed: read_row(&transaction, cipher, ROW_COMMITTED)?,
         purged,
         last_entry: last.map(|record| record.mark()),
         first_index: first,

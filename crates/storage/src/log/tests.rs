@@ -105,24 +105,24 @@ pub(crate) fn log_on_test_disk(options: LogOptions) -> (LogStore, TestDisk) {
     };
     let database = redb::Builder::new().create_with_backend(backend).unwrap();
     table::create_tables(&database).unwrap();
-    let sealer = Arc::new(Sealer::new(zeroize::Zeroizing::new([1; 32]), 1));
+    let cipher = Arc::new(StorageCipher::new(zeroize::Zeroizing::new([1; 32]), 1));
     (
-        LogStore::start(Arc::new(database), sealer, options, Reserve::none(Path::new(""))).unwrap(),
+        LogStore::start(Arc::new(database), cipher, options, Reserve::none(Path::new(""))).unwrap(),
         disk,
     )
 }
 
 #[test]
-fn a_vote_is_shown_before_anybody_is_told_that_it_is_durable() {
+fn vote_is_visible_before_its_callback_runs() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     let log = disk.log();
-    let (told, shown) = std::sync::mpsc::channel();
+    let (sender, shown) = std::sync::mpsc::channel();
     for number in 0..10 {
         let vote = Bytes::copy_from_slice(&[number]);
-        let (told, seen) = (told.clone(), log.clone());
+        let (sender, seen) = (sender.clone(), log.clone());
         // Runs on the writer's thread, in place of the answer.
-        let done = Box::new(move |_| told.send(seen.vote()).unwrap());
+        let done = Box::new(move |_| sender.send(seen.vote()).unwrap());
         let saving = Operation::SaveVote {
             vote: vote.clone(),
             done,
@@ -133,7 +133,7 @@ fn a_vote_is_shown_before_anybody_is_told_that_it_is_durable() {
 }
 
 #[tokio::test]
-async fn what_was_flushed_is_there_after_a_reopen() {
+async fn flushed_data_survives_reopening() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..10)).await;
@@ -153,7 +153,7 @@ async fn what_was_flushed_is_there_after_a_reopen() {
 }
 
 #[tokio::test]
-async fn a_kill_loses_nothing_that_was_acknowledged() {
+async fn acknowledged_entries_survive_a_kill() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     for index in 0..20 {
@@ -165,7 +165,7 @@ async fn a_kill_loses_nothing_that_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn entries_are_readable_before_they_are_durable_even_without_memory_to_spare() {
+async fn unflushed_entries_are_readable_with_no_cache() {
     let folder = TempDir::new().unwrap();
     let no_memory = LogOptions {
         recent_bytes_max: 0,
@@ -184,7 +184,7 @@ async fn entries_are_readable_before_they_are_durable_even_without_memory_to_spa
 }
 
 #[tokio::test]
-async fn callbacks_come_in_the_order_of_the_appends_and_after_the_sync() {
+async fn callbacks_run_in_append_order_after_the_sync() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     let log = disk.log().clone();
@@ -206,7 +206,7 @@ async fn callbacks_come_in_the_order_of_the_appends_and_after_the_sync() {
 }
 
 #[tokio::test]
-async fn a_vote_is_durable_after_the_appends_before_it() {
+async fn saving_a_vote_also_flushes_earlier_appends() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     disk.log().append(records(1, 0..5), |_| ()).await.unwrap();
@@ -218,7 +218,7 @@ async fn a_vote_is_durable_after_the_appends_before_it() {
 }
 
 #[tokio::test]
-async fn committed_causes_no_sync_of_its_own() {
+async fn saving_the_committed_id_causes_no_sync() {
     let (log, disk) = log_on_test_disk(options());
     append(&log, records(1, 0..1)).await;
     let before = disk.syncs.load(Ordering::SeqCst);
@@ -232,7 +232,7 @@ async fn committed_causes_no_sync_of_its_own() {
 }
 
 #[tokio::test]
-async fn committed_is_durable_with_the_next_append() {
+async fn committed_id_is_durable_after_the_next_append() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..2)).await;
@@ -276,7 +276,7 @@ async fn truncating_everything_leaves_an_empty_log() {
 }
 
 #[tokio::test]
-async fn purged_entries_are_gone_and_the_purge_point_stays() {
+async fn purge_removes_entries_and_stores_the_purge_point() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..10)).await;
@@ -290,7 +290,7 @@ async fn purged_entries_are_gone_and_the_purge_point_stays() {
 }
 
 #[tokio::test]
-async fn a_purge_beyond_the_log_moves_its_end_there() {
+async fn purge_beyond_the_last_entry_advances_the_log_end() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..3)).await;
@@ -303,7 +303,7 @@ async fn a_purge_beyond_the_log_moves_its_end_there() {
 }
 
 #[tokio::test]
-async fn a_hole_in_the_log_is_refused() {
+async fn out_of_order_append_is_rejected() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..3)).await;
@@ -320,7 +320,7 @@ async fn a_hole_in_the_log_is_refused() {
 }
 
 #[tokio::test]
-async fn a_read_is_bounded_in_bytes_and_never_empty() {
+async fn read_respects_the_byte_limit_but_returns_one_entry() {
     let folder = TempDir::new().unwrap();
     let small_memory = LogOptions {
         recent_bytes_max: 2_000,
@@ -344,7 +344,7 @@ async fn a_read_is_bounded_in_bytes_and_never_empty() {
 }
 
 #[tokio::test]
-async fn an_entry_above_the_limit_is_refused() {
+async fn oversized_entry_is_rejected() {
     let folder = TempDir::new().unwrap();
     let small = LogOptions {
         entry_bytes_max: 10,
@@ -363,7 +363,7 @@ async fn an_entry_above_the_limit_is_refused() {
 }
 
 #[tokio::test]
-async fn a_full_queue_makes_append_wait_and_then_go_on() {
+async fn append_waits_while_the_queue_is_full() {
     let folder = TempDir::new().unwrap();
     let small = LogOptions {
         queue_bytes_max: 1,
@@ -401,7 +401,7 @@ async fn payloads_are_not_readable_on_disk() {
 }
 
 #[tokio::test]
-async fn an_edited_entry_is_found() {
+async fn edited_entry_is_detected() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..3)).await;
@@ -420,7 +420,7 @@ async fn an_edited_entry_is_found() {
 }
 
 #[tokio::test]
-async fn an_entry_moved_to_another_index_or_term_is_found() {
+async fn entry_moved_to_another_index_or_term_is_detected() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..4)).await;
@@ -440,7 +440,7 @@ async fn an_entry_moved_to_another_index_or_term_is_found() {
 }
 
 #[tokio::test]
-async fn a_missing_entry_is_a_clear_refusal_to_open() {
+async fn log_with_a_missing_entry_fails_to_open() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     append(disk.log(), records(1, 0..4)).await;
@@ -451,7 +451,7 @@ async fn a_missing_entry_is_a_clear_refusal_to_open() {
 }
 
 #[test]
-fn a_log_that_does_not_open_says_what_it_is_and_what_to_do() {
+fn open_errors_name_the_file_and_the_remedy() {
     let refused = |kind: io::ErrorKind| DatabaseError::Storage(redb::StorageError::Io(kind.into()));
     let cases = [
         (
@@ -468,12 +468,12 @@ fn a_log_that_does_not_open_says_what_it_is_and_what_to_do() {
     ];
     for (error, expected) in cases {
         let damaged = expected.contains("damaged");
-        let said = table::not_opened(Path::new("/data/log.redb"), error).to_string();
+        let message = table::open_error(Path::new("/data/log.redb"), error).to_string();
         assert!(
-            said.contains("/data/log.redb") && said.contains(expected),
-            "{said}"
+            message.contains("/data/log.redb") && message.contains(expected),
+            "{message}"
         );
-        assert_eq!(said.contains("rejoin as a new node"), damaged, "{said}");
+        assert_eq!(message.contains("rejoin as a new node"), damaged, "{message}");
     }
 }
 
@@ -489,7 +489,7 @@ impl DiskCalls for HeldDisk {
 }
 
 #[tokio::test]
-async fn other_writes_pass_a_long_purge_and_a_crash_in_its_midst_leaves_a_log_like_any_other() {
+async fn long_purge_yields_to_writes_and_survives_a_crash() {
     let folder = TempDir::new().unwrap();
     let held = Arc::new(HeldDisk::default());
     let with_held_disk = LogOptions {
@@ -524,7 +524,7 @@ async fn other_writes_pass_a_long_purge_and_a_crash_in_its_midst_leaves_a_log_li
 }
 
 #[tokio::test]
-async fn a_failed_sync_poisons_everything_and_acknowledges_nothing() {
+async fn failed_sync_poisons_the_store_and_fails_all_writes() {
     let fatal_calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&fatal_calls);
     let fatal: FatalHook = Arc::new(move |_| {
@@ -533,8 +533,8 @@ async fn a_failed_sync_poisons_everything_and_acknowledges_nothing() {
     let (log, disk) = log_on_test_disk(LogOptions { fatal, ..options() });
     append(&log, records(1, 0..1)).await;
     disk.failing.store(true, Ordering::SeqCst);
-    let (told, outcome) = oneshot::channel();
-    log.append(records(1, 1..2), move |result| told.send(result).unwrap())
+    let (sender, outcome) = oneshot::channel();
+    log.append(records(1, 1..2), move |result| sender.send(result).unwrap())
         .await
         .unwrap();
     assert!(outcome.await.unwrap().is_err());
@@ -548,14 +548,14 @@ async fn a_failed_sync_poisons_everything_and_acknowledges_nothing() {
 }
 
 #[tokio::test]
-async fn a_callback_may_hold_the_last_handle() {
+async fn callback_can_drop_the_last_handle() {
     let folder = TempDir::new().unwrap();
     let log = open(folder.path()).log().clone();
-    let (told, outcome) = oneshot::channel();
+    let (sender, outcome) = oneshot::channel();
     let last = log.clone();
     let flushed = move |result: io::Result<()>| {
         drop(last);
-        told.send(result).unwrap();
+        sender.send(result).unwrap();
     };
     log.append(records(1, 0..1), flushed).await.unwrap();
     drop(log);
@@ -565,7 +565,7 @@ async fn a_callback_may_hold_the_last_handle() {
 /// A floor far below what the hardware gives, so that a lost group commit is noticed and a busy
 /// machine is not.
 #[tokio::test]
-async fn appends_that_wait_together_share_a_sync() {
+async fn queued_appends_share_a_sync() {
     let folder = TempDir::new().unwrap();
     let disk = open(folder.path());
     let started = Instant::now();

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::table::Found;
+use super::table::StoredLog;
 use super::{LogMark, LogRecord};
 use crate::error::StorageError;
 
@@ -37,7 +37,7 @@ pub(super) struct View {
 }
 
 impl View {
-    pub(super) fn new(found: Found) -> Self {
+    pub(super) fn new(found: StoredLog) -> Self {
         let next = found.purged.as_ref().map_or(0, |mark| mark.index + 1);
         Self {
             vote: found.vote,

@@ -11,8 +11,8 @@ use redb::{ReadableTable, Table};
 use super::LogMark;
 use super::queue::{Done, FlushCallback, Operation, Queued, Shared};
 use super::table::{self, ENTRIES, ROW_COMMITTED, ROW_PURGED, ROW_VOTE, ROWS};
+use crate::encryption::StorageCipher;
 use crate::error::StorageError;
-use crate::seal::Sealer;
 
 /// Entries that one commit purges: some milliseconds' work, so that what comes meanwhile need not wait longer.
 const PURGE_STEP_ENTRIES: u64 = 512;
@@ -43,8 +43,8 @@ fn run(shared: &Shared) {
                 });
                 batch
                     .into_iter()
-                    .filter_map(answer)
-                    .for_each(|answer| answer.send(Ok(())));
+                    .filter_map(waiter_of)
+                    .for_each(|waiter| waiter.send(Ok(())));
                 if let Some(mark) = outcome.purge_further {
                     shared.purge_further(mark);
                 }
@@ -73,12 +73,12 @@ fn commit(
     {
         let mut entries = transaction.open_table(ENTRIES).map_err(StorageError::engine)?;
         let mut rows = transaction.open_table(ROWS).map_err(StorageError::engine)?;
-        let sealer = &shared.sealer;
+        let cipher = &shared.cipher;
         for queued in batch {
             match &queued.operation {
                 Operation::Append { records, .. } => {
                     for record in records {
-                        let value = table::seal_entry(sealer, record);
+                        let value = table::encrypt_entry(cipher, record);
                         entries
                             .insert(record.index, value.as_slice())
                             .map_err(StorageError::engine)?;
@@ -86,7 +86,7 @@ fn commit(
                     }
                 }
                 Operation::SaveVote { vote: saved, .. } => {
-                    put(&mut rows, sealer, ROW_VOTE, Some(saved))?;
+                    put(&mut rows, cipher, ROW_VOTE, Some(saved))?;
                     vote = Some(saved.clone());
                 }
                 Operation::TruncateAfter { keep_index, .. } => {
@@ -97,18 +97,18 @@ fn commit(
                     flushed_index = flushed_index.min(*keep_index);
                 }
                 Operation::PurgeUpto { mark } => {
-                    let step = purge_step(&entries, sealer, mark)?;
+                    let step = purge_step(&entries, cipher, mark)?;
                     entries
                         .retain_in(..=step.index, |_, _| false)
                         .map_err(StorageError::engine)?;
-                    put(&mut rows, sealer, ROW_PURGED, Some(&step.encode()))?;
+                    put(&mut rows, cipher, ROW_PURGED, Some(&step.encode()))?;
                     flushed_index = flushed_index.max(Some(step.index));
                     purge_further = (step.index < mark.index).then(|| mark.clone());
                 }
                 Operation::SaveCommitted { committed } => {
-                    put(&mut rows, sealer, ROW_COMMITTED, committed.as_ref())?;
+                    put(&mut rows, cipher, ROW_COMMITTED, committed.as_ref())?;
                 }
-                Operation::PutRow { name, value, .. } => put(&mut rows, sealer, name, value.as_ref())?,
+                Operation::PutRow { name, value, .. } => put(&mut rows, cipher, name, value.as_ref())?,
                 Operation::Flush { .. } => {}
             }
         }
@@ -125,7 +125,7 @@ fn commit(
 /// two steps leaves a log like any other. A purge beyond the end is done at once: new entries follow it without a gap.
 fn purge_step(
     entries: &Table<'_, u64, &'static [u8]>,
-    sealer: &Sealer,
+    cipher: &StorageCipher,
     mark: &LogMark,
 ) -> Result<LogMark, StorageError> {
     let first = entries.first().map_err(StorageError::engine)?;
@@ -138,21 +138,21 @@ fn purge_step(
         return Ok(mark.clone());
     }
     match entries.get(step).map_err(StorageError::engine)? {
-        Some(value) => Ok(table::open_entry(sealer, step, value.value())?.mark()),
+        Some(value) => Ok(table::decrypt_entry(cipher, step, value.value())?.mark()),
         None => Ok(mark.clone()),
     }
 }
 
 fn put(
     rows: &mut Table<'_, &'static str, &'static [u8]>,
-    sealer: &Sealer,
+    cipher: &StorageCipher,
     name: &str,
     value: Option<&Bytes>,
 ) -> Result<(), StorageError> {
     match value {
         Some(value) => {
-            let sealed = table::seal_row(sealer, name, value);
-            rows.insert(name, sealed.as_slice())
+            let ciphertext = table::encrypt_row(cipher, name, value);
+            rows.insert(name, ciphertext.as_slice())
                 .map_err(StorageError::engine)?;
         }
         None => {
@@ -163,12 +163,12 @@ fn put(
 }
 
 /// Whoever waits for an operation.
-enum Answer {
+enum Waiter {
     Callback(FlushCallback),
     Done(Done),
 }
 
-impl Answer {
+impl Waiter {
     fn send(self, result: Result<(), &str>) {
         match self {
             Self::Callback(callback) => {
@@ -181,13 +181,13 @@ impl Answer {
     }
 }
 
-fn answer(queued: Queued) -> Option<Answer> {
+fn waiter_of(queued: Queued) -> Option<Waiter> {
     match queued.operation {
-        Operation::Append { callback, .. } => Some(Answer::Callback(callback)),
+        Operation::Append { callback, .. } => Some(Waiter::Callback(callback)),
         Operation::SaveVote { done, .. }
         | Operation::TruncateAfter { done, .. }
         | Operation::PutRow { done, .. }
-        | Operation::Flush { done } => Some(Answer::Done(done)),
+        | Operation::Flush { done } => Some(Waiter::Done(done)),
         Operation::PurgeUpto { .. } | Operation::SaveCommitted { .. } => None,
     }
 }
@@ -198,6 +198,6 @@ fn fail(shared: &Shared, batch: Vec<Queued>, error: &StorageError) {
     let reason = error.to_string();
     let waiting = shared.poison(&reason);
     (shared.options.fatal)(error);
-    let answers = batch.into_iter().chain(waiting).filter_map(answer);
-    answers.for_each(|answer| answer.send(Err(&reason)));
+    let waiters = batch.into_iter().chain(waiting).filter_map(waiter_of);
+    waiters.for_each(|waiter| waiter.send(Err(&reason)));
 }

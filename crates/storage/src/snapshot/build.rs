@@ -169,7 +169,7 @@ impl<'a> Builder<'a> {
 
     fn write_frame(&mut self, kind: Kind, number: u64, plaintext: &[u8]) -> Result<(), StorageError> {
         let aad = frame::aad(&self.shared.identity, kind, self.progress.info.last.index, number);
-        let written = frame::write(&mut self.progress.file, &self.shared.sealer, &aad, plaintext);
+        let written = frame::write(&mut self.progress.file, &self.shared.cipher, &aad, plaintext);
         self.progress.info.size_bytes += written.map_err(self.io())?;
         let bytes_max = self.shared.options.snapshot_bytes_max;
         if self.progress.info.size_bytes > bytes_max {

@@ -8,9 +8,9 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::disk::FolderOwner;
+use crate::encryption::StorageCipher;
 use crate::error::StorageError;
 use crate::field::Fields;
-use crate::seal::Sealer;
 
 pub(super) const MAGIC: &[u8; 8] = b"CKMSSNAP";
 pub(super) const PREAMBLE_BYTES: u64 = 12;
@@ -119,8 +119,13 @@ impl Drop for TemporaryFile {
 }
 
 /// Seals a plaintext and writes it as one frame; returns the bytes written.
-pub(super) fn write(file: &mut impl Write, sealer: &Sealer, aad: &[u8], plaintext: &[u8]) -> io::Result<u64> {
-    let body = sealer.seal(aad, plaintext);
+pub(super) fn write(
+    file: &mut impl Write,
+    cipher: &StorageCipher,
+    aad: &[u8],
+    plaintext: &[u8],
+) -> io::Result<u64> {
+    let body = cipher.encrypt(aad, plaintext);
     let length = u32::try_from(body.len()).map_err(|_| io::Error::other("a frame exceeds 4 GiB"))?;
     file.write_all(&length.to_be_bytes())?;
     file.write_all(&checksum(&body))?;
@@ -138,7 +143,7 @@ pub(super) fn read_length(header: &[u8; FRAME_HEADER_BYTES]) -> usize {
 /// Reads the frame that starts here, checks its checksum and opens it.
 pub(super) fn read(
     file: &mut impl Read,
-    sealer: &Sealer,
+    cipher: &StorageCipher,
     aad: &[u8],
     number: u64,
 ) -> Result<Vec<u8>, StorageError> {
@@ -158,5 +163,5 @@ pub(super) fn read(
             "frame {number} of the snapshot has a wrong checksum"
         )));
     }
-    sealer.open(aad, &body, &format!("frame {number} of the snapshot"))
+    cipher.decrypt(aad, &body, &format!("frame {number} of the snapshot"))
 }

@@ -13,10 +13,10 @@ use sha2::{Digest, Sha256};
 use super::frame::{self, FRAME_HEADER_BYTES, Header, Kind, MAGIC, PREAMBLE_BYTES, Trailer};
 use super::{SNAPSHOT_FORMAT_VERSION, SnapshotInfo};
 use crate::disk::FolderOwner;
+use crate::encryption::StorageCipher;
 use crate::error::StorageError;
 use crate::field;
 use crate::log::LogMark;
-use crate::seal::Sealer;
 use crate::state_hash::StateHash;
 
 /// A part of a snapshot in the form in which it travels between the nodes of a region, protected on
@@ -44,7 +44,7 @@ pub struct SnapshotReader {
     file: BufReader<File>,
     info: SnapshotInfo,
     identity: FolderOwner,
-    sealer: Arc<Sealer>,
+    cipher: Arc<StorageCipher>,
     offsets: Vec<u64>,
 }
 
@@ -54,7 +54,7 @@ impl SnapshotReader {
         path: &Path,
         info: SnapshotInfo,
         identity: FolderOwner,
-        sealer: Arc<Sealer>,
+        cipher: Arc<StorageCipher>,
     ) -> Result<Self, StorageError> {
         let cannot = || StorageError::io(format!("cannot read {}", path.display()));
         let file = File::open(path).map_err(cannot())?;
@@ -81,7 +81,7 @@ impl SnapshotReader {
             file,
             info,
             identity,
-            sealer,
+            cipher,
             offsets,
         };
         reader.check_header()?;
@@ -180,7 +180,7 @@ impl SnapshotReader {
                 "cannot seek to frame {number} of the snapshot"
             )))?;
         let aad = frame::aad(&self.identity, kind, self.info.last.index, number);
-        frame::read(&mut self.file, &self.sealer, &aad, number)
+        frame::read(&mut self.file, &self.cipher, &aad, number)
     }
 }
 

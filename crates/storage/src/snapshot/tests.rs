@@ -96,7 +96,7 @@ async fn with_snapshot(folder: &Path, purged: Option<u64>) -> SnapshotInfo {
 }
 
 #[tokio::test]
-async fn a_snapshot_gives_back_its_rows_also_after_a_reopen() {
+async fn snapshot_rows_survive_reopening() {
     let folder = TempDir::new().unwrap();
     let info = with_snapshot(folder.path(), Some(7)).await;
     let disk = open_disk(folder.path());
@@ -111,7 +111,7 @@ async fn a_snapshot_gives_back_its_rows_also_after_a_reopen() {
 }
 
 #[tokio::test]
-async fn an_empty_state_has_a_snapshot_too() {
+async fn empty_state_can_be_snapshotted() {
     let folder = TempDir::new().unwrap();
     let disk = open_disk(folder.path());
     let store = open(&disk);
@@ -120,7 +120,7 @@ async fn an_empty_state_has_a_snapshot_too() {
 }
 
 #[tokio::test]
-async fn a_newer_snapshot_replaces_the_older_one_and_its_file() {
+async fn newer_snapshot_replaces_the_older_file() {
     let folder = TempDir::new().unwrap();
     with_snapshot(folder.path(), None).await;
     let disk = open_disk(folder.path());
@@ -139,7 +139,7 @@ async fn a_newer_snapshot_replaces_the_older_one_and_its_file() {
 }
 
 #[tokio::test]
-async fn rows_that_do_not_have_the_claimed_hash_are_not_published() {
+async fn snapshot_with_the_wrong_hash_is_not_published() {
     let folder = TempDir::new().unwrap();
     let disk = open_disk(folder.path());
     let store = open(&disk);
@@ -170,7 +170,7 @@ async fn files_without_an_index_row_are_deleted_at_start() {
 }
 
 #[tokio::test]
-async fn a_snapshot_whose_index_row_is_missing_does_not_count() {
+async fn snapshot_without_an_index_row_is_discarded() {
     let folder = TempDir::new().unwrap();
     with_snapshot(folder.path(), None).await;
     let disk = open_disk(folder.path());
@@ -182,7 +182,7 @@ async fn a_snapshot_whose_index_row_is_missing_does_not_count() {
 }
 
 #[tokio::test]
-async fn every_damage_to_the_file_is_found_at_start() {
+async fn damaged_snapshot_file_is_detected_at_start() {
     let folder = TempDir::new().unwrap();
     let info = with_snapshot(folder.path(), Some(7)).await;
     let path = folder.path().join("snapshots").join(info.name());
@@ -222,7 +222,7 @@ async fn every_damage_to_the_file_is_found_at_start() {
 }
 
 #[tokio::test]
-async fn an_unreadable_snapshot_that_the_log_can_replace_is_dropped() {
+async fn unreadable_snapshot_is_dropped_if_the_log_is_complete() {
     let folder = TempDir::new().unwrap();
     let info = with_snapshot(folder.path(), None).await;
     fs::write(folder.path().join("snapshots").join(info.name()), b"rubbish").unwrap();
@@ -233,7 +233,7 @@ async fn an_unreadable_snapshot_that_the_log_can_replace_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_log_purged_beyond_every_snapshot_is_refused() {
+async fn log_purged_beyond_the_snapshot_is_rejected() {
     let folder = TempDir::new().unwrap();
     with_snapshot(folder.path(), Some(8)).await;
     let disk = open_disk(folder.path());
@@ -246,7 +246,7 @@ async fn a_log_purged_beyond_every_snapshot_is_refused() {
 }
 
 #[tokio::test]
-async fn frames_do_not_open_in_another_place() {
+async fn reordered_or_missing_frames_are_detected() {
     let folder = TempDir::new().unwrap();
     let info = with_snapshot(folder.path(), Some(7)).await;
     let disk = open_disk(folder.path());
@@ -278,7 +278,7 @@ async fn frames_do_not_open_in_another_place() {
 }
 
 #[tokio::test]
-async fn a_snapshot_travels_to_a_peer_and_is_sealed_with_its_key() {
+async fn received_snapshot_is_encrypted_with_the_receivers_key() {
     let (folder, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     with_snapshot(folder.path(), None).await;
     let (disk, peer) = (open_disk(folder.path()), peer(other.path()));
@@ -311,7 +311,7 @@ async fn a_snapshot_travels_to_a_peer_and_is_sealed_with_its_key() {
 }
 
 #[tokio::test]
-async fn a_transfer_resumes_and_finds_damaged_and_early_parts() {
+async fn transfer_resumes_and_skips_damaged_or_early_chunks() {
     let (folder, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     with_snapshot(folder.path(), None).await;
     let (disk, peer) = (open_disk(folder.path()), peer(other.path()));
@@ -340,7 +340,7 @@ async fn a_transfer_resumes_and_finds_damaged_and_early_parts() {
 }
 
 #[tokio::test]
-async fn an_incomplete_transfer_never_counts_and_leaves_nothing() {
+async fn incomplete_transfer_is_discarded() {
     let (folder, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     with_snapshot(folder.path(), None).await;
     let (disk, peer) = (open_disk(folder.path()), peer(other.path()));
@@ -357,7 +357,7 @@ async fn an_incomplete_transfer_never_counts_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_part_that_a_peer_left_out_is_found_by_the_state_hash() {
+async fn state_hash_detects_an_omitted_chunk() {
     let (folder, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     with_snapshot(folder.path(), None).await;
     let (disk, peer) = (open_disk(folder.path()), peer(other.path()));
@@ -382,7 +382,7 @@ async fn a_part_that_a_peer_left_out_is_found_by_the_state_hash() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_another_region_is_refused() {
+async fn snapshot_of_another_region_is_rejected() {
     let (folder, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     with_snapshot(folder.path(), None).await;
     let disk = open_disk(folder.path());

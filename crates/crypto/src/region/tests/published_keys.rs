@@ -24,7 +24,7 @@ fn signed_key(f: &Fixture) -> (RegionIdentity, SignedHpkeKey) {
 }
 
 #[test]
-fn a_published_hpke_key_is_accepted_within_its_validity_and_not_below_the_counter() {
+fn published_key_is_rejected_if_out_of_date_or_superseded() {
     let f = Fixture::new();
     let (owner, signed) = signed_key(&f);
     let bytes = signed.to_bytes();
@@ -45,7 +45,7 @@ fn a_published_hpke_key_is_accepted_within_its_validity_and_not_below_the_counte
 }
 
 #[test]
-fn a_published_hpke_key_counts_for_its_region_life_cluster_and_signer_only() {
+fn published_key_is_bound_to_its_region_identity_and_cluster() {
     let f = Fixture::new();
     let (owner, signed) = signed_key(&f);
     let stranger = RegionSigningKey::from_private_bytes(&SecretBytes::copy_of(&[8; 32])).expect("a key");
@@ -81,7 +81,7 @@ fn a_published_hpke_key_counts_for_its_region_life_cluster_and_signer_only() {
 }
 
 #[test]
-fn every_changed_byte_and_length_of_a_published_hpke_key_is_refused() {
+fn altered_or_truncated_published_key_is_rejected() {
     let f = Fixture::new();
     let (owner, signed) = signed_key(&f);
     let bytes = signed.to_bytes();
@@ -102,7 +102,7 @@ fn every_changed_byte_and_length_of_a_published_hpke_key_is_refused() {
 }
 
 #[test]
-fn a_pinned_hpke_key_is_the_one_that_was_published() {
+fn pinned_key_equals_the_published_key() {
     let f = Fixture::new();
     let (owner, signed) = signed_key(&f);
     let verified = signed

@@ -4,11 +4,12 @@ use std::fs::{self, File, TryLockError};
 use std::path::Path;
 
 use super::{
-    DataFolder, LOCK_FILE, LOG_FILE, SNAPSHOT_FOLDER, format, refuse_unfinished, restrict_to_owner, take_lock,
+    DataFolder, LOCK_FILE, LOG_FILE, SNAPSHOT_FOLDER, acquire_lock, format, refuse_unfinished_restore,
+    restrict_to_owner,
 };
+use crate::encryption::RootKey;
 use crate::error::StorageError;
 use crate::log::LogOptions;
-use crate::seal::RootKey;
 
 impl DataFolder {
     /// Copies what counts of the folder `survivor` to `copy`, in the place of an earlier copy, and opens that, whichever node's it was.
@@ -25,8 +26,8 @@ impl DataFolder {
         if !survivor.join(LOG_FILE).exists() {
             return Err(StorageError::NotFormatted(survivor.to_owned()));
         }
-        let _still = keep_still(survivor)?;
-        refuse_unfinished(survivor)?;
+        let _survivor_lock = lock_read_only(survivor)?;
+        refuse_unfinished_restore(survivor)?;
         let cannot = || {
             StorageError::io(format!(
                 "cannot copy {} to {}",
@@ -47,14 +48,14 @@ impl DataFolder {
                 fs::copy(file.path(), snapshots.join(file.file_name())).map_err(cannot())?;
             }
         }
-        let lock = take_lock(copy)?;
+        let lock = acquire_lock(copy)?;
         let owner = format::owner_of(copy)?;
         Self::open_locked(copy, &owner, root_key, options, lock)
     }
 }
 
 /// Keeps nodes off the folder, without writing to it: it may be mounted to be read only.
-fn keep_still(path: &Path) -> Result<Option<File>, StorageError> {
+fn lock_read_only(path: &Path) -> Result<Option<File>, StorageError> {
     let Ok(lock) = File::open(path.join(LOCK_FILE)) else {
         return Ok(None);
     };

@@ -23,7 +23,7 @@ const RECORD_LABEL: &[u8] = b"concord.storage/v1/record";
 const NAME_LABEL: &[u8] = b"concord.storage/v1/name";
 
 /// What sealing adds to a plaintext, in bytes.
-pub const SEAL_OVERHEAD_BYTES: usize = 1 + SALT_BYTES + TAG_BYTES;
+pub const ENCRYPTION_OVERHEAD_BYTES: usize = 1 + SALT_BYTES + TAG_BYTES;
 
 /// Wraps and unwraps a node's storage key. The root key itself is held by a seal provider and never
 /// seen here; the server implements this with `kms-crypto`.
@@ -49,12 +49,12 @@ pub trait RootKey {
 pub struct RootKeyError(pub String);
 
 /// Seals and opens the records of one store under its storage key.
-pub struct Sealer {
+pub struct StorageCipher {
     key: Zeroizing<[u8; 32]>,
     node_id: u64,
 }
 
-impl Sealer {
+impl StorageCipher {
     pub(crate) fn new(key: Zeroizing<[u8; 32]>, node_id: u64) -> Self {
         Self { key, node_id }
     }
@@ -70,20 +70,20 @@ impl Sealer {
     }
 
     /// Seals `plaintext` under a fresh key, bound to `aad`.
-    pub(crate) fn seal(&self, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+    pub(crate) fn encrypt(&self, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
         let mut salt = [0u8; SALT_BYTES];
         random::fill(&mut salt);
-        let mut sealed = Vec::with_capacity(plaintext.len() + SEAL_OVERHEAD_BYTES);
-        sealed.push(VERSION);
-        sealed.extend_from_slice(&salt);
-        sealed.extend_from_slice(plaintext);
-        let (_, body) = sealed.split_at_mut(1 + SALT_BYTES);
+        let mut ciphertext = Vec::with_capacity(plaintext.len() + ENCRYPTION_OVERHEAD_BYTES);
+        ciphertext.push(VERSION);
+        ciphertext.extend_from_slice(&salt);
+        ciphertext.extend_from_slice(plaintext);
+        let (_, body) = ciphertext.split_at_mut(1 + SALT_BYTES);
         let tag = self
             .record_cipher(&salt)
             .encrypt_inout_detached(&Nonce::default(), aad, body.into())
             .expect("AES-GCM takes records of up to 64 GiB and every record is limited below that");
-        sealed.extend_from_slice(&tag);
-        sealed
+        ciphertext.extend_from_slice(&tag);
+        ciphertext
     }
 
     /// Opens a sealed record. `what` names it in the error.
@@ -91,9 +91,9 @@ impl Sealer {
     /// # Errors
     /// [`StorageError::Tampered`] when it was edited, truncated, moved here from another place, or
     /// sealed by another store.
-    pub(crate) fn open(&self, aad: &[u8], sealed: &[u8], what: &str) -> Result<Vec<u8>, StorageError> {
+    pub(crate) fn decrypt(&self, aad: &[u8], ciphertext: &[u8], what: &str) -> Result<Vec<u8>, StorageError> {
         let refused = || StorageError::Tampered(what.to_owned());
-        let (&version, rest) = sealed.split_first().ok_or_else(refused)?;
+        let (&version, rest) = ciphertext.split_first().ok_or_else(refused)?;
         if version != VERSION {
             return Err(refused());
         }
@@ -113,21 +113,21 @@ impl Sealer {
 
     /// A name that stands for `key` on disk without telling it: equal keys have equal names, and
     /// nobody without the storage key can go back or forge one.
-    pub(crate) fn hidden_name(&self, key: &[u8]) -> [u8; 32] {
-        let mut mac = self.keyed(NAME_LABEL);
+    pub(crate) fn hashed_name(&self, key: &[u8]) -> [u8; 32] {
+        let mut mac = self.keyed_mac(NAME_LABEL);
         mac.update(key);
         mac.finalize().into_bytes().into()
     }
 
     fn record_cipher(&self, salt: &[u8; SALT_BYTES]) -> Aes256Gcm {
-        let mut mac = self.keyed(RECORD_LABEL);
+        let mut mac = self.keyed_mac(RECORD_LABEL);
         mac.update(salt);
         mac.update(&256u32.to_be_bytes());
         let key = Zeroizing::new(<[u8; 32]>::from(mac.finalize().into_bytes()));
         Aes256Gcm::new((&*key).into())
     }
 
-    fn keyed(&self, label: &[u8]) -> Hmac<Sha256> {
+    fn keyed_mac(&self, label: &[u8]) -> Hmac<Sha256> {
         let mut mac =
             <Hmac<Sha256> as KeyInit>::new_from_slice(&*self.key).expect("HMAC takes keys of any length");
         mac.update(&1u32.to_be_bytes());
@@ -141,79 +141,79 @@ impl Sealer {
 mod tests {
     use super::*;
 
-    fn sealer(byte: u8, node_id: u64) -> Sealer {
-        Sealer::new(Zeroizing::new([byte; 32]), node_id)
+    fn cipher(byte: u8, node_id: u64) -> StorageCipher {
+        StorageCipher::new(Zeroizing::new([byte; 32]), node_id)
     }
 
     #[test]
-    fn what_was_sealed_opens_again_in_its_place() {
-        let sealer = sealer(7, 1);
-        let aad = sealer.row_aad("log", &5u64.to_be_bytes(), 3);
+    fn record_round_trips_with_matching_aad() {
+        let cipher = cipher(7, 1);
+        let aad = cipher.row_aad("log", &5u64.to_be_bytes(), 3);
         for length in [0, 1, 100, 70_000] {
             let plaintext = vec![0x5a; length];
-            let sealed = sealer.seal(&aad, &plaintext);
-            assert_eq!(sealed.len(), length + SEAL_OVERHEAD_BYTES);
-            assert_eq!(sealer.open(&aad, &sealed, "record").unwrap(), plaintext);
+            let ciphertext = cipher.encrypt(&aad, &plaintext);
+            assert_eq!(ciphertext.len(), length + ENCRYPTION_OVERHEAD_BYTES);
+            assert_eq!(cipher.decrypt(&aad, &ciphertext, "record").unwrap(), plaintext);
         }
     }
 
     #[test]
-    fn every_flipped_bit_and_every_truncation_is_found() {
-        let sealer = sealer(7, 1);
-        let aad = sealer.row_aad("log", b"k", 3);
-        let sealed = sealer.seal(&aad, b"a record of some length");
-        for bit in 0..sealed.len() * 8 {
-            let mut edited = sealed.clone();
+    fn record_bit_flips_and_truncations_are_detected() {
+        let cipher = cipher(7, 1);
+        let aad = cipher.row_aad("log", b"k", 3);
+        let ciphertext = cipher.encrypt(&aad, b"a record of some length");
+        for bit in 0..ciphertext.len() * 8 {
+            let mut edited = ciphertext.clone();
             edited[bit / 8] ^= 1 << (bit % 8);
             assert!(
-                sealer.open(&aad, &edited, "record").is_err(),
+                cipher.decrypt(&aad, &edited, "record").is_err(),
                 "bit {bit} was not protected"
             );
         }
-        for length in 0..sealed.len() {
+        for length in 0..ciphertext.len() {
             assert!(
-                sealer.open(&aad, &sealed[..length], "record").is_err(),
+                cipher.decrypt(&aad, &ciphertext[..length], "record").is_err(),
                 "cut at {length}"
             );
         }
     }
 
     #[test]
-    fn a_record_opens_in_no_other_place_node_or_store() {
-        let here = sealer(7, 1);
+    fn record_is_bound_to_its_position_node_and_store() {
+        let here = cipher(7, 1);
         let aad = here.row_aad("log", &5u64.to_be_bytes(), 3);
-        let sealed = here.seal(&aad, b"payload");
+        let ciphertext = here.encrypt(&aad, b"payload");
         let elsewhere = [
             here.row_aad("log", &6u64.to_be_bytes(), 3),
             here.row_aad("log", &5u64.to_be_bytes(), 4),
             here.row_aad("row", &5u64.to_be_bytes(), 3),
-            sealer(7, 2).row_aad("log", &5u64.to_be_bytes(), 3),
+            cipher(7, 2).row_aad("log", &5u64.to_be_bytes(), 3),
         ];
         for aad in elsewhere {
-            assert!(here.open(&aad, &sealed, "record").is_err());
+            assert!(here.decrypt(&aad, &ciphertext, "record").is_err());
         }
-        assert!(sealer(8, 1).open(&aad, &sealed, "record").is_err());
+        assert!(cipher(8, 1).decrypt(&aad, &ciphertext, "record").is_err());
     }
 
     #[test]
-    fn equal_plaintexts_do_not_look_equal_on_disk() {
-        let sealer = sealer(7, 1);
-        assert_ne!(sealer.seal(b"", b"same"), sealer.seal(b"", b"same"));
+    fn equal_plaintexts_have_different_ciphertexts() {
+        let cipher = cipher(7, 1);
+        assert_ne!(cipher.encrypt(b"", b"same"), cipher.encrypt(b"", b"same"));
     }
 
     #[test]
-    fn hidden_names_are_stable_in_a_store_and_differ_between_stores() {
+    fn hashed_names_are_stable_and_differ_between_stores() {
         assert_eq!(
-            sealer(1, 1).hidden_name(b"alias/x"),
-            sealer(1, 1).hidden_name(b"alias/x")
+            cipher(1, 1).hashed_name(b"alias/x"),
+            cipher(1, 1).hashed_name(b"alias/x")
         );
         assert_ne!(
-            sealer(1, 1).hidden_name(b"alias/x"),
-            sealer(2, 1).hidden_name(b"alias/x")
+            cipher(1, 1).hashed_name(b"alias/x"),
+            cipher(2, 1).hashed_name(b"alias/x")
         );
         assert_ne!(
-            sealer(1, 1).hidden_name(b"alias/x"),
-            sealer(1, 1).hidden_name(b"alias/y")
+            cipher(1, 1).hashed_name(b"alias/x"),
+            cipher(1, 1).hashed_name(b"alias/y")
         );
     }
 }

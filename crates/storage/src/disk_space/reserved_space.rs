@@ -1,6 +1,6 @@
 //! Room that is kept aside for files that only get longer.
 
-use super::{DiskCalls, DiskSpace, Keeper, Reserve, Writable, is_full};
+use super::{DiskCalls, DiskSpace, Reserve, ReserveRefiller, Writable, is_full};
 use crate::error::StorageError;
 use std::fs::File;
 use std::io;
@@ -16,7 +16,7 @@ const SLACK_BYTES: u64 = 64 << 10;
 /// Room in a folder that only those use who write through it, once the disk is full.
 pub struct KeptRoom {
     reserve: Arc<Reserve>,
-    _keeper: Keeper,
+    _refiller: ReserveRefiller,
 }
 
 impl std::fmt::Debug for KeptRoom {
@@ -26,7 +26,7 @@ impl std::fmt::Debug for KeptRoom {
 }
 
 impl KeptRoom {
-    /// Keeps room aside in a folder that is there, as far as the disk allows, and again whenever there is some. `meaning` goes to the
+    /// Keeps room aside in a folder that is there, as far as the disk allows, and again whenever there is some. `disk_full_message` goes to the
     /// log when the disk is full.
     ///
     /// # Errors
@@ -35,13 +35,13 @@ impl KeptRoom {
         folder: &Path,
         bytes: u64,
         calls: Arc<dyn DiskCalls>,
-        meaning: &'static str,
+        disk_full_message: &'static str,
     ) -> Result<Self, StorageError> {
-        let reserve = Arc::new(Reserve::open(folder, bytes, calls, meaning)?);
-        let keeper = Keeper::start(&reserve)?;
+        let reserve = Arc::new(Reserve::open(folder, bytes, calls, disk_full_message)?);
+        let refiller = ReserveRefiller::start(&reserve)?;
         Ok(Self {
             reserve,
-            _keeper: keeper,
+            _refiller: refiller,
         })
     }
 

@@ -11,7 +11,7 @@ pub fn reach_fields(
     life: &RegionLife,
     log_index: u64,
     term: u64,
-    term_began_at: u64,
+    term_start_index: u64,
 ) -> Fields {
     Fields::new(LABEL)
         .text(cluster)
@@ -19,5 +19,5 @@ pub fn reach_fields(
         .incarnation(&life.incarnation)
         .number(log_index)
         .number(term)
-        .number(term_began_at)
+        .number(term_start_index)
 }
