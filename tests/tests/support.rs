@@ -41,8 +41,8 @@ pub(crate) async fn create_key(kms: &mut Kms, multi_region: bool) -> anyhow::Res
         multi_region: Some(multi_region),
         ..Default::default()
     };
-    let answer = kms.create_key(within(request, CALL)).await?.into_inner();
-    Ok(answer
+    let response = kms.create_key(within(request, CALL)).await?.into_inner();
+    Ok(response
         .key_metadata
         .context("CreateKey returned no metadata")?
         .key_id)
@@ -53,8 +53,8 @@ pub(crate) async fn describe(kms: &mut Kms, key_id: &str) -> anyhow::Result<KeyM
         key_id: key_id.to_owned(),
         ..Default::default()
     };
-    let answer = kms.describe_key(within(request, CALL)).await?.into_inner();
-    answer.key_metadata.context("DescribeKey returned no metadata")
+    let response = kms.describe_key(within(request, CALL)).await?.into_inner();
+    response.key_metadata.context("DescribeKey returned no metadata")
 }
 
 pub(crate) async fn encrypt(kms: &mut Kms, key_id: &str, plaintext: &[u8]) -> anyhow::Result<Vec<u8>> {
@@ -87,17 +87,17 @@ pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &
     };
     // As SDKs do, while the other region has not confirmed it.
     let id = format!("{:x}", rand::random::<u128>());
-    let answer = until("the replica to be confirmed", SETTLED, || async {
+    let response = until("the replica to be confirmed", SETTLED, || async {
         match any_kms(cluster, from)?
             .replicate_key(with_id(within(request.clone(), CALL), &id))
             .await
         {
             Err(status) if exception(&status) == "DependencyTimeoutException" => Err(status.into()),
-            answer => Ok(answer),
+            response => Ok(response),
         }
     });
-    let answer = answer.await??.into_inner();
-    let shown = answer
+    let response = response.await??.into_inner();
+    let shown = response
         .replica_key_metadata
         .context("ReplicateKey returned no metadata")?;
     anyhow::ensure!(
@@ -191,8 +191,8 @@ pub(crate) fn iam(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow
 pub(crate) fn new_user(cluster: &Cluster, region: &str, name: &str) -> anyhow::Result<AwsCredentials> {
     let name = format!("UserName={name}");
     iam(cluster, region, &["CreateUser", &name])?;
-    let made = iam(cluster, region, &["CreateAccessKey", &name])?;
-    let text = |member: &str| made["AccessKey"][member].as_str().unwrap().to_owned();
+    let created = iam(cluster, region, &["CreateAccessKey", &name])?;
+    let text = |member: &str| created["AccessKey"][member].as_str().unwrap().to_owned();
     Ok(AwsCredentials {
         access_key_id: text("AccessKeyId"),
         secret_access_key: text("SecretAccessKey"),

@@ -35,8 +35,8 @@ struct Progress {
 
 /// What was answered.
 #[derive(Default)]
-struct Answered {
-    made: Vec<AwsCredentials>,
+struct Acknowledged {
+    created: Vec<AwsCredentials>,
     deleted: Vec<AwsCredentials>,
     /// Deletions after which another node was asked at once, and refused.
     refused_at_once: usize,
@@ -74,11 +74,11 @@ async fn delete(cluster: &Cluster, node: &NodeName, key: &AwsCredentials) -> any
 
 /// Makes access keys and deletes some of them, at one node after the other, until it is to stop. What was not answered
 /// is unknown and not remembered.
-async fn make_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Result<Answered> {
+async fn create_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Result<Acknowledged> {
     let nodes = cluster.nodes_of(HOME);
     let mut turns = nodes.iter().cycle();
     let mut next = || turns.next().unwrap();
-    let mut answered = Answered::default();
+    let mut acknowledged = Acknowledged::default();
     for number in 0.. {
         if progress.stop.load(Ordering::Relaxed) {
             break;
@@ -90,7 +90,7 @@ async fn make_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Resu
         };
         progress.changes.fetch_add(1, Ordering::Relaxed);
         if number % DELETED_ONE_IN != 0 {
-            answered.made.push(key);
+            acknowledged.created.push(key);
             continue;
         }
         if delete(cluster, next(), &key).await.is_err() {
@@ -101,11 +101,11 @@ async fn make_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Resu
         if let Ok((status, body)) = call_as(&caller_of(cluster, elsewhere)?, elsewhere, &key).await {
             let refused = status.is_server_error() || body.contains(REFUSED);
             assert!(refused, "{elsewhere} after the deletion: {status} {body}");
-            answered.refused_at_once += 1;
+            acknowledged.refused_at_once += 1;
         }
-        answered.deleted.push(key);
+        acknowledged.deleted.push(key);
     }
-    Ok(answered)
+    Ok(acknowledged)
 }
 
 /// Kills leaders of the home region, one after the other while changes are made, and starts each again.
@@ -133,10 +133,10 @@ async fn kill_leaders(cluster: &Cluster, progress: &Progress) -> anyhow::Result<
 }
 
 /// Each node's word on each access key.
-async fn verify(cluster: &Cluster, answered: &Answered) -> anyhow::Result<()> {
+async fn verify(cluster: &Cluster, acknowledged: &Acknowledged) -> anyhow::Result<()> {
     for node in cluster.nodes_of(HOME).into_iter().chain(cluster.nodes_of(OTHER)) {
         let callers = caller_of(cluster, &node)?;
-        for key in &answered.made {
+        for key in &acknowledged.created {
             until(
                 &format!("{node} to accept a created access key"),
                 SETTLED,
@@ -148,7 +148,7 @@ async fn verify(cluster: &Cluster, answered: &Answered) -> anyhow::Result<()> {
             )
             .await?;
         }
-        for key in &answered.deleted {
+        for key in &acknowledged.deleted {
             until(
                 &format!("{node} to reject a deleted access key"),
                 SETTLED,
@@ -165,7 +165,7 @@ async fn verify(cluster: &Cluster, answered: &Answered) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_answered_about_access_keys_holds_when_leaders_are_killed() -> anyhow::Result<()> {
+async fn acknowledged_access_key_changes_survive_leader_kills() -> anyhow::Result<()> {
     let cluster =
         TestCluster::start_with("access-keys", &[HOME, OTHER], 3, |plan| plan.http_tls = true).await?;
     drop(cluster.make_administrator_at_home(ACCOUNT).await?);
@@ -175,21 +175,21 @@ async fn what_was_answered_about_access_keys_holds_when_leaders_are_killed() -> 
         progress.stop.store(true, Ordering::Relaxed);
         killed
     };
-    let (answered, killed) = tokio::join!(make_and_delete(&cluster, &progress), killing);
-    let answered = answered?;
+    let (acknowledged, killed) = tokio::join!(create_and_delete(&cluster, &progress), killing);
+    let acknowledged = acknowledged?;
     killed?;
-    verify(&cluster, &answered).await?;
+    verify(&cluster, &acknowledged).await?;
     same_state_hash(&cluster, HOME).await?;
-    let (made, deleted, at_once) = (
-        answered.made.len(),
-        answered.deleted.len(),
-        answered.refused_at_once,
+    let (created, deleted, at_once) = (
+        acknowledged.created.len(),
+        acknowledged.deleted.len(),
+        acknowledged.refused_at_once,
     );
-    let told = format!(
-        "{made} created and {deleted} deleted on every node, {at_once} deletions checked immediately"
+    let summary = format!(
+        "{created} created and {deleted} deleted on every node, {at_once} deletions checked immediately"
     );
-    assert!(made > 0 && at_once > 0, "{told}");
-    figure("access keys, leaders killed", &told);
+    assert!(created > 0 && at_once > 0, "{summary}");
+    figure("access keys, leaders killed", &summary);
     cluster.passed();
     Ok(())
 }

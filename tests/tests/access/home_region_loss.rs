@@ -10,8 +10,7 @@ use std::time::Duration;
 const DONE_WITHIN: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_and_rights_outlive_restarts_and_their_home_and_its_heir_takes_changes() -> anyhow::Result<()>
-{
+async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyhow::Result<()> {
     let cluster = TestCluster::start("home_away", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     cluster.make_aws_profiles().await?;

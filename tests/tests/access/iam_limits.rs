@@ -12,19 +12,18 @@ use std::time::Duration;
 
 const HOME: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
-const PROMISE: &str = "limits of IAM";
+const GUARANTEE: &str = "limits of IAM";
 const PROGRAM: &str = "iam_limits.py";
 const DONE_WITHIN: Duration = Duration::from_secs(1_800);
 
 /// Calls a second: so few that a busy machine makes more.
-const OF_CALLER: &str = "3";
-const OF_ACCOUNT: &str = "5";
+const CALLER_RATE: &str = "3";
+const ACCOUNT_RATE: &str = "5";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn at_every_limit_a_store_snapshots_catches_up_and_opens_and_runaways_are_throttled()
--> anyhow::Result<()> {
+async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped(PROMISE, "no Python is named");
+        skipped(GUARANTEE, "no Python is named");
         return Ok(());
     }
     let regions: &[&str] = if long() { &[HOME, OTHER] } else { &[HOME] };
@@ -66,10 +65,10 @@ async fn at_every_limit_a_store_snapshots_catches_up_and_opens_and_runaways_are_
         let mut config = OpenOptions::new()
             .append(true)
             .open(cluster.node(node).config())?;
-        writeln!(config, "\n[rates]\nuses_per_account = {OF_ACCOUNT}")?;
+        writeln!(config, "\n[rates]\nuses_per_account = {ACCOUNT_RATE}")?;
         writeln!(
             config,
-            "uses_per_caller = {OF_CALLER}\nothers_per_caller = {OF_CALLER}"
+            "uses_per_caller = {CALLER_RATE}\nothers_per_caller = {CALLER_RATE}"
         )?;
         cluster.start(node)?;
     }
@@ -78,19 +77,19 @@ async fn at_every_limit_a_store_snapshots_catches_up_and_opens_and_runaways_are_
     let after = until("the account's summary", SETTLED, || async { summary() }).await?;
     assert_eq!(after, before);
     for node in &cluster.nodes() {
-        let said = log_lines(&cluster, node, "too large for the image")?;
-        assert!(said.is_empty(), "{node}: {said:?}");
+        let logged = log_lines(&cluster, node, "too large for the image")?;
+        assert!(logged.is_empty(), "{node}: {logged:?}");
     }
 
     hostile_http::run(
         &cluster,
         PROGRAM,
-        &["rates", HOME, OF_CALLER, OF_ACCOUNT],
+        &["rates", HOME, CALLER_RATE, ACCOUNT_RATE],
         DONE_WITHIN,
     )
     .await?;
     figure(
-        PROMISE,
+        GUARANTEE,
         if long() {
             "all reached"
         } else {

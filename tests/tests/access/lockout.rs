@@ -4,17 +4,17 @@ use crate::support::{any_kms, create_key, describe, encrypt};
 use kms_tests::test_cluster::TestCluster;
 
 const REGION: &str = "us-east-1";
-const FOR_NOBODY: &str =
+const DENY_ALL: &str =
     r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "kms:*", "Resource": "*"}}"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_brings_back_a_key_whose_policy_has_shut_everybody_out() -> anyhow::Result<()> {
+async fn operator_recovers_a_key_from_policy_lockout() -> anyhow::Result<()> {
     let cluster = TestCluster::start("lockout", &[REGION], 1).await?;
     let mut kms = any_kms(&cluster, REGION)?;
     let key = create_key(&mut kms, false).await?;
     let arn = describe(&mut kms, &key).await?.arn;
     let file = cluster.folder().join("policy.json").display().to_string();
-    std::fs::write(&file, FOR_NOBODY)?;
+    std::fs::write(&file, DENY_ALL)?;
 
     let refused = cluster.kmsctl(&["policy", "put", &key, &file]).unwrap_err();
     assert!(

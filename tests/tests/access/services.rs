@@ -10,13 +10,12 @@ use std::io::Write;
 use std::time::Duration;
 
 const REGION: &str = "us-east-1";
-const PROMISE: &str = "services";
+const GUARANTEE: &str = "services";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_object_store_encrypts_for_its_callers_by_their_keys_or_its_own_and_nobody_else_does()
--> anyhow::Result<()> {
+async fn only_a_configured_service_encrypts_on_behalf_of_callers() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped(PROMISE, "no Python is named");
+        skipped(GUARANTEE, "no Python is named");
         return Ok(());
     }
     let cluster = TestCluster::start("services", &[REGION], 1).await?;
@@ -43,13 +42,13 @@ async fn an_object_store_encrypts_for_its_callers_by_their_keys_or_its_own_and_n
     cluster.stop(&node)?;
     cluster.start(&node)?;
     cluster.region_ready(REGION).await?;
-    let kept = run("use", &[cluster.address(&node, Endpoint::Http)])
+    let checks = run("use", &[cluster.address(&node, Endpoint::Http)])
         .await?
         .unwrap_or_default();
     let caller = fs::read_to_string(folder.join("caller"))?;
     cluster.kmsctl(&["blocks", "add", &caller, "--reason", "INC-4211"])?;
     run("blocked", &[cluster.address(&node, Endpoint::Http)]).await?;
-    figure(PROMISE, &format!("{} checks passed", kept.lines().count()));
+    figure(GUARANTEE, &format!("{} checks passed", checks.lines().count()));
     cluster.passed();
     Ok(())
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const REGION: &str = "us-east-1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_simulation_on_a_key_says_what_the_call_and_its_record_say() -> anyhow::Result<()> {
+async fn simulation_matches_the_real_call_and_its_audit_record() -> anyhow::Result<()> {
     let cluster = TestCluster::start("simulating", &[REGION], 1).await?;
     cluster.make_administrator(ACCOUNT).await?;
     let mut kms = any_kms(&cluster, REGION)?;
@@ -27,11 +27,14 @@ async fn a_simulation_on_a_key_says_what_the_call_and_its_record_say() -> anyhow
         anyhow::Ok(serde_json::from_str::<Value>(&cluster.kmsctl(&command)?)?["EvaluationResults"][0].take())
     };
     let agree = async |tenant: &str, decision: &str, why: &str| {
-        let told = simulate(&["Encrypt", "-e", &format!("Tenant={tenant}")])?;
-        assert_eq!([&told["EvalDecision"], &told["DecidedBy"]], [decision, why]);
+        let simulated = simulate(&["Encrypt", "-e", &format!("Tenant={tenant}")])?;
+        assert_eq!(
+            [&simulated["EvalDecision"], &simulated["DecidedBy"]],
+            [decision, why]
+        );
         let call = app.encrypt().key_id(&key).plaintext(Blob::new("x"));
-        let answer = call.encryption_context("Tenant", tenant).send().await;
-        assert_eq!(answer.is_ok(), decision == "allowed", "{answer:?}");
+        let response = call.encryption_context("Tenant", tenant).send().await;
+        assert_eq!(response.is_ok(), decision == "allowed", "{response:?}");
         let record = cluster.kmsctl(&["audit", "search", "--user", "app", "--limit", "1"])?;
         assert!(record.contains(why), "{record}");
         anyhow::Ok(())

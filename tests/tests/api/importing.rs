@@ -3,9 +3,9 @@
 //! materials and multi-Region keys are used.
 
 mod expiry;
+mod invalid_material;
 mod materials;
 mod multi_region;
-mod refused;
 mod tokens;
 mod wrapping;
 
@@ -19,13 +19,13 @@ const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
 
 /// Where the promises are tried.
-struct Ground {
+struct Fixture {
     cluster: TestCluster,
     /// Makes and wraps key material.
     peer: Peer,
 }
 
-impl Ground {
+impl Fixture {
     fn kms(&self) -> anyhow::Result<Kms> {
         any_kms(&self.cluster, REGION)
     }
@@ -40,8 +40,7 @@ async fn state_of(kms: &mut Kms, key_id: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn key_material_is_imported_refused_deleted_and_rotated_as_the_service_model_says() -> anyhow::Result<()>
-{
+async fn key_material_import_follows_the_service_model() -> anyhow::Result<()> {
     let Some(peer) = Peer::start()? else {
         skipped("import", "CONCORD_PYTHON names no Python");
         return Ok(());
@@ -50,26 +49,26 @@ async fn key_material_is_imported_refused_deleted_and_rotated_as_the_service_mod
         plan.regions.insert(OTHER.to_owned(), [1].into());
     })
     .await?;
-    let mut ground = Ground { cluster, peer };
-    wrapping::every_algorithm_and_wrapping_key_size_takes_symmetric_material(&mut ground).await?;
-    wrapping::every_other_spec_is_taken_by_an_algorithm_that_fits(&mut ground).await?;
-    wrapping::algorithms_that_do_not_fit_are_refused(&mut ground).await?;
-    wrapping::wrong_wrapping_is_an_invalid_ciphertext_and_says_nothing_more(&mut ground).await?;
-    refused::material_of_a_wrong_length_is_refused(&mut ground).await?;
-    refused::weak_and_malformed_keys_are_refused(&mut ground).await?;
-    refused::keys_of_another_curve_or_size_are_refused(&mut ground).await?;
-    tokens::altered_and_foreign_tokens_are_invalid(&mut ground).await?;
-    tokens::a_token_is_good_for_one_import_and_for_its_repetition(&mut ground).await?;
-    tokens::parameters_of_one_node_are_good_on_another_and_outlive_the_leader(&mut ground).await?;
-    materials::deleted_material_comes_back_by_the_same_bytes_alone(&mut ground).await?;
-    materials::keys_of_other_specs_have_one_material_for_good(&mut ground).await?;
-    materials::a_symmetric_key_rotates_to_material_imported_before(&mut ground).await?;
-    multi_region::each_region_imports_the_same_bytes(&mut ground).await?;
-    multi_region::rotation_waits_until_every_region_has_the_new_material(&mut ground).await?;
-    expiry::valid_to_and_the_expiration_model_must_agree(&mut ground).await?;
-    expiry::material_is_of_no_use_from_the_moment_that_it_expires(&mut ground).await?;
+    let mut fixture = Fixture { cluster, peer };
+    wrapping::symmetric_material_imports_with_every_wrapping_option(&mut fixture).await?;
+    wrapping::other_specs_import_with_a_compatible_algorithm(&mut fixture).await?;
+    wrapping::incompatible_algorithms_are_refused(&mut fixture).await?;
+    wrapping::bad_wrapping_gives_invalid_ciphertext_without_details(&mut fixture).await?;
+    invalid_material::material_of_a_wrong_length_is_refused(&mut fixture).await?;
+    invalid_material::weak_and_malformed_keys_are_refused(&mut fixture).await?;
+    invalid_material::keys_of_another_curve_or_size_are_refused(&mut fixture).await?;
+    tokens::altered_and_foreign_tokens_are_invalid(&mut fixture).await?;
+    tokens::token_allows_one_import_and_its_retries(&mut fixture).await?;
+    tokens::parameters_work_on_any_node_and_survive_leader_loss(&mut fixture).await?;
+    materials::deleted_material_is_restored_only_by_the_same_bytes(&mut fixture).await?;
+    materials::asymmetric_and_hmac_material_cannot_be_replaced(&mut fixture).await?;
+    materials::symmetric_key_rotates_to_imported_material(&mut fixture).await?;
+    multi_region::each_region_imports_the_same_bytes(&mut fixture).await?;
+    multi_region::rotation_waits_until_every_region_has_the_new_material(&mut fixture).await?;
+    expiry::valid_to_and_the_expiration_model_must_agree(&mut fixture).await?;
+    expiry::material_is_unusable_as_soon_as_it_expires(&mut fixture).await?;
     // Moves clocks, and log time never goes back.
-    expiry::expired_material_and_tokens_are_of_no_use(&mut ground).await?;
-    ground.cluster.passed();
+    expiry::expired_material_and_tokens_are_refused(&mut fixture).await?;
+    fixture.cluster.passed();
     Ok(())
 }

@@ -20,18 +20,18 @@ use kms_tests::test_cluster::TestCluster;
 use std::collections::BTreeMap;
 
 const REGION: &str = "us-east-1";
-const PROMISE: &str = "interoperability";
+const GUARANTEE: &str = "interoperability";
 
 /// The region's nodes, the other implementation, and the keys that each of them made.
 struct Sides {
     nodes: Vec<Kms>,
     turn: usize,
     there: Peer,
-    made_there: BTreeMap<&'static str, PeerKey>,
+    reference_keys: BTreeMap<&'static str, PeerKey>,
 }
 
 /// A key that is used here: made here, or made there and imported.
-struct KeyHere {
+struct ClusterKey {
     id: String,
     /// As GetPublicKey answers it; empty for HMAC keys.
     public: Vec<u8>,
@@ -53,10 +53,10 @@ impl Sides {
         &mut self.nodes[self.turn]
     }
 
-    async fn make_here(&mut self, spec: &str, usage: &str) -> anyhow::Result<KeyHere> {
+    async fn create_here(&mut self, spec: &str, usage: &str) -> anyhow::Result<ClusterKey> {
         let id = create(self.here(), key_of(spec, usage)).await?.key_id;
         let public = public_key(self.here(), &id).await?;
-        Ok(KeyHere {
+        Ok(ClusterKey {
             id,
             public,
             imported: None,
@@ -64,37 +64,40 @@ impl Sides {
     }
 
     /// Imports the one key of a spec that was made there; RSA keys take long to make.
-    async fn import_here(&mut self, spec: &'static str, usage: &str) -> anyhow::Result<KeyHere> {
-        if !self.made_there.contains_key(spec) {
-            let made = self.there.generate(spec).await?;
-            self.made_there.insert(spec, made);
+    async fn import_here(&mut self, spec: &'static str, usage: &str) -> anyhow::Result<ClusterKey> {
+        if !self.reference_keys.contains_key(spec) {
+            let generated = self.there.generate(spec).await?;
+            self.reference_keys.insert(spec, generated);
         }
-        let made = self
-            .made_there
+        let generated = self
+            .reference_keys
             .get(spec)
             .cloned()
             .context("the key was generated above")?;
         self.turn = (self.turn + 1) % self.nodes.len();
         let kms = &mut self.nodes[self.turn];
         let id = create(kms, external(spec, usage)).await?.key_id;
-        import_material(kms, &mut self.there, &id, &made.private).await?;
+        import_material(kms, &mut self.there, &id, &generated.private).await?;
         let mut public = Vec::new();
-        if !made.public.is_empty() {
+        if !generated.public.is_empty() {
             public = public_key(self.here(), &id).await?;
-            assert_eq!(public, made.public, "{spec}: the public key of an imported key");
+            assert_eq!(
+                public, generated.public,
+                "{spec}: the public key of an imported key"
+            );
         }
-        Ok(KeyHere {
+        Ok(ClusterKey {
             id,
             public,
-            imported: Some(made),
+            imported: Some(generated),
         })
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_side_makes_the_other_accepts_for_every_spec_and_algorithm() -> anyhow::Result<()> {
+async fn every_spec_and_algorithm_interoperates_with_the_reference() -> anyhow::Result<()> {
     let Some(there) = Peer::start()? else {
-        skipped(PROMISE, "CONCORD_PYTHON names no Python");
+        skipped(GUARANTEE, "CONCORD_PYTHON names no Python");
         return Ok(());
     };
     let cluster = TestCluster::start("interoperability", &[REGION], 3).await?;
@@ -106,9 +109,9 @@ async fn what_one_side_makes_the_other_accepts_for_every_spec_and_algorithm() ->
             .collect::<anyhow::Result<_>>()?,
         turn: 0,
         there,
-        made_there: BTreeMap::new(),
+        reference_keys: BTreeMap::new(),
     };
-    let promises = [
+    let results = [
         ("signatures", signatures::are_accepted(&mut sides).await?),
         ("MACs", macs::are_accepted(&mut sides).await?),
         ("RSA ciphertexts", encryption::is_accepted(&mut sides).await?),
@@ -119,10 +122,10 @@ async fn what_one_side_makes_the_other_accepts_for_every_spec_and_algorithm() ->
         ("ML-KEM secrets", agreement::decapsulates_here(&mut sides).await?),
         ("data key pairs", data_key_pairs::work_there(&mut sides).await?),
     ];
-    for (what, accepted) in promises {
+    for (what, accepted) in results {
         let (there, here) = (accepted.there, accepted.here);
         figure(
-            PROMISE,
+            GUARANTEE,
             &format!("{what}: {there} accepted by the reference, {here} accepted by the cluster"),
         );
         assert!(there + here > 0, "{what}: nothing was compared");

@@ -4,7 +4,7 @@
 
 mod algorithms;
 pub(crate) mod attempts;
-mod creating;
+mod creation;
 mod details;
 mod dry_run;
 mod last_usage;
@@ -41,8 +41,8 @@ impl Keys {
                     multi_region: Some(true),
                     ..key_of(spec, usage)
                 };
-                let made = create(&mut kms, request).await;
-                let key = made.with_context(|| format!("{spec} for {usage}"))?;
+                let created = create(&mut kms, request).await;
+                let key = created.with_context(|| format!("{spec} for {usage}"))?;
                 subjects.push(Subject::of(&mut kms, key).await?);
             }
         }
@@ -68,37 +68,37 @@ impl Keys {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_key_type_does_what_the_service_model_says_and_nothing_else() -> anyhow::Result<()> {
+async fn every_key_type_follows_the_service_model() -> anyhow::Result<()> {
     let cluster = TestCluster::start_with("key-types", &[REGION, OTHER], 3, |plan| {
         plan.regions.insert(OTHER.to_owned(), [1].into());
     })
     .await?;
     let keys = Keys::make(cluster).await?;
-    let used = last_usage::the_node_that_did_it_tells_at_once(&keys).await?;
+    let used = last_usage::serving_node_reports_a_use_immediately(&keys).await?;
 
-    creating::every_pair_of_spec_and_usage_is_made_or_refused(&keys).await?;
-    creating::what_a_new_key_can_do_is_in_its_metadata(&keys)?;
-    creating::origins_and_specs_that_do_not_exist_here_are_refused(&keys).await?;
+    creation::every_spec_and_usage_is_created_or_refused(&keys).await?;
+    creation::metadata_lists_the_supported_algorithms(&keys)?;
+    creation::unsupported_origins_and_specs_are_refused(&keys).await?;
     usages::every_operation_refuses_keys_of_other_usages(&keys).await?;
-    usages::public_keys_and_rotation_are_for_the_specs_that_have_them(&keys).await?;
+    usages::public_keys_and_rotation_depend_on_the_spec(&keys).await?;
     algorithms::every_pair_of_spec_and_signing_algorithm_signs_or_is_refused(&keys).await?;
     algorithms::every_pair_of_spec_and_other_algorithm_works_or_is_refused(&keys).await?;
     algorithms::every_pair_of_algorithm_and_message_type_signs_or_is_refused(&keys).await?;
     states::every_operation_refuses_keys_in_other_states(&keys).await?;
-    dry_run::every_operation_that_has_it_checks_everything_and_does_nothing(&keys).await?;
+    dry_run::dry_run_validates_every_operation_without_effect(&keys).await?;
 
     details::failures_of_cryptography_carry_no_message(&keys).await?;
-    details::a_wrong_key_on_decrypt_is_an_incorrect_key(&keys).await?;
-    details::verify_answers_yes_or_fails(&keys).await?;
-    details::a_digest_of_a_wrong_length_names_the_algorithm(&keys).await?;
-    details::decrypt_names_the_material_that_opened(&keys).await?;
-    details::an_oaep_plaintext_that_is_too_long_names_the_limit(&keys).await?;
+    details::decrypt_with_wrong_key_gives_incorrect_key(&keys).await?;
+    details::verify_succeeds_or_returns_an_error(&keys).await?;
+    details::wrong_digest_length_error_names_the_algorithm(&keys).await?;
+    details::decrypt_returns_the_material_id(&keys).await?;
+    details::long_oaep_plaintext_error_names_the_limit(&keys).await?;
     details::number_of_bytes_and_key_spec_exclude_each_other(&keys).await?;
-    details::an_unacceptable_public_key_is_refused_by_name(&keys).await?;
+    details::invalid_public_key_gives_a_validation_error(&keys).await?;
 
-    multi_region::what_one_region_makes_another_accepts_for_every_spec(&keys).await?;
-    last_usage::every_tracked_operation_is_noted(&keys).await?;
-    last_usage::the_other_nodes_tell_after_the_next_batch(&keys, &used).await?;
+    multi_region::replicas_of_every_spec_interoperate(&keys).await?;
+    last_usage::every_tracked_operation_is_recorded(&keys).await?;
+    last_usage::other_nodes_report_a_use_after_the_next_flush(&keys, &used).await?;
     keys.cluster.passed();
     Ok(())
 }

@@ -287,9 +287,9 @@ async fn wrong_management_parameters(kms: &mut Kms, id: &str) -> anyhow::Result<
             alias_name: name.to_owned(),
             target_key_id: key(id),
         };
-        let told = refused!(kms, create_alias, request);
-        let reserved = name == "alias/aws/s3" && told == "NotAuthorizedException";
-        assert!(told == expected || reserved, "{name}: {told}");
+        let actual = refused!(kms, create_alias, request);
+        let reserved = name == "alias/aws/s3" && actual == "NotAuthorizedException";
+        assert!(actual == expected || reserved, "{name}: {actual}");
     }
     let request = UpdateKeyDescriptionRequest {
         key_id: key(id),
@@ -317,10 +317,10 @@ async fn wrong_markers_and_states(kms: &mut Kms, id: &str) -> anyhow::Result<()>
             marker: Some(marker.to_owned()),
             ..Default::default()
         };
-        let told = refused!(kms, list_keys, request);
+        let actual = refused!(kms, list_keys, request);
         assert!(
-            told == "InvalidMarkerException" || told == "ValidationException",
-            "{marker}: {told}"
+            actual == "InvalidMarkerException" || actual == "ValidationException",
+            "{marker}: {actual}"
         );
     }
     for limit in [0, -1, 1_001] {
@@ -403,8 +403,7 @@ async fn requests_that_are_repeated(kms: &mut Kms, id: &str) -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_bad_input_gets_the_right_exception_on_leader_and_follower_and_no_node_panics()
--> anyhow::Result<()> {
+async fn bad_input_gets_the_right_exception_and_causes_no_panic() -> anyhow::Result<()> {
     let cluster = TestCluster::start("limits", &[REGION], 3).await?.alone().await?;
     let leader = cluster.leader(REGION).await?;
     let nodes = cluster.nodes_of(REGION);
@@ -432,7 +431,7 @@ async fn every_bad_input_gets_the_right_exception_on_leader_and_follower_and_no_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_rotates_on_demand_as_often_as_is_set() -> anyhow::Result<()> {
+async fn configured_on_demand_rotation_limit_is_enforced() -> anyhow::Result<()> {
     let set = |plan: &mut Plan| plan.on_demand_rotations_max = Some(1);
     let cluster = TestCluster::start_with("rotations", &[REGION], 1, set).await?;
     let mut kms = cluster.kms(&NodeName::new(REGION, 1))?;

@@ -80,20 +80,20 @@ async fn tags(kms: &mut Kms) -> anyhow::Result<()> {
     };
     kms.tag_resource(within(sized(128, 256), CALL)).await?;
     for (key_chars, value_chars) in [(129, 1), (1, 257), (0, 1)] {
-        let told = refused!(kms, tag_resource, sized(key_chars, value_chars));
+        let actual = refused!(kms, tag_resource, sized(key_chars, value_chars));
         assert!(
-            told == "TagException" || told == "ValidationException",
-            "{key_chars} and {value_chars}: {told}"
+            actual == "TagException" || actual == "ValidationException",
+            "{key_chars} and {value_chars}: {actual}"
         );
     }
     let untag = UntagResourceRequest {
         key_id: key(&id),
         tag_keys: (0..51).map(|n| format!("tag-{n}")).collect(),
     };
-    let told = refused!(kms, untag_resource, untag);
+    let actual = refused!(kms, untag_resource, untag);
     assert!(
-        told == "TagException" || told == "ValidationException",
-        "51 tag keys: {told}"
+        actual == "TagException" || actual == "ValidationException",
+        "51 tag keys: {actual}"
     );
     Ok(())
 }
@@ -204,14 +204,14 @@ async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
         ..Default::default()
     };
     for limit in [i32::MIN, -1, 0, 1_001, i32::MAX] {
-        let told = [
+        let actual = [
             refused!(kms, list_aliases, aliases(Some(limit), None)),
             refused!(kms, list_resource_tags, tags(Some(limit), None)),
             refused!(kms, list_key_rotations, rotations(Some(limit), None)),
         ];
         assert!(
-            told.iter().all(|told| told == "ValidationException"),
-            "{limit}: {told:?}"
+            actual.iter().all(|actual| actual == "ValidationException"),
+            "{limit}: {actual:?}"
         );
     }
     let of_aliases = kms
@@ -230,13 +230,13 @@ async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
     let (aliases_marker, tags_marker) = (of_aliases.next_marker, of_tags.next_marker);
     let altered = tags_marker.clone().map(|marker| format!("{marker}A"));
     for marker in [Some("AAAA".to_owned()), altered, of_rotations.next_marker.clone()] {
-        let told = [
+        let actual = [
             refused!(kms, list_aliases, aliases(None, marker.clone())),
             refused!(kms, list_resource_tags, tags(None, marker.clone())),
         ];
         assert!(
-            told.iter().all(|told| told == "InvalidMarkerException"),
-            "{marker:?}: {told:?}"
+            actual.iter().all(|actual| actual == "InvalidMarkerException"),
+            "{marker:?}: {actual:?}"
         );
     }
     for marker in [
@@ -244,8 +244,8 @@ async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
         aliases_marker.clone(),
         tags_marker.clone(),
     ] {
-        let told = refused!(kms, list_key_rotations, rotations(None, marker));
-        assert_eq!(told, "InvalidMarkerException");
+        let actual = refused!(kms, list_key_rotations, rotations(None, marker));
+        assert_eq!(actual, "InvalidMarkerException");
     }
     // The right ones go on where the page ended.
     let rest = kms
@@ -280,14 +280,14 @@ async fn request_ids(kms: &mut Kms) -> anyhow::Result<()> {
         let mut request = within(CreateKeyRequest::default(), CALL);
         let value = id.parse()?;
         request.metadata_mut().insert("amz-sdk-invocation-id", value);
-        let told = kms.create_key(request).await.map(drop);
-        let told = told.map_err(|status| (status.code(), exception(&status)));
+        let actual = kms.create_key(request).await.map(drop);
+        let actual = actual.map_err(|status| (status.code(), exception(&status)));
         let expected = if fits {
             Ok(())
         } else {
             Err((Code::InvalidArgument, "ValidationException".to_owned()))
         };
-        assert_eq!(told, expected, "{} characters", id.len());
+        assert_eq!(actual, expected, "{} characters", id.len());
     }
     Ok(())
 }

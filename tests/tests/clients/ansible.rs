@@ -9,15 +9,15 @@ use std::path::Path;
 use std::time::Duration;
 
 const REGION: &str = "us-east-1";
-const PROMISE: &str = "Ansible";
+const GUARANTEE: &str = "Ansible";
 const DONE_WITHIN: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_run_of_a_playbook_changes_nothing() -> anyhow::Result<()> {
+async fn second_playbook_run_changes_nothing() -> anyhow::Result<()> {
     // `ansible-playbook`, with the collection amazon.aws.
     let Some(ansible) = std::env::var_os("CONCORD_ANSIBLE") else {
         skipped(
-            PROMISE,
+            GUARANTEE,
             "CONCORD_ANSIBLE names no ansible-playbook; scripts/test --long installs it",
         );
         return Ok(());
@@ -50,7 +50,7 @@ async fn a_second_run_of_a_playbook_changes_nothing() -> anyhow::Result<()> {
         anyhow::ensure!(is_changed == changes, "{run}: {}", done.output);
     }
     figure(
-        PROMISE,
+        GUARANTEE,
         "8 resources created, unchanged by a second run, and removed",
     );
     cluster.passed();

@@ -2,7 +2,7 @@
 //! One cluster serves them all, one after another.
 
 mod examples;
-mod taken_away;
+mod revocation;
 mod workplace;
 
 use kms_tests::summary::{figure, skipped};
@@ -55,15 +55,15 @@ async fn unmodified_aws_clients_work_against_two_regions() -> anyhow::Result<()>
     cluster.make_aws_profiles().await?;
     let place = Workplace::new(&cluster)?;
     for (runtime, program, client) in PROGRAMS {
-        let promise = format!("AWS clients, {client}");
+        let label = format!("AWS clients, {client}");
         match place.program(runtime, program) {
-            None => skipped(&promise, runtime.absent()),
+            None => skipped(&label, runtime.absent()),
             Some(mut command) => {
-                let kept = place.run(program, command.args(REGIONS)).await?;
-                anyhow::ensure!(kept.errors.is_empty(), "{program} warns: {}", kept.errors);
-                let (promises, seconds) = (kept.output.lines().count(), kept.took.as_secs_f32());
-                anyhow::ensure!(promises > 0, "{program} ran no check");
-                figure(&promise, &format!("{promises} checks passed in {seconds:.1} s"));
+                let finished = place.run(program, command.args(REGIONS)).await?;
+                anyhow::ensure!(finished.errors.is_empty(), "{program} warns: {}", finished.errors);
+                let (checks, seconds) = (finished.output.lines().count(), finished.took.as_secs_f32());
+                anyhow::ensure!(checks > 0, "{program} ran no check");
+                figure(&label, &format!("{checks} checks passed in {seconds:.1} s"));
             }
         }
     }

@@ -38,25 +38,25 @@ fn client(cluster: &TestCluster, region: &str, at: &str, signer: &AwsCredentials
 }
 
 /// Where the other region has no room for it, the caller is told so, and nothing is left that waits.
-async fn a_replica_is_refused(here: &Client) -> anyhow::Result<()> {
-    let made = here.create_key().multi_region(true).send().await?;
-    let key = made.key_metadata().context("metadata")?.key_id().to_owned();
-    let asked = here
+async fn replica_over_quota_is_refused(here: &Client) -> anyhow::Result<()> {
+    let created = here.create_key().multi_region(true).send().await?;
+    let key = created.key_metadata().context("metadata")?.key_id().to_owned();
+    let outcome = here
         .replicate_key()
         .key_id(&key)
         .replica_region(THERE)
         .send()
         .await;
-    let refused = asked.unwrap_err();
+    let refused = outcome.unwrap_err();
     assert_eq!(
         refused.code(),
         Some("UnsupportedOperationException"),
         "{refused:?}"
     );
-    let told = refused.message().unwrap_or_default();
+    let message = refused.message().unwrap_or_default();
     assert!(
-        told.contains(THERE) && told.contains("as many keys here as it may have"),
-        "{told}"
+        message.contains(THERE) && message.contains("as many keys here as it may have"),
+        "{message}"
     );
     until("the rejected replica to be removed", SETTLED, || async {
         let found = here.describe_key().key_id(&key).send().await?;
@@ -73,10 +73,10 @@ async fn a_replica_is_refused(here: &Client) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_name() -> anyhow::Result<()> {
+async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::Result<()> {
     let cluster = TestCluster::start("other_region", &[HERE, THERE], 1).await?;
     let signer = cluster.make_administrator(ACCOUNT).await?;
-    let (there, strayed) = (
+    let (there, forwarded) = (
         client(&cluster, THERE, THERE, &signer)?,
         client(&cluster, THERE, HERE, &signer)?,
     );
@@ -86,8 +86,8 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
     })
     .await?;
 
-    let made = strayed.create_key().description("strayed").send().await?;
-    let key = made.key_metadata().context("metadata")?.clone();
+    let created = forwarded.create_key().description("strayed").send().await?;
+    let key = created.key_metadata().context("metadata")?.clone();
     assert!(key.arn().unwrap_or_default().contains(THERE), "{key:?}");
     assert_eq!(
         there
@@ -98,7 +98,7 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
             .key_metadata(),
         Some(&key)
     );
-    let refused = strayed
+    let refused = forwarded
         .encrypt()
         .key_id(key.key_id())
         .plaintext(Blob::new("x"))
@@ -106,13 +106,16 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Some("InvalidSignatureException"));
-    let told = refused.message().unwrap_or_default();
-    assert!(told.contains("Encrypt") && told.contains(THERE), "{told}");
+    let message = refused.message().unwrap_or_default();
+    assert!(
+        message.contains("Encrypt") && message.contains(THERE),
+        "{message}"
+    );
     let nowhere = client(&cluster, "mars-north-1", HERE, &signer)?;
     let refused = nowhere.list_keys().send().await.unwrap_err();
-    let told = refused.message().unwrap_or_default();
+    let message = refused.message().unwrap_or_default();
     assert_eq!(
-        told,
+        message,
         "Credential should be scoped to a valid region, not 'mars-north-1'."
     );
 
@@ -131,7 +134,7 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
             }
             _ => {}
         }
-        match strayed.describe_key().key_id(key.key_id()).send().await {
+        match forwarded.describe_key().key_id(key.key_id()).send().await {
             Ok(found) => {
                 assert_eq!(found.key_metadata(), Some(&key));
                 answered += 1;
@@ -147,7 +150,7 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
         answered > CALLS / 2 && refused > 0,
         "{answered} answered, {refused} refused"
     );
-    a_replica_is_refused(&client(&cluster, HERE, HERE, &signer)?).await?;
+    replica_over_quota_is_refused(&client(&cluster, HERE, HERE, &signer)?).await?;
     figure(
         "requests for another region",
         &format!("{answered} answered, {refused} refused with the region's name"),
@@ -157,7 +160,7 @@ async fn what_is_signed_for_another_region_is_answered_there_or_refused_by_its_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_without_tls_stays_one_in_a_region_that_has_tls() -> anyhow::Result<()> {
+async fn forwarded_plain_http_request_is_not_secure_transport() -> anyhow::Result<()> {
     let cluster = TestCluster::make("plain_request", &[HERE, THERE], 1, |_| ()).await?;
     let config = cluster.node(&NodeName::new(THERE, 1)).config();
     let tls = "[http]\ncertificate = \"tls/client.pem\"\nkey = \"tls/client-key.pem\"\n";
@@ -166,14 +169,14 @@ async fn a_request_without_tls_stays_one_in_a_region_that_has_tls() -> anyhow::R
         std::fs::read_to_string(&config)?.replace("[http]\n", tls),
     )?;
     cluster.bring_up().await?;
-    let handed_on = client(&cluster, THERE, HERE, &cluster.make_administrator(ACCOUNT).await?)?;
+    let forwarded = client(&cluster, THERE, HERE, &cluster.make_administrator(ACCOUNT).await?)?;
     let policy = serde_json::json!({"Statement": [
         {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"},
         {"Effect": "Deny", "Principal": "*", "Action": "kms:DisableKey", "Resource": "*", "Condition": {"Bool": {"aws:SecureTransport": false}}},
     ]});
-    let made = handed_on.create_key().policy(policy.to_string()).send().await?;
-    let key = made.key_metadata().context("metadata")?.key_id();
-    let refused = handed_on.disable_key().key_id(key).send().await.unwrap_err();
+    let created = forwarded.create_key().policy(policy.to_string()).send().await?;
+    let key = created.key_metadata().context("metadata")?.key_id();
+    let refused = forwarded.disable_key().key_id(key).send().await.unwrap_err();
     assert_eq!(refused.code(), Some("AccessDeniedException"));
     cluster.passed();
     Ok(())

@@ -45,35 +45,38 @@ pub(crate) fn client(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unmodified_aws_sdk_for_rust_works_against_two_regions() -> anyhow::Result<()> {
+async fn unmodified_rust_sdk_works_against_two_regions() -> anyhow::Result<()> {
     let cluster = TestCluster::start("aws_rust", &REGIONS, 1).await?;
     let credentials = cluster.make_administrator(ACCOUNT).await?;
     let here = client(&cluster, REGIONS[0], &credentials)?;
     let there = client(&cluster, REGIONS[1], &credentials)?;
     one_region_encrypts_another_decrypts(&here, &there).await?;
-    data_keys_open_by_the_names_of_their_keys(&here).await?;
-    an_answers_request_id_is_that_of_the_last_usage(&here).await?;
+    data_key_generated_by_alias_decrypts(&here).await?;
+    last_usage_has_the_request_id_of_the_response(&here).await?;
     signatures_verify(&here).await?;
-    refusals_are_of_the_model(&here).await?;
+    errors_have_the_modelled_types(&here).await?;
     figure("AWS clients, Rust", "aws-sdk-kms: 5 checks passed");
     cluster.passed();
     Ok(())
 }
 
-async fn an_answers_request_id_is_that_of_the_last_usage(kms: &Client) -> anyhow::Result<()> {
-    let made = kms.create_key().send().await?;
-    let key = made.key_metadata().context("metadata")?.key_id();
-    let asked = kms.encrypt().key_id(key).plaintext(Blob::new("noted"));
-    let sealed = asked.send().await?;
+async fn last_usage_has_the_request_id_of_the_response(kms: &Client) -> anyhow::Result<()> {
+    let created = kms.create_key().send().await?;
+    let key = created.key_metadata().context("metadata")?.key_id();
+    let request = kms.encrypt().key_id(key).plaintext(Blob::new("noted"));
+    let encrypted = request.send().await?;
     let used = kms.get_key_last_usage().key_id(key).send().await?;
-    let noted = used.key_last_usage().and_then(|usage| usage.kms_request_id());
-    assert!(noted.is_some() && noted == sealed.request_id(), "{noted:?}");
+    let recorded = used.key_last_usage().and_then(|usage| usage.kms_request_id());
+    assert!(
+        recorded.is_some() && recorded == encrypted.request_id(),
+        "{recorded:?}"
+    );
     Ok(())
 }
 
 async fn one_region_encrypts_another_decrypts(here: &Client, there: &Client) -> anyhow::Result<()> {
-    let made = here.create_key().multi_region(true).send().await?;
-    let key = made.key_metadata().context("metadata")?.key_id();
+    let created = here.create_key().multi_region(true).send().await?;
+    let key = created.key_metadata().context("metadata")?.key_id();
     here.replicate_key()
         .key_id(key)
         .replica_region(REGIONS[1])
@@ -86,24 +89,24 @@ async fn one_region_encrypts_another_decrypts(here: &Client, there: &Client) -> 
         Ok(())
     })
     .await?;
-    let asked = there
+    let request = there
         .update_primary_region()
         .key_id(key)
         .primary_region(REGIONS[0]);
-    let refused = asked
+    let refused = request
         .send()
         .await
         .err()
         .context("a replica accepted UpdatePrimaryRegion")?;
     assert_eq!(refused.code(), Some("KMSInvalidStateException"), "{refused:?}");
-    let sealed = here
+    let encrypted = here
         .encrypt()
         .key_id(key)
         .plaintext(Blob::new("attack at dawn"))
         .encryption_context("purpose", "test")
         .send()
         .await?;
-    let ciphertext = sealed.ciphertext_blob().context("a ciphertext")?.clone();
+    let ciphertext = encrypted.ciphertext_blob().context("a ciphertext")?.clone();
     // Whether a caller may decrypt is asked without a ciphertext.
     let only = there.decrypt().key_id(key).dry_run(true);
     let refused = only
@@ -112,19 +115,19 @@ async fn one_region_encrypts_another_decrypts(here: &Client, there: &Client) -> 
         .await;
     let refused = refused.err().context("the dry run succeeded")?;
     assert_eq!(refused.code(), Some("DryRunOperationException"), "{refused:?}");
-    let opened = there
+    let decrypted = there
         .decrypt()
         .ciphertext_blob(ciphertext)
         .encryption_context("purpose", "test")
         .send()
         .await?;
-    anyhow::ensure!(opened.plaintext() == Some(&Blob::new("attack at dawn")));
+    anyhow::ensure!(decrypted.plaintext() == Some(&Blob::new("attack at dawn")));
     Ok(())
 }
 
-async fn data_keys_open_by_the_names_of_their_keys(kms: &Client) -> anyhow::Result<()> {
-    let made = kms.create_key().description("Rust ü").send().await?;
-    let key = made.key_metadata().context("metadata")?;
+async fn data_key_generated_by_alias_decrypts(kms: &Client) -> anyhow::Result<()> {
+    let created = kms.create_key().description("Rust ü").send().await?;
+    let key = created.key_metadata().context("metadata")?;
     anyhow::ensure!(key.aws_account_id() == Some(ACCOUNT), "{key:?}");
     kms.create_alias()
         .alias_name("alias/rust")
@@ -138,8 +141,8 @@ async fn data_keys_open_by_the_names_of_their_keys(kms: &Client) -> anyhow::Resu
         .send()
         .await?;
     let wrapped = data_key.ciphertext_blob().context("a ciphertext")?.clone();
-    let opened = kms.decrypt().ciphertext_blob(wrapped).send().await?;
-    anyhow::ensure!(opened.plaintext() == data_key.plaintext() && opened.key_id() == key.arn());
+    let decrypted = kms.decrypt().ciphertext_blob(wrapped).send().await?;
+    anyhow::ensure!(decrypted.plaintext() == data_key.plaintext() && decrypted.key_id() == key.arn());
     let mut pages = kms.list_keys().limit(1).into_paginator().items().send();
     let mut listed = Vec::new();
     while let Some(entry) = pages.next().await {
@@ -150,13 +153,13 @@ async fn data_keys_open_by_the_names_of_their_keys(kms: &Client) -> anyhow::Resu
 }
 
 async fn signatures_verify(kms: &Client) -> anyhow::Result<()> {
-    let made = kms
+    let created = kms
         .create_key()
         .key_spec(KeySpec::EccNistP256)
         .key_usage(KeyUsageType::SignVerify)
         .send()
         .await?;
-    let key = made.key_metadata().context("metadata")?.key_id();
+    let key = created.key_metadata().context("metadata")?.key_id();
     let algorithm = SigningAlgorithmSpec::EcdsaSha256;
     let signed = kms
         .sign()
@@ -183,7 +186,7 @@ async fn signatures_verify(kms: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn refusals_are_of_the_model(kms: &Client) -> anyhow::Result<()> {
+async fn errors_have_the_modelled_types(kms: &Client) -> anyhow::Result<()> {
     let refused = kms.describe_key().key_id("x").send().await;
     let refused = refused.expect_err("a key named x").into_service_error();
     anyhow::ensure!(refused.is_not_found_exception(), "{refused:?}");

@@ -8,14 +8,14 @@ use kms_tests::test_cluster::TestCluster;
 use std::time::Duration;
 
 const REGION: &str = "us-east-1";
-const PROMISE: &str = "one name, three addresses";
+const GUARANTEE: &str = "one name, three addresses";
 const DONE_WITHIN: Duration = Duration::from_secs(120);
 
 /// How long callers go on without the node, and with it again.
 const MEANWHILE: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_call_fails_while_one_node_after_another_is_killed() -> anyhow::Result<()> {
+async fn no_call_fails_while_nodes_are_killed_in_turn() -> anyhow::Result<()> {
     let cluster = TestCluster::make("several_addresses", &[REGION], 3, |_| ()).await?;
     let nodes = cluster.nodes();
     let port = cluster.port(nodes.first().context("a node")?, Endpoint::Http);
@@ -50,11 +50,11 @@ async fn no_call_fails_while_one_node_after_another_is_killed() -> anyhow::Resul
     let (called, killed) = tokio::join!(callers, kills);
     killed?;
     let Some(called) = called? else {
-        skipped(PROMISE, "no Python is named");
+        skipped(GUARANTEE, "no Python is named");
         return Ok(());
     };
     figure(
-        PROMISE,
+        GUARANTEE,
         &format!("{} calls, none failed, three nodes killed", called.trim()),
     );
     cluster.passed();

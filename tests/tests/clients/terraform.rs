@@ -13,7 +13,7 @@ use std::time::Instant;
 
 const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
-const PROMISE: &str = "Terraform";
+const GUARANTEE: &str = "Terraform";
 
 struct Terraform<'a> {
     folder: &'a Path,
@@ -41,28 +41,28 @@ impl Terraform<'_> {
 
     fn succeed(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let run = self.run(arguments)?;
-        let (said, errors) = (
+        let (printed, errors) = (
             String::from_utf8_lossy(&run.stdout),
             String::from_utf8_lossy(&run.stderr),
         );
-        anyhow::ensure!(run.status.success(), "terraform {arguments:?}: {said}{errors}");
-        Ok(said.into_owned())
+        anyhow::ensure!(run.status.success(), "terraform {arguments:?}: {printed}{errors}");
+        Ok(printed.into_owned())
     }
 
     /// Everything is as it is written.
-    fn nothing_to_do(&self) -> anyhow::Result<()> {
+    fn assert_empty_plan(&self) -> anyhow::Result<()> {
         let plan = self.run(&["plan", "-detailed-exitcode"])?;
-        let said = String::from_utf8_lossy(&plan.stdout);
-        anyhow::ensure!(plan.status.code() == Some(0), "the plan is not empty: {said}");
+        let printed = String::from_utf8_lossy(&plan.stdout);
+        anyhow::ensure!(plan.status.code() == Some(0), "the plan is not empty: {printed}");
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_kms_resource_is_made_found_changed_imported_and_destroyed() -> anyhow::Result<()> {
+async fn every_kms_resource_is_created_changed_imported_and_destroyed() -> anyhow::Result<()> {
     // Where `hashicorp/aws` lies as a mirror that Terraform installs from.
     let Some(providers) = std::env::var_os("CONCORD_TERRAFORM_PROVIDERS") else {
-        skipped(PROMISE, "neither it nor its AWS provider is installed here");
+        skipped(GUARANTEE, "neither it nor its AWS provider is installed here");
         return Ok(());
     };
     let mut cluster = TestCluster::start("terraform", &[HERE, THERE], 1).await?;
@@ -92,9 +92,9 @@ async fn every_kms_resource_is_made_found_changed_imported_and_destroyed() -> an
     };
     let since = Instant::now();
     terraform.succeed(&["init"])?;
-    let made = terraform.succeed(&["apply", "-auto-approve"])?;
-    anyhow::ensure!(made.contains("22 added"), "{made}");
-    terraform.nothing_to_do()?;
+    let applied = terraform.succeed(&["apply", "-auto-approve"])?;
+    anyhow::ensure!(applied.contains("22 added"), "{applied}");
+    terraform.assert_empty_plan()?;
     anyhow::ensure!(terraform.succeed(&["output", "-json", "opened"])?.trim() == "true");
     let changed = terraform.succeed(&["apply", "-auto-approve", "-var", "description=other data"])?;
     anyhow::ensure!(changed.contains("0 added, 1 changed, 0 destroyed"), "{changed}");
@@ -122,7 +122,7 @@ async fn every_kms_resource_is_made_found_changed_imported_and_destroyed() -> an
     let destroyed = terraform.succeed(&["destroy", "-auto-approve"])?;
     anyhow::ensure!(destroyed.contains("22 destroyed"), "{destroyed}");
     figure(
-        PROMISE,
+        GUARANTEE,
         &format!("22 resources, 6 data sources, in {} s", since.elapsed().as_secs()),
     );
     cluster.passed();

@@ -11,7 +11,7 @@ use std::io::Write;
 const REGION: &str = "us-east-1";
 
 /// The node's program knows this level from its next start on: builds with the `faults` feature read the file.
-async fn restart_knowing(cluster: &Cluster, node: &NodeName, level: u32) -> anyhow::Result<()> {
+async fn restart_with_level(cluster: &Cluster, node: &NodeName, level: u32) -> anyhow::Result<()> {
     cluster.stop(node)?;
     std::fs::write(
         cluster.node(node).data().join("fault-feature-level"),
@@ -26,13 +26,13 @@ fn raise(cluster: &Cluster, to: u32) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_out() -> anyhow::Result<()> {
+async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyhow::Result<()> {
     let cluster = TestCluster::start("feature_levels", &[REGION], 3).await?;
     let nodes = cluster.nodes_of(REGION);
     let known = status(&cluster, &nodes[0]).await?.feature_level;
     let (next, later) = (known + 1, known + 2);
     for node in &nodes[..2] {
-        restart_knowing(&cluster, node, next).await?;
+        restart_with_level(&cluster, node, next).await?;
     }
     let refused = raise(&cluster, next).unwrap_err().to_string();
     assert!(
@@ -43,7 +43,7 @@ async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_ou
     let refused = raise(&cluster, next).unwrap_err().to_string();
     assert!(refused.contains("node 3 did not report"), "{refused}");
     cluster.start(&nodes[2])?;
-    restart_knowing(&cluster, &nodes[2], next).await?;
+    restart_with_level(&cluster, &nodes[2], next).await?;
     let raised = raise(&cluster, next)?;
     assert!(raised.contains(&next.to_string()), "{raised}");
 
@@ -54,7 +54,7 @@ async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_ou
             .open(cluster.node(node).config())?;
         // The file ends in its section `consensus`.
         writeln!(config, "raise_feature_level_after_s = 1")?;
-        restart_knowing(&cluster, node, later).await?;
+        restart_with_level(&cluster, node, later).await?;
     }
     until("the region to raise its feature level", SETTLED, || async {
         let status = status(&cluster, &nodes[0]).await?;
@@ -68,8 +68,8 @@ async fn a_new_feature_level_waits_for_every_node_and_then_keeps_old_programs_ou
     cluster.start(&nodes[0])?;
     until("the old binary to log the error and exit", SETTLED, || async {
         let log = std::fs::read_to_string(cluster.node(&nodes[0]).log())?;
-        let said = format!("feature level {later}, but this binary supports only level {known}");
-        anyhow::ensure!(log.contains(&said), "{log}");
+        let expected = format!("feature level {later}, but this binary supports only level {known}");
+        anyhow::ensure!(log.contains(&expected), "{log}");
         anyhow::ensure!(cluster.node(&nodes[0]).running().is_none(), "it is still running");
         Ok(())
     })

@@ -11,7 +11,7 @@ use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_without_users_hears_of_administrators_only_and_inherits_no_account() -> anyhow::Result<()> {
+async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> anyhow::Result<()> {
     let cluster = TestCluster::make("older_region", &THREE_REGIONS, 1, |_| ()).await?;
     let data = cluster.node(&NodeName::new(HEIR, 1)).data();
     private_folder(&data)?;
@@ -49,8 +49,8 @@ async fn a_region_without_users_hears_of_administrators_only_and_inherits_no_acc
         "the older region to be rejected as successor",
         SETTLED,
         || async {
-            let said = format!("{:?}", promote(HEIR, "--dry-run"));
-            anyhow::ensure!(said.contains(&format!("pass --to {THIRD}")), "{said}");
+            let outcome = format!("{:?}", promote(HEIR, "--dry-run"));
+            anyhow::ensure!(outcome.contains(&format!("pass --to {THIRD}")), "{outcome}");
             Ok(())
         },
     )

@@ -94,7 +94,7 @@ fn every_stored_release_is_listed() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_each_release_stored_is_there_and_opens() -> anyhow::Result<()> {
+async fn store_of_each_release_opens_completely() -> anyhow::Result<()> {
     for (release, level) in RELEASES {
         open_store(&Store::read(release)?, level)
             .await

@@ -24,7 +24,7 @@ use std::process::Command;
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
-const PROMISE: &str = "rolling upgrades";
+const GUARANTEE: &str = "rolling upgrades";
 
 /// The server of a release: `RELEASE-kmsd-ARCHITECTURE.xz` in the folder that `CONCORD_RELEASED_PROGRAMS` names.
 fn released_binary(release: &str) -> Option<PathBuf> {
@@ -44,18 +44,18 @@ fn unpack(packed: &Path, to: &Path) -> anyhow::Result<()> {
 }
 
 /// Restarts a node with another program, as an operator does, and waits for it.
-async fn change_program(cluster: &Cluster, node: &NodeName, program: &Path) -> anyhow::Result<()> {
+async fn restart_with_binary(cluster: &Cluster, node: &NodeName, binary: &Path) -> anyhow::Result<()> {
     cluster.stop(node)?;
-    cluster.node(node).start(program, &[])?;
+    cluster.node(node).start(binary, &[])?;
     cluster.region_ready(&node.region).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_that_serves_changes_its_version_node_by_node() -> anyhow::Result<()> {
+async fn rolling_upgrade_under_load_loses_no_write() -> anyhow::Result<()> {
     for (release, level) in RELEASES {
         let Some(packed) = released_binary(release) else {
             skipped(
-                PROMISE,
+                GUARANTEE,
                 &format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}"),
             );
             continue;
@@ -90,7 +90,7 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     let [first, second, third] = &nodes[..] else {
         anyhow::bail!("not three nodes: {nodes:?}");
     };
-    change_program(&cluster, first, &new).await?;
+    restart_with_binary(&cluster, first, &new).await?;
     rotate_leadership(&cluster).await?;
     // A mixed region stands the loss of a node, too.
     let newcomer = start_newcomer(&mut cluster, EAST).await?;
@@ -98,14 +98,17 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     remove_node(&cluster, third).await?;
     cluster.stop(third)?;
     cluster.forget_node(third)?;
-    change_program(&cluster, second, &new).await?;
-    for program in [&old, &new] {
-        change_program(&cluster, first, program).await?;
+    restart_with_binary(&cluster, second, &new).await?;
+    for binary in [&old, &new] {
+        restart_with_binary(&cluster, first, binary).await?;
     }
-    let promises = writers.stop().await?;
-    anyhow::ensure!(count(&promises) > 100, "the load was too small to mean anything");
+    let acknowledged = writers.stop().await?;
+    anyhow::ensure!(
+        count(&acknowledged) > 100,
+        "the load was too small to mean anything"
+    );
     for node in cluster.nodes_of(EAST) {
-        verify(&cluster, &node, &promises).await?;
+        verify(&cluster, &node, &acknowledged).await?;
     }
     same_state_hash(&cluster, EAST).await?;
     access.before_the_level(&cluster).await?;
@@ -117,7 +120,7 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     let clients: anyhow::Result<Vec<_>> = nodes.iter().map(|node| cluster.kms(node)).collect();
     let callers = Callers::start(&clients?, &shared, 3);
     for node in &nodes {
-        change_program(&cluster, node, &new).await?;
+        restart_with_binary(&cluster, node, &new).await?;
     }
     let answered = callers.end().await?;
     anyhow::ensure!(answered.len() > 10, "only {} calls were answered", answered.len());
@@ -128,12 +131,15 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     // The other region follows as it is, and when it is new itself.
     let west = cluster.nodes_of(WEST).remove(0);
     rotation_reaches(&cluster, EAST, &west, &shared, 100).await?;
-    change_program(&cluster, &west, &new).await?;
+    restart_with_binary(&cluster, &west, &new).await?;
     rotation_reaches(&cluster, EAST, &west, &shared, 200).await?;
     access.in_both(&cluster, &newer).await?;
     figure(
-        PROMISE,
-        &format!("from {release}, {} acknowledged writes kept", count(&promises)),
+        GUARANTEE,
+        &format!(
+            "from {release}, {} acknowledged writes kept",
+            count(&acknowledged)
+        ),
     );
     cluster.passed();
     Ok(())

@@ -23,7 +23,12 @@ fn members(council: &Value) -> Vec<&str> {
 }
 
 /// Waits until a region knows this resolution, and these members.
-async fn knows(cluster: &Cluster, region: &str, number: u64, wanted: &[&str]) -> anyhow::Result<()> {
+async fn wait_for_resolution(
+    cluster: &Cluster,
+    region: &str,
+    number: u64,
+    wanted: &[&str],
+) -> anyhow::Result<()> {
     until(
         &format!("{region} to know resolution {number}"),
         SETTLED,
@@ -40,12 +45,12 @@ async fn knows(cluster: &Cluster, region: &str, number: u64, wanted: &[&str]) ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn regions_decide_together_while_most_of_them_answer() -> anyhow::Result<()> {
+async fn council_decides_while_a_majority_is_reachable() -> anyhow::Result<()> {
     let cluster = TestCluster::start("council", &[HERE, THERE, THIRD], 1).await?;
-    let ask = |region: &str, arguments: &[&str]| council(&cluster, region, arguments);
-    let refused = |region: &str, arguments: &[&str]| ask(region, arguments).unwrap_err().to_string();
+    let run = |region: &str, arguments: &[&str]| council(&cluster, region, arguments);
+    let refused = |region: &str, arguments: &[&str]| run(region, arguments).unwrap_err().to_string();
     let all = [THIRD, THERE, HERE];
-    assert_eq!(ask(HERE, &["status"])?["Resolution"], 0);
+    assert_eq!(run(HERE, &["status"])?["Resolution"], 0);
     assert!(refused(HERE, &["dismiss", THERE]).contains("there is no council yet"));
 
     // All have to agree at first.
@@ -60,15 +65,15 @@ async fn regions_decide_together_while_most_of_them_answer() -> anyhow::Result<(
     cluster.region_ready(THIRD).await?;
     // Two operators at once want the same.
     let (one, other) = tokio::join!(
-        async { tokio::task::block_in_place(|| ask(HERE, &["form", "--reason", "the first"])) },
-        async { tokio::task::block_in_place(|| ask(THERE, &["form", "--reason", "the second"])) },
+        async { tokio::task::block_in_place(|| run(HERE, &["form", "--reason", "the first"])) },
+        async { tokio::task::block_in_place(|| run(THERE, &["form", "--reason", "the second"])) },
     );
     assert_eq!((members(&one?), members(&other?)), (all.to_vec(), all.to_vec()));
     for region in all {
-        knows(&cluster, region, 1, &all).await?;
+        wait_for_resolution(&cluster, region, 1, &all).await?;
     }
     assert_eq!(
-        ask(HERE, &["form"])?["Resolution"],
+        run(HERE, &["form"])?["Resolution"],
         1,
         "forming again changes nothing"
     );
@@ -77,16 +82,16 @@ async fn regions_decide_together_while_most_of_them_answer() -> anyhow::Result<(
 
     // A majority is enough, and the one that was away follows.
     cluster.kill(&third)?;
-    let left = ask(THERE, &["dismiss", THIRD, "--reason", "INC-4211"])?;
+    let left = run(THERE, &["dismiss", THIRD, "--reason", "INC-4211"])?;
     assert_eq!(
         (&left["Reason"], members(&left)),
         (&"INC-4211".into(), vec![THERE, HERE])
     );
-    knows(&cluster, HERE, 2, &[THERE, HERE]).await?;
+    wait_for_resolution(&cluster, HERE, 2, &[THERE, HERE]).await?;
     assert!(refused(HERE, &["form"]).contains("the council already exists"));
     cluster.start(&third)?;
     cluster.region_ready(THIRD).await?;
-    knows(&cluster, THIRD, 2, &[THERE, HERE]).await?;
+    wait_for_resolution(&cluster, THIRD, 2, &[THERE, HERE]).await?;
     assert!(refused(THIRD, &["admit", THIRD]).contains("not a member of the council"));
 
     // Of two, both are a majority.
@@ -98,9 +103,9 @@ async fn regions_decide_together_while_most_of_them_answer() -> anyhow::Result<(
     );
     cluster.start(&NodeName::new(THERE, 1))?;
     cluster.region_ready(THERE).await?;
-    ask(THERE, &["admit", THIRD])?;
+    run(THERE, &["admit", THIRD])?;
     for region in all {
-        knows(&cluster, region, 3, &all).await?;
+        wait_for_resolution(&cluster, region, 3, &all).await?;
     }
     cluster.passed();
     Ok(())

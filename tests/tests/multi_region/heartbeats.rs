@@ -11,25 +11,25 @@ const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
 
 /// What `kmsctl region peers` says of the other region's greeting.
-fn greeting(cluster: &Cluster) -> anyhow::Result<Value> {
-    let answer = cluster.kmsctl(&["--output", "json", "--context", HERE, "region", "peers"])?;
-    let answer: Value = serde_json::from_str(&answer)?;
-    let greeting = answer.pointer("/Pairs/0/Greeting").cloned();
-    greeting.with_context(|| format!("no heartbeat in {answer}"))
+fn heartbeat(cluster: &Cluster) -> anyhow::Result<Value> {
+    let response = cluster.kmsctl(&["--output", "json", "--context", HERE, "region", "peers"])?;
+    let response: Value = serde_json::from_str(&response)?;
+    let heartbeat = response.pointer("/Pairs/0/Greeting").cloned();
+    heartbeat.with_context(|| format!("no heartbeat in {response}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_sees_since_when_another_region_is_silent() -> anyhow::Result<()> {
+async fn peer_status_shows_how_long_a_region_is_unreachable() -> anyhow::Result<()> {
     let cluster = TestCluster::start("greetings", &[HERE, THERE], 3).await?;
     let answers = || async {
-        let greeting = greeting(&cluster)?;
-        let fine = greeting["Problem"].is_null()
-            && greeting["FeatureLevel"].as_u64() > Some(0)
-            && greeting["LogIndex"].as_u64() > Some(0)
-            && greeting["ClockOffsetMs"]
+        let heartbeat = heartbeat(&cluster)?;
+        let fine = heartbeat["Problem"].is_null()
+            && heartbeat["FeatureLevel"].as_u64() > Some(0)
+            && heartbeat["LogIndex"].as_u64() > Some(0)
+            && heartbeat["ClockOffsetMs"]
                 .as_i64()
                 .is_some_and(|ms| ms.abs() < 1_000);
-        anyhow::ensure!(fine, "{greeting}");
+        anyhow::ensure!(fine, "{heartbeat}");
         Ok(())
     };
     until("the other region to answer", SETTLED, answers).await?;
@@ -38,9 +38,9 @@ async fn an_operator_sees_since_when_another_region_is_silent() -> anyhow::Resul
     let there = cluster.nodes_of(THERE);
     cluster.kill_all(&there[..2])?;
     until("the other region to be unreachable for 5 s", SETTLED, || async {
-        let greeting = greeting(&cluster)?;
-        let silent = greeting["LastHeardMs"].as_u64() > Some(5_000) && greeting["Problem"].is_string();
-        anyhow::ensure!(silent, "{greeting}");
+        let heartbeat = heartbeat(&cluster)?;
+        let silent = heartbeat["LastHeardMs"].as_u64() > Some(5_000) && heartbeat["Problem"].is_string();
+        anyhow::ensure!(silent, "{heartbeat}");
         Ok(())
     })
     .await?;

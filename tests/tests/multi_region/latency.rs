@@ -18,7 +18,7 @@ const DELAY: Duration = Duration::from_millis(100);
 struct Times(Vec<Duration>);
 
 impl Times {
-    fn tell(mut self, what: &str) {
+    fn report(mut self, what: &str) {
         self.0.sort();
         let at = |share: f64| {
             let last = self.0.len().saturating_sub(1);
@@ -33,7 +33,7 @@ impl Times {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
+async fn changes_and_primary_moves_complete_over_slow_links() -> anyhow::Result<()> {
     let cluster = TestCluster::start("far", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;
     let [first, second, third] = THREE_REGIONS;
@@ -106,10 +106,10 @@ async fn changes_and_moves_between_far_regions_arrive() -> anyhow::Result<()> {
         moves.0.push(began.elapsed());
         home = next;
     }
-    confirmed.tell("a change is acknowledged");
-    after_move.tell("the same while its key is being shipped");
-    arrived.tell("a change reaches all regions");
-    moves.tell("a primary move completes");
+    confirmed.report("a change is acknowledged");
+    after_move.report("the same while its key is being shipped");
+    arrived.report("a change reaches all regions");
+    moves.report("a primary move completes");
     cluster.passed();
     Ok(())
 }

@@ -8,12 +8,16 @@ use kms_tests::ledger::{decrypt, within};
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 
-type Sealed = Vec<(Vec<u8>, Vec<u8>)>;
+type Ciphertexts = Vec<(Vec<u8>, Vec<u8>)>;
 
-async fn encrypt_everywhere(cluster: &Cluster, key: &str, sealed: &mut Sealed) -> anyhow::Result<()> {
+async fn encrypt_everywhere(
+    cluster: &Cluster,
+    key: &str,
+    ciphertexts: &mut Ciphertexts,
+) -> anyhow::Result<()> {
     for region in cluster.regions() {
-        let plaintext = format!("{region} {}", sealed.len()).into_bytes();
-        sealed.push((
+        let plaintext = format!("{region} {}", ciphertexts.len()).into_bytes();
+        ciphertexts.push((
             encrypt(&mut any_kms(cluster, region)?, key, &plaintext).await?,
             plaintext,
         ));
@@ -21,9 +25,9 @@ async fn encrypt_everywhere(cluster: &Cluster, key: &str, sealed: &mut Sealed) -
     Ok(())
 }
 
-async fn decrypt_all(cluster: &Cluster, region: &str, sealed: &Sealed) -> anyhow::Result<()> {
+async fn decrypt_all(cluster: &Cluster, region: &str, ciphertexts: &Ciphertexts) -> anyhow::Result<()> {
     let mut kms = any_kms(cluster, region)?;
-    for (ciphertext, plaintext) in sealed {
+    for (ciphertext, plaintext) in ciphertexts {
         assert_eq!(decrypt(&mut kms, ciphertext).await?, *plaintext, "in {region}");
     }
     Ok(())
@@ -88,24 +92,24 @@ pub(crate) async fn move_primary(cluster: &Cluster, from: &str, to: &str, key: &
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_region_encrypts_every_other_decrypts_even_alone() -> anyhow::Result<()> {
+async fn ciphertext_decrypts_in_every_region_even_when_isolated() -> anyhow::Result<()> {
     let cluster = TestCluster::start("main-job", &THREE_REGIONS, 3).await?;
     let [first, second, third] = THREE_REGIONS;
     let key = create_key(&mut any_kms(&cluster, first)?, true).await?;
     replicate(&cluster, first, second, &key).await?;
     replicate(&cluster, first, third, &key).await?;
-    let mut sealed = Sealed::new();
-    encrypt_everywhere(&cluster, &key, &mut sealed).await?;
+    let mut ciphertexts = Ciphertexts::new();
+    encrypt_everywhere(&cluster, &key, &mut ciphertexts).await?;
     for _ in 0..3 {
         rotate(&cluster, first, &key).await?;
-        encrypt_everywhere(&cluster, &key, &mut sealed).await?;
+        encrypt_everywhere(&cluster, &key, &mut ciphertexts).await?;
     }
     move_primary(&cluster, first, second, &key).await?;
-    encrypt_everywhere(&cluster, &key, &mut sealed).await?;
+    encrypt_everywhere(&cluster, &key, &mut ciphertexts).await?;
     rotate(&cluster, second, &key).await?;
-    encrypt_everywhere(&cluster, &key, &mut sealed).await?;
+    encrypt_everywhere(&cluster, &key, &mut ciphertexts).await?;
     for region in THREE_REGIONS {
-        decrypt_all(&cluster, region, &sealed).await?;
+        decrypt_all(&cluster, region, &ciphertexts).await?;
     }
     for alone in THREE_REGIONS {
         let others: Vec<_> = cluster
@@ -114,7 +118,7 @@ async fn what_one_region_encrypts_every_other_decrypts_even_alone() -> anyhow::R
             .filter(|node| node.region != alone)
             .collect();
         cluster.kill_all(&others)?;
-        decrypt_all(&cluster, alone, &sealed).await?;
+        decrypt_all(&cluster, alone, &ciphertexts).await?;
         let mut kms = any_kms(&cluster, alone)?;
         let ciphertext = encrypt(&mut kms, &key, b"alone").await?;
         assert_eq!(decrypt(&mut kms, &ciphertext).await?, b"alone");

@@ -44,7 +44,7 @@ async fn rotates_every(kms: &Kms, key_id: &str, days: i32) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_is_known_in_its_region_when_the_call_that_makes_it_returns() -> anyhow::Result<()> {
+async fn replica_exists_when_replicate_key_returns() -> anyhow::Result<()> {
     const REPLICAS: usize = 20;
     let cluster = TestCluster::start("at-once", &[HERE, THERE], 1).await?;
     let mut here = cluster.kms(&NodeName::new(HERE, 1))?;
@@ -108,7 +108,7 @@ fn open_files(cluster: &Cluster, node: &NodeName) -> anyhow::Result<usize> {
 }
 
 /// The ways in which a link fails, one after the other.
-fn hurt(links: &[FaultProxy], round: usize) {
+fn inject_link_fault(links: &[FaultProxy], round: usize) {
     for link in links {
         match round % 5 {
             0 => link.cut(),
@@ -121,10 +121,15 @@ fn hurt(links: &[FaultProxy], round: usize) {
 }
 
 /// Hurts the link, changes one key often, and has another replicated; mends it, and sees all of it arrive.
-async fn cut_and_mend(cluster: &Cluster, links: &RegionLinks, key: &str, round: usize) -> anyhow::Result<()> {
+async fn cut_and_repair(
+    cluster: &Cluster,
+    links: &RegionLinks,
+    key: &str,
+    round: usize,
+) -> anyhow::Result<()> {
     let mut kms = cluster.kms(&NodeName::new(HERE, 1))?;
     let replica = cluster.kms(&NodeName::new(THERE, 1))?;
-    hurt(links.from_to(HERE, THERE)?, round);
+    inject_link_fault(links.from_to(HERE, THERE)?, round);
     let last = 90 + i32::try_from(round + CHANGES)?;
     for days in last - i32::try_from(CHANGES)?..=last {
         rotate_every(&mut kms, key, days).await?;
@@ -140,7 +145,7 @@ async fn cut_and_mend(cluster: &Cluster, links: &RegionLinks, key: &str, round: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn links_that_are_cut_and_mended_lose_no_change_and_leave_nothing_behind() -> anyhow::Result<()> {
+async fn link_failures_lose_no_change_and_leak_no_resources() -> anyhow::Result<()> {
     let cluster = TestCluster::start("region_links", &[HERE, THERE], 1).await?;
     let links = RegionLinks::between(&cluster).await?;
     let key = create_key(&mut cluster.kms(&NodeName::new(HERE, 1))?, true).await?;
@@ -151,7 +156,7 @@ async fn links_that_are_cut_and_mended_lose_no_change_and_leave_nothing_behind()
     }
     let rounds = rounds(5, 50);
     for round in 0..=rounds {
-        cut_and_mend(&cluster, &links, &key, round).await?;
+        cut_and_repair(&cluster, &links, &key, round).await?;
         if round == 0 {
             for (node, _, bytes) in &mut before {
                 *bytes = memory(&cluster, node)?.resident_bytes;
@@ -179,12 +184,12 @@ async fn links_that_are_cut_and_mended_lose_no_change_and_leave_nothing_behind()
 }
 
 /// kmsctl while it runs, and what it says to people.
-struct Told {
+struct RunningKmsctl {
     process: Child,
     lines: Lines<BufReader<ChildStderr>>,
 }
 
-impl Told {
+impl RunningKmsctl {
     fn start(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Self> {
         let mut process = Command::new(&cluster.binaries().kmsctl)
             .arg("--config")
@@ -215,7 +220,7 @@ impl Told {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn promote_and_replicate_to_a_region_that_is_down_say_so_before_they_wait() -> anyhow::Result<()> {
+async fn promote_and_replicate_warn_of_an_unreachable_region() -> anyhow::Result<()> {
     let cluster = TestCluster::start("region_down", &[HERE, THERE], 1).await?;
     let mut kms = cluster.kms(&NodeName::new(HERE, 1))?;
     let mut keys = Vec::new();
@@ -228,35 +233,36 @@ async fn promote_and_replicate_to_a_region_that_is_down_say_so_before_they_wait(
     replicate(&cluster, HERE, THERE, moved).await?;
     replicate(&cluster, HERE, THERE, moved_too).await?;
     cluster.kill_all(&cluster.nodes_of(THERE))?;
-    let away = "eu-west-1 is unreachable from us-east-1";
+    let unreachable = "eu-west-1 is unreachable from us-east-1";
     let wait = format!("--wait={}s", SETTLED.as_secs());
     let began = Instant::now();
-    let mut promoting = Told::start(&cluster, &["promote", moved, THERE, &wait])?;
-    let said = promoting.line().await?;
+    let mut promoting = RunningKmsctl::start(&cluster, &["promote", moved, THERE, &wait])?;
+    let warning = promoting.line().await?;
     let took = began.elapsed();
     assert!(
-        said.contains(away) && said.contains("it last responded at 2"),
-        "{said}"
+        warning.contains(unreachable) && warning.contains("it last responded at 2"),
+        "{warning}"
     );
-    assert!(said.contains("The move resumes automatically"), "{said}");
-    let mut replicating = Told::start(&cluster, &["replicate", copied, THERE, &wait])?;
-    let said = replicating.line().await?;
+    assert!(warning.contains("The move resumes automatically"), "{warning}");
+    let mut replicating = RunningKmsctl::start(&cluster, &["replicate", copied, THERE, &wait])?;
+    let warning = replicating.line().await?;
     assert!(
-        said.contains(away) && said.contains("The replica is created when the region is reachable"),
-        "{said}"
+        warning.contains(unreachable)
+            && warning.contains("The replica is created when the region is reachable"),
+        "{warning}"
     );
     // Who does not wait is told, too.
-    let mut asking = Told::start(&cluster, &["promote", moved_too, THERE])?;
-    let said = asking.line().await?;
-    assert!(said.contains(away), "{said}");
-    asking.succeeds().await?;
+    let mut not_waiting = RunningKmsctl::start(&cluster, &["promote", moved_too, THERE])?;
+    let warning = not_waiting.line().await?;
+    assert!(warning.contains(unreachable), "{warning}");
+    not_waiting.succeeds().await?;
     assert_eq!(describe(&mut kms, moved_too).await?.key_state, "Updating");
     cluster.start_all()?;
     promoting.succeeds().await?;
     replicating.succeeds().await?;
-    let mut silent = Told::start(&cluster, &["replicate", copied_later, THERE, &wait])?;
-    let said = timeout(SETTLED, silent.lines.next_line()).await??;
-    assert_eq!(said, None, "a reachable region must cause no warning");
+    let mut silent = RunningKmsctl::start(&cluster, &["replicate", copied_later, THERE, &wait])?;
+    let warning = timeout(SETTLED, silent.lines.next_line()).await??;
+    assert_eq!(warning, None, "a reachable region must cause no warning");
     silent.succeeds().await?;
     figure(
         "promote to a region that is down",

@@ -27,9 +27,9 @@ pub(crate) fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Stri
     let mut stream = TcpStream::connect(("127.0.0.1", cluster.port(node, Endpoint::Metrics)))?;
     stream.set_read_timeout(Some(CALL))?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (_, text) = answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (_, text) = response
         .split_once("\r\n\r\n")
         .context("the response has no body")?;
     Ok(text.to_owned())
@@ -86,7 +86,7 @@ async fn call_until_lines_are_lost(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_nobody_reads_holds_nobody_up_and_tells_how_much_is_missing() -> anyhow::Result<()> {
+async fn stalled_log_blocks_no_call_and_reports_dropped_lines() -> anyhow::Result<()> {
     let (cluster, node) = one_node("log-stalled", "trace").await?;
     let output = start_into_pipe(&cluster, &node)?;
     cluster.bring_up().await?;
@@ -109,7 +109,7 @@ async fn a_log_that_nobody_reads_holds_nobody_up_and_tells_how_much_is_missing()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_whose_reader_is_gone_holds_nobody_up() -> anyhow::Result<()> {
+async fn closed_log_pipe_blocks_no_call() -> anyhow::Result<()> {
     let (cluster, node) = one_node("log-dead", "debug").await?;
     let output = start_into_pipe(&cluster, &node)?;
     cluster.bring_up().await?;
@@ -121,7 +121,7 @@ async fn a_log_whose_reader_is_gone_holds_nobody_up() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_fails_ends_even_if_nobody_reads_why() -> anyhow::Result<()> {
+async fn failing_node_exits_even_when_its_log_pipe_is_full() -> anyhow::Result<()> {
     let (cluster, node) = one_node("log-full", "info").await?;
     let _taken = TcpListener::bind(("127.0.0.1", cluster.port(&node, Endpoint::Client)))?;
     let (_output, mut into) = pipe()?;
@@ -136,8 +136,7 @@ async fn a_node_that_fails_ends_even_if_nobody_reads_why() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_start_warns_of_nothing_and_a_dead_member_is_told_once_and_when_it_is_back()
--> anyhow::Result<()> {
+async fn first_start_is_quiet_and_member_outage_is_logged_once() -> anyhow::Result<()> {
     let cluster = TestCluster::start("log-member", &[REGION], 3).await?;
     let leader = cluster.leader(REGION).await?;
     let nodes = cluster.nodes_of(REGION);
@@ -155,26 +154,26 @@ async fn a_first_start_warns_of_nothing_and_a_dead_member_is_told_once_and_when_
     }
     let victim = nodes.iter().find(|node| **node != leader).context("a follower")?;
     let silent = format!("a member is not responding peer={}", victim.id);
-    let told = |what: &str| log_lines(&cluster, &leader, &format!("{what}{silent}"));
+    let logged = |what: &str| log_lines(&cluster, &leader, &format!("{what}{silent}"));
     cluster.kill(victim)?;
     until_true("the leader to log the outage", SETTLED, || async {
-        told("").is_ok_and(|lines| !lines.is_empty())
+        logged("").is_ok_and(|lines| !lines.is_empty())
     })
     .await?;
     // What went wrong only once has no end to tell. The leader calls several times in this time.
     tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.start(victim)?;
     until_true("the leader to log the recovery", SETTLED, || async {
-        told("no longer: ").is_ok_and(|lines| !lines.is_empty())
+        logged("no longer: ").is_ok_and(|lines| !lines.is_empty())
     })
     .await?;
-    assert_eq!(told("")?.len(), 2, "{:#?}", told("")?);
+    assert_eq!(logged("")?.len(), 2, "{:#?}", logged("")?);
     cluster.passed();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metrics_explain_themselves_and_tell_of_the_process() -> anyhow::Result<()> {
+async fn metrics_have_help_texts_and_cover_the_process() -> anyhow::Result<()> {
     let (cluster, node) = one_node("metrics", "info").await?;
     cluster.bring_up().await?;
     let metrics = metrics(&cluster, &node)?;

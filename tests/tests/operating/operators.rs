@@ -65,9 +65,9 @@ fn member(cluster: &Cluster, node: &NodeName, endpoint: Endpoint) -> String {
 /// What `kmsctl` says when it refuses, which it must do soon.
 fn refused(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
     let began = Instant::now();
-    let told = cluster.kmsctl(&[&["--context", REGION, "region"], arguments].concat());
+    let outcome = cluster.kmsctl(&[&["--context", REGION, "region"], arguments].concat());
     anyhow::ensure!(began.elapsed() < AT_ONCE, "it took {:?}", began.elapsed());
-    match told {
+    match outcome {
         Ok(done) => anyhow::bail!("{arguments:?} succeeded: {done}"),
         Err(error) => Ok(error.to_string()),
     }
@@ -76,7 +76,7 @@ fn refused(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
 /// A client port in the place of a raft port is the mistake that is made, and of the node that is asked nobody found it
 /// out before the first change of the leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wrong_addresses_are_refused_and_a_member_that_moves_is_found_again() -> anyhow::Result<()> {
+async fn wrong_raft_address_is_refused_and_moved_member_is_reached() -> anyhow::Result<()> {
     let mut cluster = TestCluster::make("addresses", &[REGION], 2, |_| ()).await?;
     cluster.start_all()?;
     let nodes = cluster.nodes_of(REGION);
@@ -98,25 +98,28 @@ async fn wrong_addresses_are_refused_and_a_member_that_moves_is_found_again() ->
                 format!("--member={}", member(&cluster, node, endpoint))
             })
             .collect();
-        let said = refused(&cluster, &["bootstrap", &members[0], &members[1]])?;
+        let message = refused(&cluster, &["bootstrap", &members[0], &members[1]])?;
         let port = cluster.port(wrong, Endpoint::Client).to_string();
-        assert!(said.contains(&port) && said.contains("raft listener"), "{said}");
+        assert!(
+            message.contains(&port) && message.contains("raft listener"),
+            "{message}"
+        );
     }
     cluster.bring_up_region(REGION).await?;
     let newcomer = start_newcomer(&mut cluster, REGION).await?;
     let wrong = member(&cluster, &newcomer, Endpoint::Client);
-    let said = refused(&cluster, &["add-node", &wrong])?;
-    assert!(said.contains("raft listener"), "{said}");
+    let message = refused(&cluster, &["add-node", &wrong])?;
+    assert!(message.contains("raft listener"), "{message}");
     add_once(&cluster, &newcomer)?;
     // The same machine by another name, as after a move.
     let port = cluster.port(&newcomer, Endpoint::Raft);
     let elsewhere = format!("{}=localhost:{port}", newcomer.id);
     for _ in 0..2 {
-        let told = cluster.kmsctl(&["--context", REGION, "region", "set-address", &elsewhere])?;
-        assert!(told.contains(&format!("localhost:{port}")), "{told}");
+        let outcome = cluster.kmsctl(&["--context", REGION, "region", "set-address", &elsewhere])?;
+        assert!(outcome.contains(&format!("localhost:{port}")), "{outcome}");
     }
-    let said = refused(&cluster, &["set-address", &wrong])?;
-    assert!(said.contains("raft listener"), "{said}");
+    let message = refused(&cluster, &["set-address", &wrong])?;
+    assert!(message.contains("raft listener"), "{message}");
     // It leads from there.
     let id = newcomer.id.to_string();
     cluster.kmsctl(&["--context", REGION, "region", "transfer-leader", "--to", &id])?;
@@ -126,8 +129,7 @@ async fn wrong_addresses_are_refused_and_a_member_that_moves_is_found_again() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_overtaken_in_its_sleep_advises_nobody_to_remove_healthy_nodes()
--> anyhow::Result<()> {
+async fn stale_leader_does_not_advise_removing_healthy_nodes() -> anyhow::Result<()> {
     let cluster = TestCluster::start("overtaken", &[REGION], 3).await?;
     let old = wait_for_leader(&cluster, REGION).await?;
     cluster.node(&old).signal(Signal::SIGSTOP)?;
@@ -157,7 +159,7 @@ async fn a_leader_that_was_overtaken_in_its_sleep_advises_nobody_to_remove_healt
         cluster.node(node).signal(Signal::SIGCONT)?;
     }
     let refused = refused.expect_err("the node was removed without a quorum");
-    let said = refused.message();
+    let message = refused.message();
     // It may have heard by then that it leads no more.
     let is_honest = [
         "nothing was changed",
@@ -165,9 +167,9 @@ async fn a_leader_that_was_overtaken_in_its_sleep_advises_nobody_to_remove_healt
         "only the leader can do this",
     ]
     .iter()
-    .any(|words| said.contains(words));
+    .any(|words| message.contains(words));
     assert!(
-        is_honest && !said.contains("remove an unresponsive node"),
+        is_honest && !message.contains("remove an unresponsive node"),
         "{refused:?}"
     );
     // Where a majority confirms the leader, it is done.
@@ -178,7 +180,7 @@ async fn a_leader_that_was_overtaken_in_its_sleep_advises_nobody_to_remove_healt
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_disk_was_emptied_is_told_so_and_not_that_there_is_no_region() -> anyhow::Result<()> {
+async fn node_with_emptied_disk_reports_the_cause() -> anyhow::Result<()> {
     let cluster = TestCluster::start("emptied", &[REGION], 3).await?;
     let emptied = cluster.nodes_of(REGION)[1].clone();
     let expected = cluster.status(&emptied).await?.store_id;
@@ -191,17 +193,17 @@ async fn a_node_whose_disk_was_emptied_is_told_so_and_not_that_there_is_no_regio
             .await?
             .not_serving_reason
             .unwrap_or_default();
-        let says_all =
+        let is_complete =
             reason.contains(&expected) && reason.contains("emptied") && reason.contains("new node id");
-        anyhow::ensure!(says_all, "it reports: {reason}");
+        anyhow::ensure!(is_complete, "it reports: {reason}");
         Ok(())
     })
     .await?;
-    let told = cluster.answers(&emptied).await;
-    let told = told
+    let outcome = cluster.answers(&emptied).await;
+    let outcome = outcome
         .expect_err("a node with an empty disk served a request")
         .to_string();
-    assert!(told.contains("emptied"), "{told}");
+    assert!(outcome.contains("emptied"), "{outcome}");
     let shown = cluster.kmsctl(&["--context", REGION, "region", "status"])?;
     assert!(shown.contains("not a member"), "{shown}");
     for line in shown.lines() {

@@ -23,7 +23,7 @@ fn run(command: &mut Command) -> anyhow::Result<String> {
 }
 
 /// Every command that somebody would type, and the first key.
-async fn makes_a_region(kind: &str, bin: &Path, scratch: &Path) -> anyhow::Result<()> {
+async fn set_up_region(kind: &str, bin: &Path, scratch: &Path) -> anyhow::Result<()> {
     let programs = Binaries {
         kmsd: bin.join("kmsd"),
         kmsctl: bin.join("kmsctl"),
@@ -53,20 +53,24 @@ fn mode(path: &Path) -> anyhow::Result<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_is_made_with_what_is_installed_from_the_package_and_the_archive() -> anyhow::Result<()> {
+async fn installed_package_and_archive_each_set_up_a_region() -> anyhow::Result<()> {
     let mut scratch = Scratch::new("packages")?;
     let built = binaries()?.kmsd;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
-    let made = run(Command::new(script)
+    let artifacts = run(Command::new(script)
         .arg("--programs")
         .arg(built.parent().context("a folder")?)
         .arg("--out")
         .arg(scratch.path().join("packages")))?;
-    let made: Vec<PathBuf> = made.lines().map(PathBuf::from).collect();
+    let artifacts: Vec<PathBuf> = artifacts.lines().map(PathBuf::from).collect();
 
     let local = scratch.path().join("archive/usr/local");
     std::fs::create_dir_all(&local)?;
-    run(Command::new("tar").arg("-C").arg(&local).arg("-xf").arg(&made[0]))?;
+    run(Command::new("tar")
+        .arg("-C")
+        .arg(&local)
+        .arg("-xf")
+        .arg(&artifacts[0]))?;
     let unit = std::fs::read_to_string(local.join("lib/systemd/system/kmsd.service"))?;
     assert!(unit.contains("ExecStart=/usr/local/bin/kmsd run"), "{unit}");
     // Whoever tried the examples has keys there.
@@ -75,10 +79,10 @@ async fn a_region_is_made_with_what_is_installed_from_the_package_and_the_archiv
             .join("share/doc/concord-kms/cluster-configs/single-node/state")
             .exists()
     );
-    makes_a_region("archive", &local.join("bin"), scratch.path()).await?;
+    set_up_region("archive", &local.join("bin"), scratch.path()).await?;
 
     let is_root = nix::unistd::Uid::effective().is_root();
-    let Some(package) = made.get(1).filter(|_| is_root) else {
+    let Some(package) = artifacts.get(1).filter(|_| is_root) else {
         skipped("the Debian package", "it needs dpkg, and root to install it");
         scratch.passed();
         return Ok(());
@@ -110,7 +114,7 @@ async fn a_region_is_made_with_what_is_installed_from_the_package_and_the_archiv
     ] {
         assert!(root.join(installed).is_file(), "{installed}");
     }
-    makes_a_region("Debian package", &root.join("usr/bin"), scratch.path()).await?;
+    set_up_region("Debian package", &root.join("usr/bin"), scratch.path()).await?;
 
     // An upgrade and a removal leave what is an operator's.
     let mine = configuration.join("kmsd.toml");
@@ -119,8 +123,8 @@ async fn a_region_is_made_with_what_is_installed_from_the_package_and_the_archiv
     dpkg(&root, &["--install", &package])?;
     assert_eq!((std::fs::read(&mine)?, mode(&data)?), (b"mine".to_vec(), 0o770));
     assert_eq!(std::fs::read_to_string(root.join("etc/passwd"))?, user);
-    let told = dpkg(&root, &["--purge", "concord-kms"])?;
-    assert!(told.contains("may hold the only copy of keys"), "{told}");
+    let printed = dpkg(&root, &["--purge", "concord-kms"])?;
+    assert!(printed.contains("may hold the only copy of keys"), "{printed}");
     assert!(mine.is_file() && data.is_dir() && !root.join("usr/bin/kmsd").exists());
     scratch.passed();
     Ok(())

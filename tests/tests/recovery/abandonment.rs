@@ -19,8 +19,7 @@ fn abandon(cluster: &Cluster, region: &str, gone: &str) -> anyhow::Result<String
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_goes_on_without_a_replica_that_was_given_up_and_stays_deleted_when_that_returns()
--> anyhow::Result<()> {
+async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()> {
     let cluster = TestCluster::start("abandoned", &THREE_REGIONS, 1).await?;
     let [here, gone, third] = THREE_REGIONS;
     // Whether the node has heard of it by now or not.

@@ -61,7 +61,7 @@ async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
+async fn each_key_fails_over_as_the_dry_run_predicts() -> anyhow::Result<()> {
     let cluster = TestCluster::start("foretold", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let (seed, mut slowest) = (u64::from(rand::random::<u32>()), Duration::ZERO);
@@ -69,32 +69,40 @@ async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
     let mut random = SmallRng::seed_from_u64(seed);
     for _ in 0..rounds(3, 20) {
         let keys = keys_of_all_kinds(&cluster).await?;
-        let mut sealed = Vec::new();
+        let mut ciphertexts = Vec::new();
         for (key, regions) in keys.iter().zip(USABLE_IN) {
-            sealed.push((key, regions, use_key(&cluster, LOST, key, &mut random).await?));
+            ciphertexts.push((key, regions, use_key(&cluster, LOST, key, &mut random).await?));
         }
         cluster.kill_all(&cluster.nodes_of(LOST))?;
-        let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
-        let foretold = disaster(
+        let promote_args = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
+        let predicted = disaster(
             &cluster,
             HEIR,
-            &[&ask[..], &["--dry-run", "--although-it-answers"]].concat(),
+            &[&promote_args[..], &["--dry-run", "--although-it-answers"]].concat(),
         )?;
-        let told = foretold["Keys"].as_array().context("a list")?;
-        let mut told: BTreeMap<&str, &str> = told
+        let predicted_primaries = predicted["Keys"].as_array().context("a list")?;
+        let mut predicted_primaries: BTreeMap<&str, &str> = predicted_primaries
             .iter()
             .filter_map(|key| Some((key["Key"].as_str()?.rsplit('/').next()?, key["Region"].as_str()?)))
             .collect();
         disaster(
             &cluster,
             HEIR,
-            &[&ask[..], &["--yes", "--although-it-answers"]].concat(),
+            &[&promote_args[..], &["--yes", "--although-it-answers"]].concat(),
         )?;
         for (key, regions) in keys.iter().zip(USABLE_IN) {
-            let heir = regions[0];
-            assert_eq!(told.remove(key.as_str()), Some(heir), "{foretold}");
-            assert_eq!(primary(&cluster, heir, key).await?, heir);
-            sealed.push((key, regions, use_key(&cluster, heir, key, &mut random).await?));
+            let successor = regions[0];
+            assert_eq!(
+                predicted_primaries.remove(key.as_str()),
+                Some(successor),
+                "{predicted}"
+            );
+            assert_eq!(primary(&cluster, successor, key).await?, successor);
+            ciphertexts.push((
+                key,
+                regions,
+                use_key(&cluster, successor, key, &mut random).await?,
+            ));
         }
         let began = Instant::now();
         for node in cluster.nodes_of(LOST) {
@@ -104,7 +112,7 @@ async fn each_key_goes_where_the_dry_run_has_said() -> anyhow::Result<()> {
             "all copies to follow the new primary and decrypt everything",
             RETURNED_WITHIN,
             || async {
-                for (key, regions, ciphertext) in &sealed {
+                for (key, regions, ciphertext) in &ciphertexts {
                     for region in regions.iter().chain(&[LOST]) {
                         anyhow::ensure!(
                             primary(&cluster, region, key).await? == regions[0],

@@ -1,13 +1,13 @@
 //! A region is lost with all its nodes: others decide for its keys within seconds, as was foretold, and nobody who encrypts there
 //! notices. It returns, and follows.
 
+mod break_glass;
 mod cut_off;
 mod excluded;
-mod glass;
 mod reports;
 mod returning;
 
-pub(crate) use glass::{add_operator, two_operators};
+pub(crate) use break_glass::{add_operator, two_operators};
 
 use crate::clients::rust_sdk::client;
 use crate::operating::logging::gauge;
@@ -53,12 +53,12 @@ pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> a
 
 /// Makes keys in a region, each with a replica in both others, and a ciphertext of each.
 async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
-    let mut making = JoinSet::new();
+    let mut workers = JoinSet::new();
     for worker in 0..8 {
         let share = count / 8 + usize::from(worker < count % 8);
         let mut kms = any_kms(cluster, LOST)?;
-        making.spawn(async move {
-            let mut made = Vec::new();
+        workers.spawn(async move {
+            let mut created = Vec::new();
             for _ in 0..share {
                 let key = create_key(&mut kms, true).await?;
                 for region in [HEIR, THIRD] {
@@ -70,14 +70,14 @@ async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTre
                     kms.replicate_key(within(request, CALL)).await?;
                 }
                 let ciphertext = encrypt(&mut kms, &key, key.as_bytes()).await?;
-                made.push((key, ciphertext));
+                created.push((key, ciphertext));
             }
-            anyhow::Ok(made)
+            anyhow::Ok(created)
         });
     }
     let mut keys = BTreeMap::new();
-    while let Some(made) = making.join_next().await {
-        keys.extend(made??);
+    while let Some(created) = workers.join_next().await {
+        keys.extend(created??);
     }
     for region in [HEIR, THIRD] {
         for key in keys.keys() {
@@ -132,7 +132,7 @@ fn access_key(cluster: &Cluster, region: &str) -> anyhow::Result<Value> {
 struct Callers {
     stop: Arc<AtomicBool>,
     failed: Arc<AtomicU64>,
-    made: Arc<AtomicU64>,
+    total: Arc<AtomicU64>,
     tasks: JoinSet<()>,
 }
 
@@ -141,15 +141,15 @@ impl Callers {
         let mut callers = Self {
             stop: Arc::default(),
             failed: Arc::default(),
-            made: Arc::default(),
+            total: Arc::default(),
             tasks: JoinSet::new(),
         };
         for region in regions {
             let mut kms = any_kms(cluster, region)?;
-            let (stop, failed, made) = (
+            let (stop, failed, total) = (
                 Arc::clone(&callers.stop),
                 Arc::clone(&callers.failed),
-                Arc::clone(&callers.made),
+                Arc::clone(&callers.total),
             );
             let key = key.to_owned();
             callers.tasks.spawn(async move {
@@ -162,7 +162,7 @@ impl Callers {
                         eprintln!("a call failed meanwhile: {error:#}");
                         failed.fetch_add(1, Ordering::Relaxed);
                     }
-                    made.fetch_add(1, Ordering::Relaxed);
+                    total.fetch_add(1, Ordering::Relaxed);
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
             });
@@ -174,14 +174,14 @@ impl Callers {
         self.stop.store(true, Ordering::Relaxed);
         self.tasks.join_all().await;
         (
-            self.made.load(Ordering::Relaxed),
+            self.total.load(Ordering::Relaxed),
             self.failed.load(Ordering::Relaxed),
         )
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_returns() -> anyhow::Result<()> {
+async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Result<()> {
     let cluster = TestCluster::start("disaster", &THREE_REGIONS, 3).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let keys = keys_everywhere(&cluster, rounds(200, 1_000)).await?;
@@ -220,22 +220,22 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     let aws = client(&cluster, THIRD, &cluster.make_administrator(ACCOUNT).await?)?;
 
     // A dry run writes nothing. It is repeated if background work, such as a pulse, wrote to the log meanwhile.
-    let ask = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
-    let foretold = until("a dry run that leaves the log unchanged", SETTLED, || async {
+    let promote_args = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
+    let predicted = until("a dry run that leaves the log unchanged", SETTLED, || async {
         let before = cluster.same_state_hash(HEIR, SETTLED).await?;
-        let foretold = disaster(
+        let predicted = disaster(
             &cluster,
             HEIR,
-            &[&ask[..], &["--dry-run", "--although-it-answers"]].concat(),
+            &[&promote_args[..], &["--dry-run", "--although-it-answers"]].concat(),
         )
         .unwrap();
         let after = cluster.same_state_hash(HEIR, SETTLED).await?;
         anyhow::ensure!(before == after, "the state went from {before:?} to {after:?}");
-        Ok(foretold)
+        Ok(predicted)
     })
     .await?;
-    assert_eq!(foretold["Successors"][0]["Keys"], keys.len() + 1, "{foretold}");
-    let refused = disaster(&cluster, HEIR, &[&ask[..], &["--yes"]].concat()).unwrap_err();
+    assert_eq!(predicted["Successors"][0]["Keys"], keys.len() + 1, "{predicted}");
+    let refused = disaster(&cluster, HEIR, &[&promote_args[..], &["--yes"]].concat()).unwrap_err();
     assert!(
         refused
             .to_string()
@@ -247,7 +247,7 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     let callers = Callers::start(&cluster, &[HEIR, THIRD], some)?;
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let began = Instant::now();
-    let seen = foretold["Resolution"].to_string();
+    let seen = predicted["Resolution"].to_string();
     let go = [
         "--yes",
         "--reason",
@@ -256,26 +256,26 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
         "--expect",
         &seen,
     ];
-    let done = disaster(&cluster, HEIR, &[&ask[..], &go].concat())?;
+    let done = disaster(&cluster, HEIR, &[&promote_args[..], &go].concat())?;
     let took = began.elapsed();
     figure("failover", &format!("{} keys in {took:?}", keys.len()));
     assert!(took < PROMOTED_WITHIN, "{took:?}");
     assert_eq!(
         (&done["Successors"], &done["Keys"]),
-        (&foretold["Successors"], &foretold["Keys"])
+        (&predicted["Successors"], &predicted["Keys"])
     );
     for key in keys.keys().chain([&alone]) {
         assert_eq!(primary(&cluster, HEIR, key).await?, HEIR);
     }
-    let (made, failed) = callers.end().await;
-    assert!(made > 20 && failed == 0, "{failed} of {made} calls failed");
-    let opened = aws
+    let (total, failed) = callers.end().await;
+    assert!(total > 20 && failed == 0, "{failed} of {total} calls failed");
+    let decrypted = aws
         .decrypt()
         .ciphertext_blob(Blob::new(keys[some].clone()))
         .send()
         .await?;
-    assert_eq!(opened.plaintext, Some(Blob::new(some.as_bytes())));
-    let stale = disaster(&cluster, HEIR, &[&ask[..], &go].concat()).unwrap_err();
+    assert_eq!(decrypted.plaintext, Some(Blob::new(some.as_bytes())));
+    let stale = disaster(&cluster, HEIR, &[&promote_args[..], &go].concat()).unwrap_err();
     assert!(stale.to_string().contains("since the plan was shown"), "{stale}");
     let records = cluster.kmsctl(&[
         "--context",
@@ -301,18 +301,18 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
     assert!(again.to_string().contains("nothing is left to do"), "{again}");
 
     // The new primary does what a primary does.
-    let mut heir = any_kms(&cluster, HEIR)?;
+    let mut successor = any_kms(&cluster, HEIR)?;
     replicate(&cluster, HEIR, THIRD, &alone).await?;
     let request = RotateKeyOnDemandRequest { key_id: some.clone() };
-    let old = encrypt(&mut heir, some, b"x").await?;
-    heir.rotate_key_on_demand(within(request, CALL)).await?;
+    let old = encrypt(&mut successor, some, b"x").await?;
+    successor.rotate_key_on_demand(within(request, CALL)).await?;
     until("the rotation to complete", SETTLED, || async {
         let shown = cluster.kmsctl(&["--context", HEIR, "--output", "json", "rotation", "list", some])?;
         anyhow::ensure!(shown.contains("ON_DEMAND"), "{shown}");
         Ok(())
     })
     .await?;
-    let new = encrypt(&mut heir, some, b"y").await?;
+    let new = encrypt(&mut successor, some, b"y").await?;
 
     // A key that was never in danger moves as before.
     cluster.kmsctl(&["--context", THIRD, "promote", &elsewhere, HEIR, "--wait=60s"])?;
@@ -388,27 +388,27 @@ async fn another_region_takes_the_keys_of_a_lost_one_and_it_follows_when_it_retu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_regions_that_take_over_at_once_agree_although_a_leader_dies_half_way() -> anyhow::Result<()> {
+async fn concurrent_failovers_agree_when_a_leader_dies_midway() -> anyhow::Result<()> {
     let cluster = TestCluster::start("two-heirs", &THREE_REGIONS, 3).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let keys = keys_everywhere(&cluster, 60).await?;
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let leader = cluster.leader(HEIR).await?;
     std::thread::scope(|scope| {
-        for heir in [HEIR, THIRD] {
+        for successor in [HEIR, THIRD] {
             let cluster = &cluster;
             scope.spawn(move || {
-                let ask = [
+                let promote_args = [
                     "promote",
                     "--lost",
                     LOST,
                     "--to",
-                    heir,
+                    successor,
                     "--yes",
                     "--although-it-answers",
                 ];
                 // One of them is told that the other was first, or dies with the leader.
-                if let Err(error) = disaster(cluster, heir, &ask) {
+                if let Err(error) = disaster(cluster, successor, &promote_args) {
                     eprintln!("{error:#}");
                 }
             });
@@ -416,9 +416,9 @@ async fn two_regions_that_take_over_at_once_agree_although_a_leader_dies_half_wa
         std::thread::sleep(Duration::from_millis(300));
         cluster.kill(&leader)
     })?;
-    let mut heirs = BTreeMap::new();
+    let mut successors = BTreeMap::new();
     for key in keys.keys() {
-        let heir = until("a key to have one primary", SETTLED, || async {
+        let successor = until("a key to have one primary", SETTLED, || async {
             let (here, there) = (
                 primary(&cluster, HEIR, key).await?,
                 primary(&cluster, THIRD, key).await?,
@@ -430,9 +430,13 @@ async fn two_regions_that_take_over_at_once_agree_although_a_leader_dies_half_wa
             Ok(here)
         })
         .await?;
-        *heirs.entry(heir).or_insert(0) += 1;
+        *successors.entry(successor).or_insert(0) += 1;
     }
-    assert_eq!(heirs.len(), 1, "all keys must have the same successor: {heirs:?}");
+    assert_eq!(
+        successors.len(),
+        1,
+        "all keys must have the same successor: {successors:?}"
+    );
     cluster.start(&leader)?;
     cluster.passed();
     Ok(())

@@ -22,14 +22,14 @@ use std::time::Duration;
 const BRIEFLY: Duration = Duration::from_secs(2);
 
 /// Three regions, one key, and what was encrypted under it.
-struct Scene {
+struct Scenario {
     cluster: TestCluster,
     links: RegionLinks,
     key: String,
     ciphertexts: Vec<Vec<u8>>,
 }
 
-impl Scene {
+impl Scenario {
     async fn new(name: &str, home: &str, replicas: &[&str]) -> anyhow::Result<Self> {
         let mut cluster = TestCluster::start(name, &THREE_REGIONS, 1).await?;
         cluster.beside_others();
@@ -40,14 +40,14 @@ impl Scene {
             replicate(&cluster, home, region, &key).await?;
         }
         let ciphertexts = Vec::new();
-        let mut scene = Self {
+        let mut scenario = Self {
             cluster,
             links,
             key,
             ciphertexts,
         };
-        scene.encrypt_in(home).await?;
-        Ok(scene)
+        scenario.encrypt_in(home).await?;
+        Ok(scenario)
     }
 
     fn kms(&self, region: &str) -> Kms {
@@ -68,7 +68,7 @@ impl Scene {
         Ok(())
     }
 
-    async fn ask_for_replica(&self, from: &str, to: &str) -> Result<(), tonic::Status> {
+    async fn request_replica(&self, from: &str, to: &str) -> Result<(), tonic::Status> {
         let request = ReplicateKeyRequest {
             key_id: self.key.clone(),
             replica_region: to.to_owned(),
@@ -90,10 +90,10 @@ impl Scene {
         self.kms(from)
             .update_primary_region(within(request, BRIEFLY))
             .await?;
-        self.becomes(from, "Updating").await
+        self.wait_for_state(from, "Updating").await
     }
 
-    async fn becomes(&self, region: &str, state: &str) -> anyhow::Result<()> {
+    async fn wait_for_state(&self, region: &str, state: &str) -> anyhow::Result<()> {
         until(&format!("the key to be {state} in {region}"), SETTLED, || async {
             let is = describe(&mut self.kms(region), &self.key).await?.key_state;
             anyhow::ensure!(is == state, "it is {is}");
@@ -130,19 +130,19 @@ impl Scene {
             .to_owned()
     }
 
-    async fn lose(&self) -> anyhow::Result<()> {
+    async fn fail_over(&self) -> anyhow::Result<()> {
         kill_and_promote(&self.cluster)?;
-        self.all_is_well_in(HEIR).await
+        self.wait_until_healthy(HEIR).await
     }
 
     /// What the links have held back arrives now, too.
-    async fn bring_back(&self) -> anyhow::Result<()> {
+    async fn restart_lost_region(&self) -> anyhow::Result<()> {
         self.links.mend(LOST);
         self.cluster.start_all()?;
         self.cluster.region_ready(LOST).await
     }
 
-    async fn all_is_well_in(&self, region: &str) -> anyhow::Result<()> {
+    async fn wait_until_healthy(&self, region: &str) -> anyhow::Result<()> {
         until(
             &format!("{region} to follow the successor and decrypt everything"),
             SETTLED,
@@ -160,9 +160,9 @@ impl Scene {
     }
 
     async fn end(self) -> anyhow::Result<()> {
-        self.bring_back().await?;
+        self.restart_lost_region().await?;
         for region in THREE_REGIONS {
-            self.all_is_well_in(region).await?;
+            self.wait_until_healthy(region).await?;
         }
         self.cluster.passed();
         Ok(())
@@ -170,62 +170,61 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_during_a_move_from_the_lost_region_goes_by_the_order() -> anyhow::Result<()> {
-    let scene = Scene::new("move-from", LOST, &[HEIR, THIRD]).await?;
-    scene.begin_move(LOST, THIRD).await?;
-    scene.lose().await?;
-    scene.end().await
+async fn failover_during_move_from_lost_region_picks_the_successor() -> anyhow::Result<()> {
+    let scenario = Scenario::new("move-from", LOST, &[HEIR, THIRD]).await?;
+    scenario.begin_move(LOST, THIRD).await?;
+    scenario.fail_over().await?;
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_during_a_move_to_the_lost_region_ends_the_move() -> anyhow::Result<()> {
-    let scene = Scene::new("move-to", HEIR, &[LOST, THIRD]).await?;
-    scene.begin_move(HEIR, LOST).await?;
-    scene.lose().await?;
-    scene.end().await
+async fn failover_during_move_to_lost_region_cancels_the_move() -> anyhow::Result<()> {
+    let scenario = Scenario::new("move-to", HEIR, &[LOST, THIRD]).await?;
+    scenario.begin_move(HEIR, LOST).await?;
+    scenario.fail_over().await?;
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_during_a_rotation_completes_it_with_the_same_material() -> anyhow::Result<()> {
-    let mut scene = Scene::new("rotating", LOST, &[HEIR, THIRD]).await?;
-    scene.cut(LOST, HEIR);
-    rotate_now(&mut scene.kms(LOST), &scene.key).await?;
-    let prepared = scene.newest_material(LOST).await?;
-    scene.lose().await?;
-    scene.encrypts_with(HEIR, &prepared).await?;
-    scene.end().await
+async fn failover_during_rotation_completes_it_with_same_material() -> anyhow::Result<()> {
+    let mut scenario = Scenario::new("rotating", LOST, &[HEIR, THIRD]).await?;
+    scenario.cut(LOST, HEIR);
+    rotate_now(&mut scenario.kms(LOST), &scenario.key).await?;
+    let prepared = scenario.newest_material(LOST).await?;
+    scenario.fail_over().await?;
+    scenario.encrypts_with(HEIR, &prepared).await?;
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_of_an_excluded_replica_brings_it_what_it_has_missed() -> anyhow::Result<()> {
-    let mut scene = Scene::new("excluded-heir", LOST, &[HEIR, THIRD]).await?;
-    scene.cut(LOST, HEIR);
-    rotate_now(&mut scene.kms(LOST), &scene.key).await?;
-    scene
+async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Result<()> {
+    let mut scenario = Scenario::new("excluded-heir", LOST, &[HEIR, THIRD]).await?;
+    scenario.cut(LOST, HEIR);
+    rotate_now(&mut scenario.kms(LOST), &scenario.key).await?;
+    scenario
         .cluster
         .kmsctl(&["--context", LOST, "replication", "exclude", HEIR])?;
-    let prepared = scene.newest_material(LOST).await?;
-    scene.encrypts_with(LOST, &prepared).await?;
+    let prepared = scenario.newest_material(LOST).await?;
+    scenario.encrypts_with(LOST, &prepared).await?;
     // While it hears the primary's region, and when it does not.
     assert_eq!(
-        scene.refusal(HEIR, &scene.ciphertexts[1]).await,
+        scenario.refusal(HEIR, &scenario.ciphertexts[1]).await,
         "KeyUnavailableException"
     );
-    scene.cut(HEIR, LOST);
+    scenario.cut(HEIR, LOST);
     assert_eq!(
-        scene.refusal(HEIR, &scene.ciphertexts[1]).await,
+        scenario.refusal(HEIR, &scenario.ciphertexts[1]).await,
         "KeyUnavailableException"
     );
-    scene.lose().await?;
-    scene.end().await
+    scenario.fail_over().await?;
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_that_does_not_know_of_its_loss_calls_no_ciphertext_of_its_heir_invalid()
--> anyhow::Result<()> {
-    let mut scene = Scene::new("unaware", LOST, &[HEIR, THIRD]).await?;
+async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::Result<()> {
+    let mut scenario = Scenario::new("unaware", LOST, &[HEIR, THIRD]).await?;
     // What names a material that nobody has is invalid everywhere, as long as all can say so.
-    let mut damaged = scene.ciphertexts[0].clone();
+    let mut damaged = scenario.ciphertexts[0].clone();
     let header = CiphertextHeader::parse(&damaged).unwrap();
     let place = damaged
         .windows(32)
@@ -233,13 +232,13 @@ async fn a_primary_that_does_not_know_of_its_loss_calls_no_ciphertext_of_its_hei
     damaged[place.unwrap()] ^= 1;
     for region in THREE_REGIONS {
         until("all regions to be reachable", SETTLED, || async {
-            let told = scene.refusal(region, &damaged).await;
-            anyhow::ensure!(told == "InvalidCiphertextException", "{told}");
+            let actual = scenario.refusal(region, &damaged).await;
+            anyhow::ensure!(actual == "InvalidCiphertextException", "{actual}");
             Ok(())
         })
         .await?;
     }
-    scene.links.cut_off(LOST);
+    scenario.links.cut_off(LOST);
     let promote = [
         "promote",
         "--lost",
@@ -249,186 +248,184 @@ async fn a_primary_that_does_not_know_of_its_loss_calls_no_ciphertext_of_its_hei
         "--although-it-answers",
         "--yes",
     ];
-    disaster(&scene.cluster, HEIR, &promote)?;
-    rotate_now(&mut scene.kms(HEIR), &scene.key).await?;
-    let rotated = scene.newest_material(HEIR).await?;
-    scene.encrypts_with(HEIR, &rotated).await?;
+    disaster(&scenario.cluster, HEIR, &promote)?;
+    rotate_now(&mut scenario.kms(HEIR), &scenario.key).await?;
+    let rotated = scenario.newest_material(HEIR).await?;
+    scenario.encrypts_with(HEIR, &rotated).await?;
     assert_eq!(
-        scene.refusal(LOST, &scene.ciphertexts[1]).await,
+        scenario.refusal(LOST, &scenario.ciphertexts[1]).await,
         "KeyUnavailableException"
     );
-    scene.end().await
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_during_the_making_of_a_replica_lets_it_be_asked_for_again() -> anyhow::Result<()> {
-    let scene = Scene::new("creating", LOST, &[HEIR]).await?;
-    scene.cut(LOST, THIRD);
-    let answer = scene.ask_for_replica(LOST, THIRD).await.unwrap_err();
+async fn failover_during_replica_creation_allows_a_retry() -> anyhow::Result<()> {
+    let scenario = Scenario::new("creating", LOST, &[HEIR]).await?;
+    scenario.cut(LOST, THIRD);
+    let response = scenario.request_replica(LOST, THIRD).await.unwrap_err();
     assert!(
-        answer.message().contains(&format!("not confirmed by {THIRD}")),
-        "{answer:?}"
+        response.message().contains(&format!("not confirmed by {THIRD}")),
+        "{response:?}"
     );
-    scene.lose().await?;
+    scenario.fail_over().await?;
     until("ReplicateKey to succeed", SETTLED, || {
-        replicate(&scene.cluster, HEIR, THIRD, &scene.key)
+        replicate(&scenario.cluster, HEIR, THIRD, &scenario.key)
     })
     .await?;
-    scene.end().await
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_during_a_deletion_leaves_it_to_the_lost_copy() -> anyhow::Result<()> {
-    let scene = Scene::new("deleting", LOST, &[HEIR, THIRD]).await?;
+async fn failover_during_deletion_keeps_it_on_the_lost_copy_only() -> anyhow::Result<()> {
+    let scenario = Scenario::new("deleting", LOST, &[HEIR, THIRD]).await?;
     let keys = |command| {
-        scene
+        scenario
             .cluster
-            .kmsctl(&["--context", LOST, "keys", command, &scene.key])
+            .kmsctl(&["--context", LOST, "keys", command, &scenario.key])
     };
     keys("schedule-deletion")?;
-    scene.becomes(LOST, "PendingReplicaDeletion").await?;
-    scene.lose().await?;
-    scene.bring_back().await?;
-    scene.becomes(LOST, "PendingDeletion").await?;
+    scenario.wait_for_state(LOST, "PendingReplicaDeletion").await?;
+    scenario.fail_over().await?;
+    scenario.restart_lost_region().await?;
+    scenario.wait_for_state(LOST, "PendingDeletion").await?;
     keys("cancel-deletion")?;
     keys("enable")?;
-    scene.end().await
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_during_an_import_lets_the_heir_take_the_same_bytes_and_rotate() -> anyhow::Result<()> {
+async fn failover_during_import_lets_successor_import_and_rotate() -> anyhow::Result<()> {
     let Some(mut peer) = Peer::start()? else {
         skipped("a promotion during an import", "no Python is named");
         return Ok(());
     };
-    let mut scene = Scene::new("importing", LOST, &[]).await?;
+    let mut scenario = Scenario::new("importing", LOST, &[]).await?;
     let request = CreateKeyRequest {
         multi_region: Some(true),
         ..external("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT")
     };
-    let key = create(&mut scene.kms(LOST), request).await?.key_id;
-    (scene.key, scene.ciphertexts) = (key.clone(), Vec::new());
+    let key = create(&mut scenario.kms(LOST), request).await?.key_id;
+    (scenario.key, scenario.ciphertexts) = (key.clone(), Vec::new());
     let (first, second) = (random_bytes(32), random_bytes(32));
     for region in [LOST, HEIR, THIRD] {
         if region != LOST {
-            scene.ask_for_replica(LOST, region).await?;
+            scenario.request_replica(LOST, region).await?;
         }
-        scene.becomes(region, "PendingImport").await?;
-        import_material(&mut scene.kms(region), &mut peer, &key, &first).await?;
+        scenario.wait_for_state(region, "PendingImport").await?;
+        import_material(&mut scenario.kms(region), &mut peer, &key, &first).await?;
     }
-    scene.encrypt_in(LOST).await?;
-    scene.cut(LOST, HEIR);
-    let waiting = import_as(&mut scene.kms(LOST), &mut peer, &key, &second, NEW).await??;
-    scene.lose().await?;
+    scenario.encrypt_in(LOST).await?;
+    scenario.cut(LOST, HEIR);
+    let waiting = import_as(&mut scenario.kms(LOST), &mut peer, &key, &second, NEW).await??;
+    scenario.fail_over().await?;
     for region in [HEIR, THIRD] {
-        import_material(&mut scene.kms(region), &mut peer, &key, &second).await?;
+        import_material(&mut scenario.kms(region), &mut peer, &key, &second).await?;
     }
     // Imported material encrypts when every region has it, a lost one, too.
-    scene.bring_back().await?;
+    scenario.restart_lost_region().await?;
     until("all regions to have the material", SETTLED, || async {
-        Ok(rotate_now(&mut scene.kms(HEIR), &key).await?)
+        Ok(rotate_now(&mut scenario.kms(HEIR), &key).await?)
     })
     .await?;
-    scene.encrypts_with(HEIR, &waiting.key_material_id).await?;
-    scene.end().await
+    scenario.encrypts_with(HEIR, &waiting.key_material_id).await?;
+    scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_change_of_a_linked_key_is_called_done_only_if_it_has_outlived_the_loss()
--> anyhow::Result<()> {
-    let scene = Scene::new("linked-undone", LOST, &[HEIR, THIRD]).await?;
-    let ask = |words: &str| {
-        let command = format!("--context {LOST} {words} {}", scene.key);
-        scene.cluster.kmsctl(&command.split(' ').collect::<Vec<_>>())
+async fn linked_key_retry_succeeds_only_if_change_survived_failover() -> anyhow::Result<()> {
+    let scenario = Scenario::new("linked-undone", LOST, &[HEIR, THIRD]).await?;
+    let run = |words: &str| {
+        let command = format!("--context {LOST} {words} {}", scenario.key);
+        scenario.cluster.kmsctl(&command.split(' ').collect::<Vec<_>>())
     };
-    ask("replication link --yes")?;
+    run("replication link --yes")?;
     let kept = "--invocation-id kept aliases create alias/kept";
     let undone = "--timeout 2s --invocation-id undone aliases create alias/undone";
-    ask(kept)?;
-    scene.links.cut_off(LOST);
-    ask(undone).unwrap_err();
-    scene.lose().await?;
-    scene.bring_back().await?;
+    run(kept)?;
+    scenario.links.cut_off(LOST);
+    run(undone).unwrap_err();
+    scenario.fail_over().await?;
+    scenario.restart_lost_region().await?;
     for home in [HEIR, LOST] {
         until("the key to have its primary", SETTLED, || async {
             if home == LOST {
-                disaster(&scene.cluster, HEIR, &["give-back", LOST, "--yes"])?;
+                disaster(&scenario.cluster, HEIR, &["give-back", LOST, "--yes"])?;
             }
             anyhow::ensure!(
-                primary(&scene.cluster, LOST, &scene.key).await? == home,
+                primary(&scenario.cluster, LOST, &scenario.key).await? == home,
                 "the primary is not in {home}"
             );
             Ok(())
         })
         .await?;
-        ask(kept)?;
-        let said = ask(undone).unwrap_err().to_string();
-        assert!(said.contains("was declared lost"), "{said}");
+        run(kept)?;
+        let error = run(undone).unwrap_err().to_string();
+        assert!(error.contains("was declared lost"), "{error}");
     }
-    scene.cluster.passed();
+    scenario.cluster.passed();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_waits_for_a_replica_sees_it_made_when_its_region_answers_again() -> anyhow::Result<()> {
-    let scene = Scene::new("waited-for", LOST, &[]).await?;
-    scene.cut(LOST, THIRD);
+async fn replicate_with_wait_succeeds_when_the_link_returns() -> anyhow::Result<()> {
+    let scenario = Scenario::new("waited-for", LOST, &[]).await?;
+    scenario.cut(LOST, THIRD);
     let replicate = [
         "--context",
         LOST,
         "--timeout",
         "2s",
         "replicate",
-        &scene.key,
+        &scenario.key,
         THIRD,
         "--wait=60s",
     ];
-    let made = std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| scene.cluster.kmsctl(&replicate));
+    let printed = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| scenario.cluster.kmsctl(&replicate));
         // The cut outlasts the call.
         std::thread::sleep(BRIEFLY * 2);
-        scene.links.mend(LOST);
+        scenario.links.mend(LOST);
         waiting.join().unwrap()
     })?;
-    assert!(made.contains("Enabled"), "{made}");
-    scene.cluster.passed();
+    assert!(printed.contains("Enabled"), "{printed}");
+    scenario.cluster.passed();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_whose_last_replica_is_to_be_deleted_is_counted_until_that_takes_the_role() -> anyhow::Result<()>
-{
-    let scene = Scene::new("no-primary", LOST, &[HEIR]).await?;
+async fn key_has_no_primary_while_last_replica_is_pending_deletion() -> anyhow::Result<()> {
+    let scenario = Scenario::new("no-primary", LOST, &[HEIR]).await?;
     let keys = |command| {
-        scene
+        scenario
             .cluster
-            .kmsctl(&["--context", HEIR, "keys", command, &scene.key])
+            .kmsctl(&["--context", HEIR, "keys", command, &scenario.key])
     };
     let counted = || {
         gauge(
-            &scene.cluster,
+            &scenario.cluster,
             &NodeName::new(HEIR, 1),
             "kms_keys_without_primary",
         )
     };
     keys("schedule-deletion")?;
-    kill_and_promote(&scene.cluster)?;
+    kill_and_promote(&scenario.cluster)?;
     assert_eq!(counted()?, 1.0);
     keys("cancel-deletion")?;
     keys("enable")?;
-    scene.all_is_well_in(HEIR).await?;
+    scenario.wait_until_healthy(HEIR).await?;
     assert_eq!(counted()?, 0.0);
-    scene.cluster.passed();
+    scenario.cluster.passed();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_is_named_lost_while_another_region_is_silent() -> anyhow::Result<()> {
-    let scene = Scene::new("two-down", LOST, &[HEIR]).await?;
-    scene.cluster.kill_all(&scene.cluster.nodes_of(THIRD))?;
-    let said = kill_and_promote(&scene.cluster).unwrap_err().to_string();
-    assert!(said.contains("wait for it, or declare it lost too"), "{said}");
-    assert_eq!(primary(&scene.cluster, HEIR, &scene.key).await?, LOST);
-    scene.cluster.passed();
+async fn failover_is_refused_while_a_second_region_is_unreachable() -> anyhow::Result<()> {
+    let scenario = Scenario::new("two-down", LOST, &[HEIR]).await?;
+    scenario.cluster.kill_all(&scenario.cluster.nodes_of(THIRD))?;
+    let error = kill_and_promote(&scenario.cluster).unwrap_err().to_string();
+    assert!(error.contains("wait for it, or declare it lost too"), "{error}");
+    assert_eq!(primary(&scenario.cluster, HEIR, &scenario.key).await?, LOST);
+    scenario.cluster.passed();
     Ok(())
 }

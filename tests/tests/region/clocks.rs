@@ -28,7 +28,7 @@ async fn log_time_ms(cluster: &Cluster, node: &NodeName) -> anyhow::Result<i64> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_wrong_clock_deletes_nothing_and_all_clocks_together_delete_what_is_due() -> anyhow::Result<()> {
+async fn deletion_follows_cluster_time_and_ignores_one_wrong_clock() -> anyhow::Result<()> {
     let cluster = TestCluster::start("clocks", &[REGION], 3).await?;
     let key = create_key(&mut any_kms(&cluster, REGION)?, false).await?;
     let request = ScheduleKeyDeletionRequest {

@@ -7,7 +7,7 @@ use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kill_9_of_every_node_at_once_loses_nothing_that_was_acknowledged() -> anyhow::Result<()> {
+async fn killing_all_nodes_loses_no_acknowledged_write() -> anyhow::Result<()> {
     let cluster = TestCluster::start("crash", &THREE_REGIONS, 3).await?;
     let [first, others @ ..] = THREE_REGIONS;
     let key = create_key(&mut any_kms(&cluster, first)?, true).await?;
@@ -23,21 +23,21 @@ async fn kill_9_of_every_node_at_once_loses_nothing_that_was_acknowledged() -> a
         // How long the load lasts is not a condition to wait for: the kill may fall anywhere.
         tokio::time::sleep(Duration::from_millis(1_000)).await;
         cluster.kill_all(&cluster.nodes())?;
-        let mut promises = Vec::new();
+        let mut acknowledged = Vec::new();
         for of_region in writers {
-            promises.push(of_region.stop().await?);
+            acknowledged.push(of_region.stop().await?);
         }
         cluster.start_all()?;
-        for (region, promises) in THREE_REGIONS.iter().zip(&promises) {
+        for (region, acknowledged) in THREE_REGIONS.iter().zip(&acknowledged) {
             cluster.region_ready(region).await?;
             for node in cluster.nodes_of(region) {
-                verify(&cluster, &node, promises).await?;
+                verify(&cluster, &node, acknowledged).await?;
                 assert_eq!(decrypt(&mut cluster.kms(&node)?, &ciphertext).await?, b"shared");
             }
             enabled(&cluster, region, &key).await?;
             same_state_hash(&cluster, region).await?;
         }
-        let kept: u64 = promises.iter().map(|p| count(p)).sum();
+        let kept: u64 = acknowledged.iter().map(|p| count(p)).sum();
         assert!(kept > 30, "the load was too small to mean anything: {kept}");
         figure(
             "kill -9 of all",

@@ -66,13 +66,12 @@ async fn call_all(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_request_of_an_aws_client_is_answered_while_a_region_restarts_node_by_node()
--> anyhow::Result<()> {
+async fn rolling_restart_leaves_no_http_request_unanswered() -> anyhow::Result<()> {
     let cluster = TestCluster::start_with("draining", &[REGION], 3, |plan| plan.http_tls = true).await?;
     let nodes = cluster.nodes_of(REGION);
     let mut kms = cluster.kms(&nodes[0])?;
-    let made = kms.create_key(CreateKeyRequest::default()).await?.into_inner();
-    let key = made.key_metadata.context("metadata")?.key_id;
+    let created = kms.create_key(CreateKeyRequest::default()).await?.into_inner();
+    let key = created.key_metadata.context("metadata")?.key_id;
     let credentials = cluster.make_administrator(ACCOUNT).await?;
     let (ended, mut calls) = (Arc::new(AtomicBool::new(false)), BTreeMap::new());
     let mut callers = JoinSet::new();

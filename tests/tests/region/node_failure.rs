@@ -47,8 +47,7 @@ async fn time_until_working(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_leader_is_replaced_within_two_seconds_and_nothing_acknowledged_is_lost()
--> anyhow::Result<()> {
+async fn killed_leader_is_replaced_within_two_seconds_without_loss() -> anyhow::Result<()> {
     let cluster = TestCluster::start("failover", &[REGION], 3)
         .await?
         .alone()
@@ -68,20 +67,20 @@ async fn a_killed_leader_is_replaced_within_two_seconds_and_nothing_acknowledged
             .collect();
         let took = time_until_working(&cluster, &survivors, &key).await?;
         slowest = slowest.max(took);
-        let promises = writers.stop().await?;
+        let acknowledged = writers.stop().await?;
         for node in &survivors {
-            verify(&cluster, node, &promises).await?;
+            verify(&cluster, node, &acknowledged).await?;
             assert_eq!(decrypt(&mut cluster.kms(node)?, &ciphertext).await?, b"before");
         }
         cluster.start(&leader)?;
         cluster.region_ready(REGION).await?;
-        verify(&cluster, &leader, &promises).await?;
+        verify(&cluster, &leader, &acknowledged).await?;
         figure(
             "leader killed",
             &format!(
                 "kill {round}: works again after {} ms, {} acknowledged writes kept",
                 took.as_millis(),
-                count(&promises)
+                count(&acknowledged)
             ),
         );
     }
@@ -103,7 +102,7 @@ const LATEST: Duration = Duration::from_secs(5);
 type Ended = (&'static str, Duration, Result<(), tonic::Status>);
 
 /// Calls of every sort at once on one node, each with the time until it ended, as the caller sees it.
-async fn every_sort(
+async fn call_each_kind(
     kms: &Kms,
     key: &str,
     ciphertext: &[u8],
@@ -115,8 +114,8 @@ async fn every_sort(
             let (mut kms, request) = (kms.clone(), $request);
             calls.spawn(async move {
                 let began = Instant::now();
-                let answer = kms.$method(within(request, allowed)).await;
-                (stringify!($method), began.elapsed(), answer.map(|_| ()))
+                let response = kms.$method(within(request, allowed)).await;
+                (stringify!($method), began.elapsed(), response.map(|_| ()))
             });
         }};
     }
@@ -183,22 +182,22 @@ async fn refuses_in_time(kms: &Kms, key: &str, ciphertext: &[u8]) -> anyhow::Res
         Duration::from_secs(60),
     ] {
         let limit = LATEST.min(allowed + TIMER);
-        for (operation, took, outcome) in every_sort(kms, key, ciphertext, allowed).await? {
+        for (operation, took, outcome) in call_each_kind(kms, key, ciphertext, allowed).await? {
             slowest = slowest.max(took);
             assert!(
                 took <= limit,
                 "{operation} within {allowed:?} took {took:?}, above {limit:?}"
             );
             let status = outcome.expect_err(operation);
-            let told = exception(&status);
-            let own_deadline = told.is_empty()
+            let error_name = exception(&status);
+            let own_deadline = error_name.is_empty()
                 && allowed < LATEST
                 && matches!(
                     status.code(),
                     tonic::Code::DeadlineExceeded | tonic::Code::Cancelled
                 );
             assert!(
-                told == "DependencyTimeoutException" || own_deadline,
+                error_name == "DependencyTimeoutException" || own_deadline,
                 "{operation}: {status:?}"
             );
         }
@@ -207,15 +206,14 @@ async fn refuses_in_time(kms: &Kms, key: &str, ciphertext: &[u8]) -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_quorum_every_call_is_refused_in_time_and_afterwards_everything_is_there()
--> anyhow::Result<()> {
+async fn quorum_loss_fails_calls_in_time_and_loses_no_write() -> anyhow::Result<()> {
     let cluster = TestCluster::start("no-quorum", &[REGION], 3)
         .await?
         .alone()
         .await?;
     let writers = Writers::start(&cluster, REGION, 4).await?;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let promises = writers.stop().await?;
+    let acknowledged = writers.stop().await?;
     let mut kms = any_kms(&cluster, REGION)?;
     let key = create_key(&mut kms, false).await?;
     let ciphertext = encrypt(&mut kms, &key, b"kept").await?;
@@ -242,7 +240,7 @@ async fn without_a_quorum_every_call_is_refused_in_time_and_afterwards_everythin
         }
         cluster.region_ready(REGION).await?;
         for node in &nodes {
-            verify(&cluster, node, &promises).await?;
+            verify(&cluster, node, &acknowledged).await?;
             assert_eq!(decrypt(&mut cluster.kms(node)?, &ciphertext).await?, b"kept");
             // The refused description is unknown, not undone.
             let shown = describe(&mut cluster.kms(node)?, &key).await?.description;
@@ -255,7 +253,7 @@ async fn without_a_quorum_every_call_is_refused_in_time_and_afterwards_everythin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_one_dead_node_in_each_region_every_operation_works() -> anyhow::Result<()> {
+async fn every_operation_works_with_one_dead_node_per_region() -> anyhow::Result<()> {
     const OTHER: &str = "eu-west-1";
     let cluster = TestCluster::start("dead-node", &[REGION, OTHER], 3).await?;
     let mut dead = Vec::new();

@@ -27,7 +27,7 @@ const STANDSTILL_MAX: Duration = Duration::from_secs(8);
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long after the beginning of a step a node is killed in its midst.
-const MIDST: Duration = Duration::from_millis(150);
+const KILL_DELAY: Duration = Duration::from_millis(150);
 
 /// When a node is killed while another is replaced.
 #[derive(Debug, Clone, Copy)]
@@ -53,17 +53,17 @@ const KILLS: [Kill; 5] = [
 ];
 
 /// Writes all the time through whichever node answers, and remembers the longest time between two acknowledged writes.
-struct Pulse {
+struct WriteProbe {
     nodes: watch::Sender<Option<Vec<Kms>>>,
-    beating: JoinHandle<Duration>,
+    task: JoinHandle<Duration>,
 }
 
-impl Pulse {
+impl WriteProbe {
     async fn start(cluster: &Cluster) -> anyhow::Result<Self> {
         let key_id = create_key(&mut any_kms(cluster, REGION)?, false).await?;
-        let (nodes, told) = watch::channel(Some(clients(cluster)?));
-        let beating = tokio::spawn(beat(told, key_id));
-        Ok(Self { nodes, beating })
+        let (nodes, receiver) = watch::channel(Some(clients(cluster)?));
+        let task = tokio::spawn(write_continuously(receiver, key_id));
+        Ok(Self { nodes, task })
     }
 
     /// The nodes of the region have changed.
@@ -74,7 +74,7 @@ impl Pulse {
 
     async fn stop(self) -> anyhow::Result<Duration> {
         self.nodes.send_replace(None);
-        Ok(self.beating.await?)
+        Ok(self.task.await?)
     }
 }
 
@@ -83,7 +83,7 @@ fn clients(cluster: &Cluster) -> anyhow::Result<Vec<Kms>> {
     nodes.iter().map(|node| cluster.kms(node)).collect()
 }
 
-async fn beat(nodes: watch::Receiver<Option<Vec<Kms>>>, key_id: String) -> Duration {
+async fn write_continuously(nodes: watch::Receiver<Option<Vec<Kms>>>, key_id: String) -> Duration {
     let (mut longest, mut last, mut turn) = (Duration::ZERO, Instant::now(), 0_usize);
     loop {
         let kms = match &*nodes.borrow() {
@@ -115,7 +115,7 @@ async fn kill_during<T: Send + 'static>(
     step: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<()> {
     let doing = tokio::task::spawn_blocking(step);
-    tokio::time::sleep(MIDST).await;
+    tokio::time::sleep(KILL_DELAY).await;
     cluster.kill(victim)?;
     // Whether it was done, not done, or is not known: it is repeated.
     let _ = doing.await?;
@@ -148,7 +148,7 @@ async fn is_full_member(cluster: &Cluster, newcomer: &NodeName, log_before: u64)
 /// Puts a new node into the place of `old`, and kills a node at one of the steps.
 async fn replace(
     cluster: &mut Cluster,
-    pulse: &Pulse,
+    probe: &WriteProbe,
     old: &NodeName,
     kill: Kill,
 ) -> anyhow::Result<NodeName> {
@@ -166,8 +166,8 @@ async fn replace(
                 Kill::NewcomerWhileAdding => newcomer.clone(),
                 _ => leader,
             };
-            let (asked, new) = (cluster.clone(), newcomer.clone());
-            kill_during(cluster, &victim, move || add_once(&asked, &new)).await?;
+            let (handle, new) = (cluster.clone(), newcomer.clone());
+            kill_during(cluster, &victim, move || add_once(&handle, &new)).await?;
             if victim == newcomer {
                 cluster.start(&victim)?;
             } else {
@@ -178,7 +178,7 @@ async fn replace(
     }
     add_node(cluster, &newcomer).await?;
     is_full_member(cluster, &newcomer, log_before).await?;
-    pulse.follow(cluster)?;
+    probe.follow(cluster)?;
     match kill {
         Kill::OtherBetween => {
             let nodes = cluster.nodes_of(REGION);
@@ -189,8 +189,8 @@ async fn replace(
         }
         Kill::LeaderWhileRemoving => {
             let leader = wait_for_leader(cluster, REGION).await?;
-            let (asked, gone) = (cluster.clone(), old.clone());
-            kill_during(cluster, &leader, move || remove_once(&asked, &gone)).await?;
+            let (handle, gone) = (cluster.clone(), old.clone());
+            kill_during(cluster, &leader, move || remove_once(&handle, &gone)).await?;
             killed = Some(leader);
         }
         _ => {}
@@ -200,7 +200,7 @@ async fn replace(
         cluster.kill(old)?;
     }
     cluster.forget_node(old)?;
-    pulse.follow(cluster)?;
+    probe.follow(cluster)?;
     if let Some(killed) = killed.filter(|killed| killed != old) {
         cluster.start(&killed)?;
     }
@@ -209,11 +209,10 @@ async fn replace(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_outlives_all_its_nodes_again_and_again_whichever_is_killed_meanwhile() -> anyhow::Result<()>
-{
+async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("generations", &[REGION], 3).await?;
-    let pulse = Pulse::start(&cluster).await?;
-    let mut promises: Vec<Promise> = Vec::new();
+    let probe = WriteProbe::start(&cluster).await?;
+    let mut acknowledged: Vec<Promise> = Vec::new();
     let mut kills = KILLS.iter().cycle();
     let began = Instant::now();
     let mut replaced = 0;
@@ -225,10 +224,10 @@ async fn a_region_outlives_all_its_nodes_again_and_again_whichever_is_killed_mea
             }
             let kill = *kills.next().context("the list has no end")?;
             let writers = Writers::start(&cluster, REGION, 2).await?;
-            let newcomer = replace(&mut cluster, &pulse, &old, kill)
+            let newcomer = replace(&mut cluster, &probe, &old, kill)
                 .await
                 .with_context(|| format!("generation {generation}, {old}, {kill:?}"))?;
-            promises.extend(writers.stop().await?);
+            acknowledged.extend(writers.stop().await?);
             if generation > 0 {
                 let snapshot = status(&cluster, &newcomer).await?.snapshot_index;
                 anyhow::ensure!(snapshot > 0, "{newcomer} did not get a snapshot");
@@ -236,9 +235,9 @@ async fn a_region_outlives_all_its_nodes_again_and_again_whichever_is_killed_mea
             replaced += 1;
         }
     }
-    let standstill = pulse.stop().await?;
+    let standstill = probe.stop().await?;
     for node in cluster.nodes_of(REGION) {
-        verify(&cluster, &node, &promises).await?;
+        verify(&cluster, &node, &acknowledged).await?;
     }
     let (index, _) = same_state_hash(&cluster, REGION).await?;
     figure(
@@ -246,7 +245,7 @@ async fn a_region_outlives_all_its_nodes_again_and_again_whichever_is_killed_mea
         &format!(
             "{replaced} nodes replaced in {} s, {index} log entries, {} acknowledged writes kept, longest time without a write {} ms",
             began.elapsed().as_secs(),
-            count(&promises),
+            count(&acknowledged),
             standstill.as_millis()
         ),
     );

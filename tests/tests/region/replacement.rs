@@ -1,7 +1,7 @@
 //! A node whose disk is gone is replaced under a new id and catches up by snapshot; the old id cannot vote
 //! again; a node started from an old copy of its disk is refused by its peers.
 
-use crate::support::raft_client::{Speaker, store_id_of};
+use crate::support::raft_client::{RaftCaller, store_id_of};
 use crate::support::{CALL, SETTLED, any_kms, create_key, log_lines, same_state_hash, status};
 use anyhow::Context;
 use kms_proto::internal::raft::v1::{RaftVote, ReadIndexRequest, VoteRequest};
@@ -80,14 +80,14 @@ async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result
     assert!(refused.contains(&was_removed(old)), "{refused}");
     let reason = old_status.not_serving_reason.unwrap_or_default();
     assert!(reason.contains(&was_removed(old)), "{reason}");
-    let said = log_lines(cluster, old, &was_removed(old))?;
-    assert!(said.iter().any(|line| line.contains("ERROR")), "{said:?}");
+    let logged = log_lines(cluster, old, &was_removed(old))?;
+    assert!(logged.iter().any(|line| line.contains("ERROR")), "{logged:?}");
     let added = add_once(cluster, old).expect_err("a removed disk was added again");
     assert!(
         added.to_string().contains("give the machine a new node id"),
         "{added}"
     );
-    stays_no_member(cluster, old).await
+    assert_not_member_and_kill(cluster, old).await
 }
 
 /// The old id on an emptied disk knows nothing. Its certificate is still good, and neither its vote nor a call in its
@@ -98,14 +98,14 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
     std::fs::remove_dir_all(cluster.node(old).data())?;
     cluster.node(old).start(&cluster.binaries().kmsd, &[])?;
     let own = status(cluster, old).await?;
-    let speaker = Speaker {
+    let raft_caller = RaftCaller {
         cluster,
         node: old,
         store_id: store_id_of(&own)?,
         boot_count: own.boot_count,
     };
     for peer in cluster.nodes_of(REGION) {
-        let header = Some(speaker.header(&peer));
+        let header = Some(raft_caller.header(&peer));
         let vote = VoteRequest {
             header: header.clone(),
             vote: Some(RaftVote {
@@ -115,9 +115,9 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
             }),
             ..Default::default()
         };
-        let mut raft = speaker.raft(&peer)?;
-        let asked = raft.vote(within(vote.clone(), CALL)).await.map(drop);
-        let asked_before = raft.pre_vote(within(vote, CALL)).await.map(drop);
+        let mut raft = raft_caller.raft(&peer)?;
+        let voted = raft.vote(within(vote.clone(), CALL)).await.map(drop);
+        let pre_voted = raft.pre_vote(within(vote, CALL)).await.map(drop);
         let read = raft
             .read_index(within(
                 ReadIndexRequest {
@@ -128,7 +128,7 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
             ))
             .await
             .map(drop);
-        for refused in [asked, asked_before, read] {
+        for refused in [voted, pre_voted, read] {
             let refused = refused.expect_err("a removed id is answered");
             assert_eq!(
                 (refused.code(), refused.message()),
@@ -147,10 +147,10 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
         status(cluster, old).await?.incarnation.is_empty(),
         "{old} received log entries"
     );
-    stays_no_member(cluster, old).await
+    assert_not_member_and_kill(cluster, old).await
 }
 
-async fn stays_no_member(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()> {
+async fn assert_not_member_and_kill(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()> {
     for node in cluster.nodes_of(REGION) {
         let members = status(cluster, &node).await?.members;
         assert!(
@@ -163,7 +163,7 @@ async fn stays_no_member(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_its_disk_is_replaced_and_its_old_id_never_votes_again() -> anyhow::Result<()> {
+async fn node_without_disk_is_replaced_and_its_id_never_votes_again() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("replacement", &[REGION], 3).await?;
     for round in 0..rounds(1, 10) {
         let writers = Writers::start(&cluster, REGION, 3).await?;
@@ -174,13 +174,13 @@ async fn a_node_that_lost_its_disk_is_replaced_and_its_old_id_never_votes_again(
         let old_disk = cluster.folder().join(format!("old-disk-{round}"));
         copy_folder(&cluster.node(&victim).data(), &old_disk)?;
         let newcomer = wipe_and_replace(&mut cluster, &victim).await?;
-        let promises = writers.stop().await?;
-        verify(&cluster, &newcomer, &promises).await?;
+        let acknowledged = writers.stop().await?;
+        verify(&cluster, &newcomer, &acknowledged).await?;
         figure(
             "disk gone",
             &format!(
                 "{victim} replaced by {newcomer}, {} promises kept",
-                count(&promises)
+                count(&acknowledged)
             ),
         );
         assert!(
@@ -197,7 +197,7 @@ async fn a_node_that_lost_its_disk_is_replaced_and_its_old_id_never_votes_again(
 }
 
 /// Counts that the true disk lives on for after it was copied: what the copy would have to make good.
-const LIVED_ON: u32 = 10;
+const BOOT_COUNT_LEAD: u32 = 10;
 
 /// How fast the boot count of this test's nodes rises.
 const BOOT_COUNT_INTERVAL: Duration = Duration::from_millis(200);
@@ -214,18 +214,18 @@ fn boot_counts(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Vec<u64>> {
 }
 
 /// The true disk lives on: writes, and a boot count that its peers remember.
-async fn live_on(cluster: &Cluster, victim: &NodeName) -> anyhow::Result<Vec<Promise>> {
+async fn advance_boot_count(cluster: &Cluster, victim: &NodeName) -> anyhow::Result<Vec<Promise>> {
     cluster.start(victim)?;
     cluster.region_ready(REGION).await?;
     let writers = Writers::start(cluster, REGION, 2).await?;
-    tokio::time::sleep(BOOT_COUNT_INTERVAL * (LIVED_ON + 5)).await;
-    let promises = writers.stop().await?;
+    tokio::time::sleep(BOOT_COUNT_INTERVAL * (BOOT_COUNT_LEAD + 5)).await;
+    let acknowledged = writers.stop().await?;
     cluster.stop(victim)?;
-    Ok(promises)
+    Ok(acknowledged)
 }
 
 /// Starts a node that has to end by itself without having served, and tells how often its log has `word` then.
-async fn starts_and_ends(cluster: &Cluster, node: &NodeName, word: &str) -> anyhow::Result<usize> {
+async fn start_and_expect_exit(cluster: &Cluster, node: &NodeName, word: &str) -> anyhow::Result<usize> {
     // It may be gone before the system has shown it.
     let _ = cluster.start(node);
     let deadline = Instant::now() + SETTLED;
@@ -243,7 +243,7 @@ async fn starts_and_ends(cluster: &Cluster, node: &NodeName, word: &str) -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_started_from_an_old_copy_of_its_disk_is_refused_by_its_peers() -> anyhow::Result<()> {
+async fn node_on_stale_disk_copy_is_rejected_by_its_peers() -> anyhow::Result<()> {
     let interval = u64::try_from(BOOT_COUNT_INTERVAL.as_millis())?;
     let fast = |plan: &mut Plan| plan.boot_count_interval_ms = Some(interval);
     let cluster = TestCluster::start_with("old-copy", &[REGION], 3, fast).await?;
@@ -253,35 +253,35 @@ async fn a_node_started_from_an_old_copy_of_its_disk_is_refused_by_its_peers() -
         let copy = cluster.folder().join(format!("old-copy-{round}"));
         cluster.stop(&victim)?;
         copy_folder(&data, &copy)?;
-        let promises = live_on(&cluster, &victim).await?;
+        let acknowledged = advance_boot_count(&cluster, &victim).await?;
         let kept = cluster.folder().join(format!("true-disk-{round}"));
         std::fs::rename(&data, &kept)?;
         copy_folder(&copy, &data)?;
         // Left running, it is found out and ends.
-        let said = starts_and_ends(&cluster, &victim, "old copy").await?;
-        assert!(said > 0, "its log does not say why it exited");
+        let logged = start_and_expect_exit(&cluster, &victim, "old copy").await?;
+        assert!(logged > 0, "its log does not say why it exited");
         // Started as often as its count would need to pass the true disk's, it never comes up.
         let mut refusals = log_lines(&cluster, &victim, "rejoin as a new node")?.len();
-        for _ in 0..LIVED_ON + 3 {
-            let now = starts_and_ends(&cluster, &victim, "rejoin as a new node").await?;
+        for _ in 0..BOOT_COUNT_LEAD + 3 {
+            let now = start_and_expect_exit(&cluster, &victim, "rejoin as a new node").await?;
             assert!(now > refusals, "its log does not say how to recover");
             refusals = now;
         }
         for node in cluster.nodes_of(REGION).iter().filter(|node| **node != victim) {
-            verify(&cluster, node, &promises).await?;
+            verify(&cluster, node, &acknowledged).await?;
         }
         // The true disk is put back, and is welcome.
         std::fs::remove_dir_all(&data)?;
         std::fs::rename(&kept, &data)?;
         cluster.start(&victim)?;
         cluster.region_ready(REGION).await?;
-        verify(&cluster, &victim, &promises).await?;
+        verify(&cluster, &victim, &acknowledged).await?;
         let counts = boot_counts(&cluster, &victim)?;
         let [.., copied, reached] = counts[..] else {
             anyhow::bail!("its log shows no boot counts: {counts:?}");
         };
         assert!(
-            reached > copied + u64::from(LIVED_ON),
+            reached > copied + u64::from(BOOT_COUNT_LEAD),
             "the boot count did not advance enough: {counts:?}"
         );
         same_state_hash(&cluster, REGION).await?;

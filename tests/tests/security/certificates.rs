@@ -31,21 +31,21 @@ fn reissue(cluster: &Cluster, uri: &str) -> anyhow::Result<CertificateFiles> {
 /// `kmsctl keys list` must end with this exit code and say this; never that something may have changed.
 fn must_fail(cluster: &Cluster, arguments: &[&str], code: i32, words: &str) -> anyhow::Result<()> {
     let arguments = [&["keys", "list"][..], arguments].concat();
-    let said = match cluster.kmsctl(&arguments) {
-        Ok(answer) => anyhow::bail!("the command succeeded: {answer}"),
+    let printed = match cluster.kmsctl(&arguments) {
+        Ok(response) => anyhow::bail!("the command succeeded: {response}"),
         Err(error) => error.to_string(),
     };
     anyhow::ensure!(
-        said.contains(&format!("exit status: {code}")),
-        "not {code}: {said}"
+        printed.contains(&format!("exit status: {code}")),
+        "not {code}: {printed}"
     );
-    anyhow::ensure!(said.contains(words), "{words:?} is not in: {said}");
-    anyhow::ensure!(!said.contains("a change may"), "{said}");
+    anyhow::ensure!(printed.contains(words), "{words:?} is not in: {printed}");
+    anyhow::ensure!(!printed.contains("a change may"), "{printed}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_has_the_wrong_certificate_or_port_is_told_so() -> anyhow::Result<()> {
+async fn wrong_certificate_or_port_gives_a_specific_error() -> anyhow::Result<()> {
     let cluster = TestCluster::make("refused", &[REGION], 1, |plan| plan.http_tls = true).await?;
     let node = cluster.nodes_of(REGION).remove(0);
     let files = cluster.node(&node);
@@ -91,20 +91,20 @@ fn check_files(cluster: &Cluster, node: &NodeName) -> anyhow::Result<(bool, Stri
         .args(["check-config", "--files", "--config"])
         .arg(cluster.node(node).config())
         .output()?;
-    let said = [output.stdout, output.stderr].concat();
-    Ok((output.status.success(), String::from_utf8(said)?))
+    let printed = [output.stdout, output.stderr].concat();
+    Ok((output.status.success(), String::from_utf8(printed)?))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_of_no_use_are_found_before_a_start_and_not_taken_over() -> anyhow::Result<()> {
+async fn invalid_files_fail_check_config_and_are_not_reloaded() -> anyhow::Result<()> {
     let cluster = TestCluster::make("files", &[REGION], 1, |_| ()).await?;
     let node = cluster.nodes_of(REGION).remove(0);
     let files = cluster.node(&node);
     let new = check_files(&cluster, &node)?;
     anyhow::ensure!(new.0, "a new node: {}", new.1);
     cluster.bring_up().await?;
-    let (is_fine, said) = check_files(&cluster, &node)?;
-    anyhow::ensure!(is_fine && said.contains("the node runs"), "{said}");
+    let (is_fine, printed) = check_files(&cluster, &node)?;
+    anyhow::ensure!(is_fine && printed.contains("the node runs"), "{printed}");
 
     let issue = |listener: &str, authority: &str, id: u64, valid_for| {
         let subject = Subject {
@@ -148,14 +148,17 @@ async fn files_of_no_use_are_found_before_a_start_and_not_taken_over() -> anyhow
         .arg(&root_key);
     anyhow::ensure!(command.status()?.success());
     until("the certificate to have expired", SOON, || async {
-        let (is_fine, said) = check_files(&cluster, &node)?;
+        let (is_fine, printed) = check_files(&cluster, &node)?;
         for words in [
             "client-key.pem: ",
             "admin.pem: the certificate is valid from",
             foreign,
             "root.key: ",
         ] {
-            anyhow::ensure!(!is_fine && said.contains(words), "{words:?} is not in: {said}");
+            anyhow::ensure!(
+                !is_fine && printed.contains(words),
+                "{words:?} is not in: {printed}"
+            );
         }
         Ok(())
     })

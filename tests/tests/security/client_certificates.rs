@@ -1,7 +1,7 @@
 //! Whoever has no right certificate is refused on every listener, and whoever has it is admitted on the
 //! one that it is for.
 
-use crate::support::raft_client::{Speaker, store_id_of};
+use crate::support::raft_client::{RaftCaller, store_id_of};
 use crate::support::{SETTLED, status};
 use kms_proto::admin::v1::RegionStatusRequest;
 use kms_proto::admin::v1::admin_client::AdminClient;
@@ -184,14 +184,14 @@ async fn admitted(cluster: &Cluster, endpoint: Endpoint, channel: Channel) -> bo
             .map(|_| ()),
         // Identify is answered to any node of the region that says who it is: here to node 2.
         Endpoint::Raft => {
-            let speaker = Speaker {
+            let raft_caller = RaftCaller {
                 cluster,
                 node: &NodeName::new(REGION, 2),
                 store_id: vec![1; 16],
                 boot_count: 1,
             };
             let request = IdentifyRequest {
-                header: Some(speaker.header(&NodeName::new(REGION, 1))),
+                header: Some(raft_caller.header(&NodeName::new(REGION, 1))),
             };
             RaftInternalClient::new(channel)
                 .identify(within(request, deadline))
@@ -238,7 +238,7 @@ async fn is_admitted(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_not_who_the_listener_is_for_is_refused() -> anyhow::Result<()> {
+async fn each_listener_admits_only_its_own_kind_of_certificate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("identities", &[REGION, OTHER], 3).await?;
     let node = NodeName::new(REGION, 1);
     let mut right = 0;
@@ -270,7 +270,7 @@ async fn whoever_is_not_who_the_listener_is_for_is_refused() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_refused_although_its_certificate_is_still_valid() -> anyhow::Result<()> {
+async fn removed_node_is_refused_despite_a_valid_certificate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("removed", &[REGION], 3).await?;
     let leader = cluster.leader(REGION).await?;
     let removed = cluster
@@ -281,26 +281,26 @@ async fn a_removed_node_is_refused_although_its_certificate_is_still_valid() -> 
     // From here on the test speaks in the node's name: a later life of its disk, of which the peers know nothing bad.
     let own = status(&cluster, &removed).await?;
     cluster.kill(&removed)?;
-    let speaker = Speaker {
+    let raft_caller = RaftCaller {
         cluster: &cluster,
         node: &removed,
         store_id: store_id_of(&own)?,
         boot_count: own.boot_count + 1_000,
     };
-    let ask = async || {
+    let call_as_node = async || {
         let request = ReadIndexRequest {
-            header: Some(speaker.header(&leader)),
+            header: Some(raft_caller.header(&leader)),
             ..Default::default()
         };
-        let mut raft = speaker.raft(&leader)?;
-        let answer = raft.read_index(within(request, Duration::from_secs(3))).await;
-        anyhow::Ok(answer.map(|_| ()))
+        let mut raft = raft_caller.raft(&leader)?;
+        let response = raft.read_index(within(request, Duration::from_secs(3))).await;
+        anyhow::Ok(response.map(|_| ()))
     };
-    let as_member = ask().await?;
+    let as_member = call_as_node().await?;
     assert!(as_member.is_ok(), "a member is refused: {as_member:?}");
     let id = removed.id.to_string();
     cluster.kmsctl(&["--context", REGION, "region", "remove-node", &id, "--yes"])?;
-    let refused = ask().await?.expect_err("a removed node is answered");
+    let refused = call_as_node().await?.expect_err("a removed node is answered");
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
     assert_eq!(
         refused.message(),

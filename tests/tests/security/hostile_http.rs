@@ -11,24 +11,24 @@ use std::path::Path;
 use std::time::Duration;
 
 pub(crate) const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
-const PROMISE: &str = "hostile HTTP";
+const GUARANTEE: &str = "hostile HTTP";
 
 /// The slowest is waiting for a silent connection's end.
 const DONE_WITHIN: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_signed_right_or_is_hostile_is_refused_while_others_are_served() -> anyhow::Result<()> {
+async fn bad_signatures_and_hostile_http_do_not_affect_other_callers() -> anyhow::Result<()> {
     let cluster = TestCluster::start("hostile_http", &REGIONS, 1).await?;
     cluster.make_aws_profiles().await?;
     let mut arguments = REGIONS.to_vec();
     if long() {
         arguments.push("--long");
     }
-    let Some(kept) = run(&cluster, "raw_http.py", &arguments, DONE_WITHIN).await? else {
-        skipped(PROMISE, "no Python is named");
+    let Some(checks) = run(&cluster, "raw_http.py", &arguments, DONE_WITHIN).await? else {
+        skipped(GUARANTEE, "no Python is named");
         return Ok(());
     };
-    figure(PROMISE, &format!("{} checks passed", kept.lines().count()));
+    figure(GUARANTEE, &format!("{} checks passed", checks.lines().count()));
     cluster.passed();
     Ok(())
 }

@@ -7,7 +7,7 @@ use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, long};
 use std::time::Duration;
 
-const PROMISE: &str = "HTTP fuzzing";
+const GUARANTEE: &str = "HTTP fuzzing";
 
 /// How long it runs.
 const SHORT: Duration = Duration::from_secs(20);
@@ -17,7 +17,7 @@ const LONG: Duration = Duration::from_secs(600);
 const LATER: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_input_over_http_makes_a_node_fail_hang_panic_or_grow() -> anyhow::Result<()> {
+async fn fuzzed_http_causes_no_5xx_hang_panic_or_memory_growth() -> anyhow::Result<()> {
     let cluster = TestCluster::start("http_fuzz", &REGIONS, 1).await?;
     cluster.make_aws_profiles().await?;
     let time = if long() { LONG } else { SHORT };
@@ -27,15 +27,15 @@ async fn no_input_over_http_makes_a_node_fail_hang_panic_or_grow() -> anyhow::Re
         let pid = cluster.node(&node).running().context("a node has exited")?;
         arguments.extend(["--pid".to_owned(), pid.to_string()]);
     }
-    let Some(told) = run(&cluster, "fuzz_http.py", &arguments, time + LATER).await? else {
-        skipped(PROMISE, "no Python is named");
+    let Some(printed) = run(&cluster, "fuzz_http.py", &arguments, time + LATER).await? else {
+        skipped(GUARANTEE, "no Python is named");
         return Ok(());
     };
     // How memory went, and the counts.
-    for line in told.lines().filter(|line| line.starts_with("process ")) {
-        figure(PROMISE, line);
+    for line in printed.lines().filter(|line| line.starts_with("process ")) {
+        figure(GUARANTEE, line);
     }
-    figure(PROMISE, told.lines().last().unwrap_or_default());
+    figure(GUARANTEE, printed.lines().last().unwrap_or_default());
     cluster.passed();
     Ok(())
 }

@@ -55,7 +55,7 @@ fn service(cluster: &Cluster, endpoint: Endpoint) -> (&'static str, &'static str
 }
 
 /// What is sent. Each method's first field is text or a message: a number in it does not decode.
-enum Strange {
+enum Malformed {
     UnknownMethod,
     Undecodable,
     Oversized(usize),
@@ -65,28 +65,28 @@ async fn refused(
     channel: &Channel,
     service: &str,
     method: &str,
-    strange: &Strange,
+    malformed: &Malformed,
 ) -> anyhow::Result<Status> {
     let mut grpc = Grpc::new(channel.clone()).max_encoding_message_size(usize::MAX);
     grpc.ready().await?;
     let path = |method: &str| PathAndQuery::try_from(format!("/{service}/{method}"));
-    let answer = match strange {
-        Strange::UnknownMethod => {
+    let response = match malformed {
+        Malformed::UnknownMethod => {
             let codec = ProstCodec::<Vec<u8>, Vec<u8>>::default();
             grpc.unary(within(vec![7; USUAL_BYTES], CALL), path("NoSuchMethod")?, codec)
                 .await
         }
-        Strange::Undecodable => {
+        Malformed::Undecodable => {
             let codec = ProstCodec::<u64, Vec<u8>>::default();
             grpc.unary(within(u64::MAX, CALL), path(method)?, codec).await
         }
-        Strange::Oversized(bytes) => {
+        Malformed::Oversized(bytes) => {
             let codec = ProstCodec::<Vec<u8>, Vec<u8>>::default();
             grpc.unary(within(vec![7; *bytes], CALL), path(method)?, codec)
                 .await
         }
     };
-    match answer {
+    match response {
         Ok(_) => anyhow::bail!("{service}/{method} accepted the message"),
         Err(status) => Ok(status),
     }
@@ -121,31 +121,30 @@ fn resident_kib(cluster: &Cluster, node: &NodeName) -> anyhow::Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unknown_undecodable_and_oversized_messages_are_refused_without_memory_growth() -> anyhow::Result<()>
-{
+async fn malformed_messages_are_refused_without_memory_growth() -> anyhow::Result<()> {
     let cluster = TestCluster::start("strange", &[REGION, OTHER], 1).await?;
     let node = NodeName::new(REGION, 1);
     let before = resident_kib(&cluster, &node)?;
     for listener in listeners(&cluster, &node) {
         let (service, method, files) = service(&cluster, listener.endpoint);
         let open = channel(&cluster, &node, &listener, &files)?;
-        let unknown = refused(&open, service, method, &Strange::UnknownMethod).await?;
+        let unknown = refused(&open, service, method, &Malformed::UnknownMethod).await?;
         assert_eq!(unknown.code(), Code::Unimplemented, "{service}: {unknown:?}");
         let mut undecodable = BTreeSet::new();
         for _ in 0..REPETITIONS {
-            refused(&open, service, method, &Strange::UnknownMethod).await?;
-            let status = refused(&open, service, method, &Strange::Undecodable).await?;
+            refused(&open, service, method, &Malformed::UnknownMethod).await?;
+            let status = refused(&open, service, method, &Malformed::Undecodable).await?;
             undecodable.insert(format!("{:?}: {}", status.code(), status.message()));
         }
         assert_eq!(undecodable.len(), 1, "{service}: {undecodable:?}");
         assert!(
-            undecodable.iter().all(|told| told.contains("decode")),
+            undecodable.iter().all(|error| error.contains("decode")),
             "{service}: {undecodable:?}"
         );
         for bytes in SIZES {
             // The node may close the connection while the rest is still being sent: a new one for each.
             let open = channel(&cluster, &node, &listener, &files)?;
-            refused(&open, service, method, &Strange::Oversized(bytes)).await?;
+            refused(&open, service, method, &Malformed::Oversized(bytes)).await?;
         }
         let after = resident_kib(&cluster, &node)?;
         figure(

@@ -103,7 +103,7 @@ fn metrics_of(cluster: &Cluster) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
     Ok(all)
 }
 
-async fn plant(cluster: &Cluster, canaries: &mut Canaries) -> anyhow::Result<()> {
+async fn generate_canaries(cluster: &Cluster, canaries: &mut Canaries) -> anyhow::Result<()> {
     let mut kms = any_kms(cluster, REGION)?;
     let key = create_key(&mut kms, true).await?;
     replicate(cluster, REGION, OTHER, &key).await?;
@@ -148,13 +148,13 @@ async fn plant(cluster: &Cluster, canaries: &mut Canaries) -> anyhow::Result<()>
             number_of_bytes: Some(33),
             ..Default::default()
         };
-        let sealed = kms
+        let encrypted = kms
             .generate_data_key_without_plaintext(within(request, CALL))
             .await?
             .into_inner();
         canaries.add(
             "a data key made without plaintext",
-            &decrypt(&mut kms, &sealed.ciphertext_blob).await?,
+            &decrypt(&mut kms, &encrypted.ciphertext_blob).await?,
         );
         let request = GenerateRandomRequest {
             number_of_bytes: Some(33),
@@ -186,13 +186,13 @@ async fn no_secret_is_in_any_file_log_or_metric() -> anyhow::Result<()> {
     })
     .await?;
     let mut canaries = Canaries::default();
-    plant(&cluster, &mut canaries).await?;
-    key_types::plant(&cluster, &mut canaries).await?;
+    generate_canaries(&cluster, &mut canaries).await?;
+    key_types::generate_canaries(&cluster, &mut canaries).await?;
     for region in [REGION, OTHER] {
         cluster.kmsctl(&["--context", region, "region", "snapshot"])?;
     }
     back_up(&cluster)?;
-    let searched = everything(&cluster)?;
+    let searched = collect_node_output(&cluster)?;
     let bytes: usize = searched.iter().map(|(_, bytes)| bytes.len()).sum();
     for (place, content) in &searched {
         // A node's TLS keys lie in its tls folder, where they belong; nothing else may.
@@ -218,7 +218,7 @@ async fn no_secret_is_in_any_file_log_or_metric() -> anyhow::Result<()> {
 /// Leaves in a node's folder a backup, what is said of it when it is whole and when it was changed, and a node that begins anew from it.
 fn back_up(cluster: &Cluster) -> anyhow::Result<()> {
     let node = cluster.node(&cluster.nodes_of(REGION)[0]);
-    let [file, damaged, anew] =
+    let [file, damaged, restore_config] =
         ["a.backup", "damaged", "anew.toml"].map(|name| node.folder.join(name).display().to_string());
     let mut shown = cluster.kmsctl(&["--context", REGION, "backup", "create", "--out", &file])?;
     let mut bytes = std::fs::read(&file)?;
@@ -227,18 +227,18 @@ fn back_up(cluster: &Cluster) -> anyhow::Result<()> {
     std::fs::write(&damaged, bytes)?;
     let config = std::fs::read_to_string(node.config())?;
     let config = config.replace("data_dir = \"data\"", "data_dir = \"restored\"");
-    std::fs::write(&anew, config.replace("node_id = 1", "node_id = 9"))?;
+    std::fs::write(&restore_config, config.replace("node_id = 1", "node_id = 9"))?;
     for (command, option) in [("verify-backup", None), ("restore", Some("--from"))] {
         for from in [&damaged, &file] {
             let mut kmsd = Command::new(&cluster.binaries().kmsd);
             let output = kmsd
-                .args([command, "--config", &anew])
+                .args([command, "--config", &restore_config])
                 .args(option)
                 .arg(from)
                 .output()?;
-            let said = String::from_utf8([output.stdout, output.stderr].concat())?;
-            assert_eq!(output.status.success(), from == &file, "{said}");
-            shown += &said;
+            let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+            assert_eq!(output.status.success(), from == &file, "{printed}");
+            shown += &printed;
         }
     }
     anyhow::ensure!(node.folder.join("restored").exists(), "nothing was restored");
@@ -247,7 +247,7 @@ fn back_up(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 /// What every node shows and leaves behind; ends the nodes.
-fn everything(cluster: &Cluster) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
+fn collect_node_output(cluster: &Cluster) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
     let mut searched = metrics_of(cluster)?;
     for node in cluster.nodes() {
         cluster.stop(&node)?;

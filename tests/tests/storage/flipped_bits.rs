@@ -52,27 +52,27 @@ enum Outcome {
     Refused(String),
 }
 
-async fn start(cluster: &Cluster, node: &NodeName, promises: &[Promise]) -> anyhow::Result<Outcome> {
+async fn start(cluster: &Cluster, node: &NodeName, acknowledged: &[Promise]) -> anyhow::Result<Outcome> {
     let log = cluster.node(node).log();
     fs::write(&log, "")?;
     if cluster.start(node).is_err() {
         return Ok(Outcome::Refused(fs::read_to_string(&log)?));
     }
     let begun = Instant::now();
-    let (ciphertext, plaintext) = &promises[0].ciphertexts[0];
+    let (ciphertext, plaintext) = &acknowledged[0].ciphertexts[0];
     loop {
         if cluster.node(node).running().is_none() {
             return Ok(Outcome::Refused(fs::read_to_string(&log)?));
         }
-        let opened = decrypt(&mut cluster.kms(node)?, ciphertext).await;
-        match opened {
-            Ok(opened) => {
-                assert_eq!(opened, *plaintext);
+        let decrypted = decrypt(&mut cluster.kms(node)?, ciphertext).await;
+        match decrypted {
+            Ok(decrypted) => {
+                assert_eq!(decrypted, *plaintext);
                 return Ok(Outcome::Served);
             }
             Err(error) if begun.elapsed() > DECIDED_WITHIN => {
-                let said = fs::read_to_string(&log)?;
-                return Ok(Outcome::Refused(format!("{error:#}\n{said}")));
+                let logged = fs::read_to_string(&log)?;
+                return Ok(Outcome::Refused(format!("{error:#}\n{logged}")));
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
@@ -80,7 +80,7 @@ async fn start(cluster: &Cluster, node: &NodeName, promises: &[Promise]) -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flipped_bit_is_named_or_without_effect_and_never_gives_another_plaintext() -> anyhow::Result<()> {
+async fn flipped_bit_is_reported_or_harmless() -> anyhow::Result<()> {
     let cluster = TestCluster::start_with("flipped-bits", &[REGION], 1, |plan| {
         plan.snapshot_every_entries = Some(200);
     })
@@ -97,7 +97,7 @@ async fn a_flipped_bit_is_named_or_without_effect_and_never_gives_another_plaint
         Ok(())
     })
     .await?;
-    let promises = writers.stop().await?;
+    let acknowledged = writers.stop().await?;
     cluster.stop(node)?;
     let folder = cluster.folder().join(REGION);
     let kept = files_of(&folder)?;
@@ -115,19 +115,19 @@ async fn a_flipped_bit_is_named_or_without_effect_and_never_gives_another_plaint
             }
             let (path, bytes) = of_kind[rand::random_range(0..of_kind.len())];
             let (at, bit) = (rand::random_range(0..bytes.len()), rand::random_range(0..8));
-            let mut spoiled = bytes.clone();
-            spoiled[at] ^= 1 << bit;
-            fs::write(path, spoiled)?;
+            let mut corrupted = bytes.clone();
+            corrupted[at] ^= 1 << bit;
+            fs::write(path, corrupted)?;
             let what = format!("bit {bit} of byte {at} of {}", path.display());
-            let how = match start(&cluster, node, &promises).await.context(what.clone())? {
+            let how = match start(&cluster, node, &acknowledged).await.context(what.clone())? {
                 Outcome::Served => {
-                    verify(&cluster, node, &promises).await.context(what)?;
+                    verify(&cluster, node, &acknowledged).await.context(what)?;
                     "served"
                 }
-                Outcome::Refused(said) => {
+                Outcome::Refused(logged) => {
                     assert!(
-                        said.contains(word) && !said.contains("panicked"),
-                        "{what}: {said}"
+                        logged.contains(word) && !logged.contains("panicked"),
+                        "{what}: {logged}"
                     );
                     "refused"
                 }

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 const REGION: &str = "us-east-1";
-const PROMISE: &str = "full disks";
+const GUARANTEE: &str = "full disks";
 
 /// Room for the reserve, the file system's own notes, log, image and snapshots.
 const DISK_MIB: u64 = 224;
@@ -114,10 +114,9 @@ async fn disable(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_full_disks_decrypt_goes_on_rights_can_be_taken_away_and_all_recovers_by_itself()
--> anyhow::Result<()> {
+async fn full_disks_allow_decrypt_and_disable_and_recover_automatically() -> anyhow::Result<()> {
     if !available() {
-        skipped(PROMISE, "they need root and loop devices");
+        skipped(GUARANTEE, "they need root and loop devices");
         return Ok(());
     }
     let cluster = TestCluster::make("full-disk", &[REGION], 3, |plan| {
@@ -156,10 +155,10 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         let decrypters = Callers::start(clients.clone(), move |mut kms| {
             let ciphertext = ciphertext.clone();
             async move {
-                let opened = decrypt(&mut kms, &ciphertext)
+                let decrypted = decrypt(&mut kms, &ciphertext)
                     .await
                     .context("Decrypt on a full disk")?;
-                anyhow::ensure!(opened == b"kept", "the plaintext differs");
+                anyhow::ensure!(decrypted == b"kept", "the plaintext differs");
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 Ok(())
             }
@@ -167,12 +166,12 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         let folders = nodes.iter().map(|node| cluster.node(node).data());
         let fillers = folders.clone().map(|folder| Filler::start(&folder));
         let fillers: Vec<Filler> = fillers.collect::<anyhow::Result<_>>()?;
-        let mut said = String::new();
+        let mut message = String::new();
         for kms in &clients {
-            said = refused_by_disk(kms.clone(), &key_id).await?;
+            message = refused_by_disk(kms.clone(), &key_id).await?;
         }
-        let named = folders.filter(|folder| said.contains(&folder.display().to_string()));
-        anyhow::ensure!(named.count() >= 2, "it does not name the disks: {said}");
+        let named = folders.filter(|folder| message.contains(&folder.display().to_string()));
+        anyhow::ensure!(named.count() >= 2, "it does not name the disks: {message}");
         disable(&mut clients[round % 3].clone(), &doomed).await?;
         // The load goes on while snapshots, images and Pulses fall due.
         tokio::time::sleep(Duration::from_secs(5)).await;
@@ -183,18 +182,18 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         })
         .await?;
         let recovered_ms = since.elapsed().as_millis();
-        let promises = writers.stop().await?;
-        let opened = decrypters.end().await?;
+        let acknowledged = writers.stop().await?;
+        let decrypted = decrypters.end().await?;
         for node in &nodes {
-            verify(cluster, node, &promises).await?;
+            verify(cluster, node, &acknowledged).await?;
         }
         same_state_hash(cluster, REGION).await?;
         anyhow::ensure!(processes() == running, "a node has restarted");
-        let kept = count(&promises);
+        let kept = count(&acknowledged);
         figure(
-            PROMISE,
+            GUARANTEE,
             &format!(
-                "filling {round}: {opened} Decrypts without a failure, {kept} writes kept, changes resumed after \
+                "filling {round}: {decrypted} Decrypts without a failure, {kept} writes kept, changes resumed after \
                  {recovered_ms} ms"
             ),
         );
@@ -224,18 +223,17 @@ async fn is_full(folder: &Path) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_and_a_restore_without_room_say_so_leave_nothing_behind_and_work_once_there_is()
--> anyhow::Result<()> {
+async fn backup_and_restore_fail_cleanly_on_a_full_disk() -> anyhow::Result<()> {
     if !available() {
-        skipped(PROMISE, "they need root and loop devices");
+        skipped(GUARANTEE, "they need root and loop devices");
         return Ok(());
     }
     let mut cluster = TestCluster::start("no-room", &[REGION], 1).await?;
     let folder = cluster.folder().join("backups");
     let device = BlockDevice::make_of(16, cluster.folder().join("backups.ext4"), folder.clone())?;
-    let ciphertext = back_up_without_room(&cluster, &folder).await;
+    let ciphertext = back_up_to_full_disk(&cluster, &folder).await;
     let outcome = match ciphertext {
-        Ok(ciphertext) => restore_without_room(&mut cluster, &folder, &ciphertext).await,
+        Ok(ciphertext) => restore_to_full_disk(&mut cluster, &folder, &ciphertext).await,
         Err(error) => Err(error),
     };
     cluster.kill_all(&cluster.nodes())?;
@@ -246,7 +244,7 @@ async fn a_backup_and_a_restore_without_room_say_so_leave_nothing_behind_and_wor
 }
 
 /// By hand and by the region itself. Answers a ciphertext from before the backups.
-async fn back_up_without_room(cluster: &TestCluster, folder: &Path) -> anyhow::Result<Vec<u8>> {
+async fn back_up_to_full_disk(cluster: &TestCluster, folder: &Path) -> anyhow::Result<Vec<u8>> {
     let mut kms = any_kms(cluster, REGION)?;
     let key_id = create_key(&mut kms, false).await?;
     let ciphertext = encrypt(&mut kms, &key_id, b"kept").await?;
@@ -267,9 +265,9 @@ async fn back_up_without_room(cluster: &TestCluster, folder: &Path) -> anyhow::R
     let node = cluster.nodes_of(REGION)[0].clone();
     keep_backups(cluster, &node, "every_h = 1\nkeep = 2")?;
     until("the node to log the failed backup", REFUSED_WITHIN, || async {
-        let said = log_lines(cluster, &node, "the scheduled backup failed")?;
-        let said = said.first().context("nothing is logged")?;
-        anyhow::ensure!(said.contains("No space left"), "{said}");
+        let message = log_lines(cluster, &node, "the scheduled backup failed")?;
+        let message = message.first().context("nothing is logged")?;
+        anyhow::ensure!(message.contains("No space left"), "{message}");
         Ok(())
     })
     .await?;
@@ -286,7 +284,7 @@ async fn back_up_without_room(cluster: &TestCluster, folder: &Path) -> anyhow::R
     Ok(ciphertext)
 }
 
-async fn restore_without_room(
+async fn restore_to_full_disk(
     cluster: &mut TestCluster,
     folder: &Path,
     ciphertext: &[u8],
@@ -323,7 +321,7 @@ async fn restore_without_room(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_full_disk_of_three_does_not_stop_the_region() -> anyhow::Result<()> {
     if !available() {
-        skipped(PROMISE, "they need root and loop devices");
+        skipped(GUARANTEE, "they need root and loop devices");
         return Ok(());
     }
     let cluster = TestCluster::make("one-full-disk", &[REGION], 3, |_| ()).await?;
@@ -374,7 +372,7 @@ async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
     drop(filler);
     same_state_hash(cluster, REGION).await?;
     figure(
-        PROMISE,
+        GUARANTEE,
         &format!("one of three: {} changes, none failed", calls * 50),
     );
     Ok(())
@@ -382,7 +380,7 @@ async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
 
 /// The layer below storage fails as a thin volume does whose pool is full. What the disk holds is not known then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_sync_fails_stops_at_once_and_rejoins_after_a_restart() -> anyhow::Result<()> {
+async fn node_exits_on_failed_sync_and_rejoins_after_restart() -> anyhow::Result<()> {
     let cluster = TestCluster::start("failing-sync", &[REGION], 3).await?;
     let nodes = cluster.nodes_of(REGION);
     for node in &nodes {
@@ -396,16 +394,19 @@ async fn a_node_whose_sync_fails_stops_at_once_and_rejoins_after_a_restart() -> 
             Ok(File::open(files.data().join("lock"))?.try_lock()?)
         })
         .await?;
-        let said = log_lines(&cluster, node, "the log cannot be written; aborting the process")?;
-        anyhow::ensure!(said.len() == 1, "expected one error line: {said:?}");
+        let message = log_lines(&cluster, node, "the log cannot be written; aborting the process")?;
+        anyhow::ensure!(message.len() == 1, "expected one error line: {message:?}");
         std::fs::remove_file(&fault)?;
         cluster.start(node)?;
         cluster.region_ready(REGION).await?;
-        let promises = writers.stop().await?;
+        let acknowledged = writers.stop().await?;
         for node in &nodes {
-            verify(&cluster, node, &promises).await?;
+            verify(&cluster, node, &acknowledged).await?;
         }
-        anyhow::ensure!(count(&promises) > 10, "the load was too small to mean anything");
+        anyhow::ensure!(
+            count(&acknowledged) > 10,
+            "the load was too small to mean anything"
+        );
     }
     same_state_hash(&cluster, REGION).await?;
     cluster.passed();

@@ -12,25 +12,25 @@ use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 /// What the node logs when it rebuilds the image.
-const SAID: &str = "rebuil";
+const REBUILD_LOG_TEXT: &str = "rebuil";
 
 fn image_folder(cluster: &Cluster, node: &NodeName) -> PathBuf {
     cluster.node(node).data().join("image")
 }
 
 fn fill_with_rubbish(folder: &std::path::Path) -> anyhow::Result<()> {
-    let mut spoiled = 0;
+    let mut corrupted = 0;
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
         if path.is_file() {
             let length = usize::try_from(std::fs::metadata(&path)?.len())?.max(4_096);
             let rubbish: Vec<u8> = (0..length).map(|_| rand::random::<u8>()).collect();
             std::fs::write(path, rubbish)?;
-            spoiled += 1;
+            corrupted += 1;
         }
     }
     anyhow::ensure!(
-        spoiled > 0,
+        corrupted > 0,
         "there was nothing to corrupt in {}",
         folder.display()
     );
@@ -42,7 +42,7 @@ fn fill_with_rubbish(folder: &std::path::Path) -> anyhow::Result<()> {
 const ATTEMPTS: usize = 6;
 
 /// What all nodes of the region hold: index and state hash.
-async fn held(cluster: &Cluster) -> anyhow::Result<(u64, String)> {
+async fn current_state(cluster: &Cluster) -> anyhow::Result<(u64, String)> {
     let (index, hash) = same_state_hash(cluster, REGION).await?;
     let nodes = cluster.nodes_of(REGION);
     let seen = status(cluster, &nodes[0]).await?;
@@ -54,19 +54,19 @@ async fn held(cluster: &Cluster) -> anyhow::Result<(u64, String)> {
 async fn rebuilt(
     cluster: &Cluster,
     victims: &[NodeName],
-    promises: &[Promise],
-    spoil: impl Fn(&std::path::Path) -> anyhow::Result<()>,
+    acknowledged: &[Promise],
+    corrupt: impl Fn(&std::path::Path) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     for _ in 0..ATTEMPTS {
-        let before = until("a stable state", SETTLED, || held(cluster)).await?;
-        spoil_and_restart(cluster, victims, &spoil).await?;
-        let after = until("a stable state", SETTLED, || held(cluster)).await?;
+        let before = until("a stable state", SETTLED, || current_state(cluster)).await?;
+        corrupt_and_restart(cluster, victims, &corrupt).await?;
+        let after = until("a stable state", SETTLED, || current_state(cluster)).await?;
         assert!(after.0 >= before.0);
         // Nobody asks for anything meanwhile, and a new leader's empty entry changes no row, so that the state is the
         // same as soon as neither a Pulse nor a last use falls between the looks.
         if after.1 == before.1 {
             for node in victims {
-                verify(cluster, node, promises).await?;
+                verify(cluster, node, acknowledged).await?;
             }
             return Ok(());
         }
@@ -74,26 +74,26 @@ async fn rebuilt(
     anyhow::bail!("rebuilt {ATTEMPTS} times, but the state hash always differed")
 }
 
-async fn spoil_and_restart(
+async fn corrupt_and_restart(
     cluster: &Cluster,
     victims: &[NodeName],
-    spoil: &impl Fn(&std::path::Path) -> anyhow::Result<()>,
+    corrupt: &impl Fn(&std::path::Path) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let said: Vec<usize> = victims
+    let counts: Vec<usize> = victims
         .iter()
-        .map(|node| Ok(log_lines(cluster, node, SAID)?.len()))
+        .map(|node| Ok(log_lines(cluster, node, REBUILD_LOG_TEXT)?.len()))
         .collect::<anyhow::Result<_>>()?;
     for node in victims {
         cluster.stop(node)?;
-        spoil(&image_folder(cluster, node))?;
+        corrupt(&image_folder(cluster, node))?;
     }
     for node in victims {
         cluster.start(node)?;
     }
     cluster.region_ready(REGION).await?;
-    for (node, said_before) in victims.iter().zip(said) {
+    for (node, count_before) in victims.iter().zip(counts) {
         assert!(
-            log_lines(cluster, node, SAID)?.len() > said_before,
+            log_lines(cluster, node, REBUILD_LOG_TEXT)?.len() > count_before,
             "{node} did not log that it rebuilt its image"
         );
     }
@@ -101,19 +101,19 @@ async fn spoil_and_restart(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_or_spoiled_image_is_rebuilt_from_snapshot_and_log() -> anyhow::Result<()> {
+async fn lost_or_corrupt_image_is_rebuilt_from_snapshot_and_log() -> anyhow::Result<()> {
     let cluster = TestCluster::start("image", &[REGION], 3).await?;
     let writers = Writers::start(&cluster, REGION, 4).await?;
     tokio::time::sleep(Duration::from_millis(700)).await;
-    let promises = writers.stop().await?;
+    let acknowledged = writers.stop().await?;
     let nodes = cluster.nodes_of(REGION);
     let delete = |folder: &std::path::Path| Ok(std::fs::remove_dir_all(folder)?);
-    rebuilt(&cluster, &nodes[..1], &promises, delete).await?;
-    rebuilt(&cluster, &nodes[1..2], &promises, fill_with_rubbish).await?;
+    rebuilt(&cluster, &nodes[..1], &acknowledged, delete).await?;
+    rebuilt(&cluster, &nodes[1..2], &acknowledged, fill_with_rubbish).await?;
     // Also with the log purged: then the snapshot carries most of it.
     cluster.kmsctl(&["--context", REGION, "region", "snapshot"])?;
-    rebuilt(&cluster, &nodes, &promises, delete).await?;
-    rebuilt(&cluster, &nodes, &promises, fill_with_rubbish).await?;
+    rebuilt(&cluster, &nodes, &acknowledged, delete).await?;
+    rebuilt(&cluster, &nodes, &acknowledged, fill_with_rubbish).await?;
     cluster.passed();
     Ok(())
 }

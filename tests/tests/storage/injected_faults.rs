@@ -8,7 +8,7 @@ use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
 use std::time::Instant;
 
-const PROMISE: &str = "planted faults";
+const GUARANTEE: &str = "planted faults";
 
 async fn with_fault(fault: &str) -> anyhow::Result<TestCluster> {
     let mut cluster = TestCluster::make(fault, &["us-east-1"], 1, |_| ()).await?;
@@ -22,7 +22,7 @@ async fn with_fault(fault: &str) -> anyhow::Result<TestCluster> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stale_read_is_found_by_the_oracle_of_chaos() -> anyhow::Result<()> {
+async fn chaos_oracle_detects_an_injected_stale_read() -> anyhow::Result<()> {
     let mut cluster = with_fault("stale-read").await?;
     cluster.bring_up().await?;
     let plan = Plan {
@@ -37,7 +37,7 @@ async fn a_stale_read_is_found_by_the_oracle_of_chaos() -> anyhow::Result<()> {
         "{text}"
     );
     figure(
-        PROMISE,
+        GUARANTEE,
         &format!("a stale read is found after {:.1?}", report.took),
     );
     cluster.passed();
@@ -45,9 +45,9 @@ async fn a_stale_read_is_found_by_the_oracle_of_chaos() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_skipped_sync_is_found_by_a_power_cut() -> anyhow::Result<()> {
+async fn power_cut_test_detects_a_skipped_sync() -> anyhow::Result<()> {
     if !available() {
-        skipped(PROMISE, "power cuts need root and loop devices");
+        skipped(GUARANTEE, "power cuts need root and loop devices");
         return Ok(());
     }
     let cluster = with_fault("skipped-sync").await?;
@@ -55,7 +55,7 @@ async fn a_skipped_sync_is_found_by_a_power_cut() -> anyhow::Result<()> {
     let found = format!("{:#}", cut_power(&cluster).await.expect_err("nothing was lost"));
     assert!(found.starts_with("after the power cut"), "{found}");
     figure(
-        PROMISE,
+        GUARANTEE,
         &format!("a skipped sync is found after {:.1?}", began.elapsed()),
     );
     cluster.passed();

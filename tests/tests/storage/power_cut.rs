@@ -16,7 +16,7 @@ const REGION: &str = "us-east-1";
 const AFTER: &str = "after the power cut";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() -> anyhow::Result<()> {
+async fn power_cut_of_all_nodes_loses_no_acknowledged_write() -> anyhow::Result<()> {
     if !available() {
         skipped("power cuts", "they need root and loop devices");
         return Ok(());
@@ -60,17 +60,17 @@ async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]
             .collect::<anyhow::Result<_>>()?;
         // Nothing was answered after the freeze, so what the writers hold is what they were promised before it.
         cluster.kill_all(&nodes)?;
-        let promises = writers.stop().await?;
+        let acknowledged = writers.stop().await?;
         for (device, copy) in devices.iter_mut().zip(&copies) {
             device.power_up(copy)?;
         }
         cluster.start_all().context(AFTER)?;
         cluster.region_ready(REGION).await.context(AFTER)?;
         for node in &nodes {
-            verify(cluster, node, &promises).await.context(AFTER)?;
+            verify(cluster, node, &acknowledged).await.context(AFTER)?;
         }
         same_state_hash(cluster, REGION).await?;
-        let kept = count(&promises);
+        let kept = count(&acknowledged);
         assert!(kept > 10, "the load was too small to mean anything: {kept}");
         figure(
             "power cuts",

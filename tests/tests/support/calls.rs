@@ -19,7 +19,7 @@ pub(crate) struct Refusal {
 }
 
 /// The refusal that is expected.
-pub(crate) fn told(exception: &str, message: impl Into<String>) -> Refusal {
+pub(crate) fn expected_refusal(exception: &str, message: impl Into<String>) -> Refusal {
     Refusal {
         exception: exception.to_owned(),
         message: message.into(),
@@ -28,17 +28,17 @@ pub(crate) fn told(exception: &str, message: impl Into<String>) -> Refusal {
 
 /// The refusal of a call that must be refused.
 #[track_caller]
-pub(crate) fn refusal<T>(answer: Result<T, Status>) -> Refusal {
-    match answer {
+pub(crate) fn refusal<T>(response: Result<T, Status>) -> Refusal {
+    match response {
         Ok(_) => panic!("a call that must be refused has succeeded"),
-        Err(status) => told(&exception(&status), status.message()),
+        Err(status) => expected_refusal(&exception(&status), status.message()),
     }
 }
 
 /// The exception of a call that must be refused.
 #[track_caller]
-pub(crate) fn refused_with<T>(answer: Result<T, Status>) -> String {
-    refusal(answer).exception
+pub(crate) fn refused_with<T>(response: Result<T, Status>) -> String {
+    refusal(response).exception
 }
 
 /// A message in the form that Sign and Verify are given it.
@@ -65,22 +65,22 @@ pub(crate) fn external(spec: &str, usage: &str) -> CreateKeyRequest {
 }
 
 pub(crate) async fn create(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::Result<KeyMetadata> {
-    let made = patiently(async || kms.create_key(within(request.clone(), CALL)).await).await;
-    let answer = made.context("CreateKey")?.into_inner();
-    answer.key_metadata.context("CreateKey returned no metadata")
+    let created = retry_slow_rsa(async || kms.create_key(within(request.clone(), CALL)).await).await;
+    let response = created.context("CreateKey")?.into_inner();
+    response.key_metadata.context("CreateKey returned no metadata")
 }
 
 /// Repeats a call that makes an RSA key while there is no time for it, in which case nothing was done: the search for
 /// primes is random, and on a slow machine it may take longer than a call.
-pub(crate) async fn patiently<T>(mut call: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
+pub(crate) async fn retry_slow_rsa<T>(mut call: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
     let deadline = Instant::now() + RSA_KEY_WITHIN;
     loop {
-        let answer = call().await;
-        let slow = answer.as_ref().is_err_and(|status| {
+        let response = call().await;
+        let slow = response.as_ref().is_err_and(|status| {
             status.code() == Code::DeadlineExceeded || exception(status) == "ThrottlingException"
         });
         if !slow || Instant::now() > deadline {
-            return answer;
+            return response;
         }
     }
 }
@@ -90,8 +90,8 @@ pub(crate) async fn public_key(kms: &mut Kms, key_id: &str) -> Result<Vec<u8>, S
         key_id: key_id.to_owned(),
         ..Default::default()
     };
-    let answer = kms.get_public_key(within(request, CALL)).await?;
-    Ok(answer.into_inner().public_key)
+    let response = kms.get_public_key(within(request, CALL)).await?;
+    Ok(response.into_inner().public_key)
 }
 
 pub(crate) async fn sign(
@@ -172,8 +172,8 @@ pub(crate) async fn encrypt_with(
         encryption_algorithm: Some(algorithm.to_owned()),
         ..Default::default()
     };
-    let answer = kms.encrypt(within(request, CALL)).await?;
-    Ok(answer.into_inner().ciphertext_blob)
+    let response = kms.encrypt(within(request, CALL)).await?;
+    Ok(response.into_inner().ciphertext_blob)
 }
 
 pub(crate) async fn decrypt_with(
@@ -198,8 +198,8 @@ pub(crate) async fn derive(kms: &mut Kms, key_id: &str, public_key: &[u8]) -> Re
         public_key: public_key.to_vec(),
         ..Default::default()
     };
-    let answer = kms.derive_shared_secret(within(request, CALL)).await?;
-    Ok(answer.into_inner().shared_secret)
+    let response = kms.derive_shared_secret(within(request, CALL)).await?;
+    Ok(response.into_inner().shared_secret)
 }
 
 pub(crate) async fn encapsulate(kms: &mut Kms, key_id: &str) -> Result<EncapsulateResponse, Status> {
@@ -218,8 +218,8 @@ pub(crate) async fn decapsulate(kms: &mut Kms, key_id: &str, ciphertext: &[u8]) 
         encapsulation_algorithm: "ML_KEM".to_owned(),
         ..Default::default()
     };
-    let answer = kms.decapsulate(within(request, CALL)).await?;
-    Ok(answer.into_inner().shared_secret)
+    let response = kms.decapsulate(within(request, CALL)).await?;
+    Ok(response.into_inner().shared_secret)
 }
 
 /// Random bytes of a test's own.

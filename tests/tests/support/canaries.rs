@@ -57,7 +57,7 @@ impl Canaries {
     }
 
     /// The first canary in these bytes, but for those of the kind that belongs there.
-    pub(crate) fn found_in(&self, bytes: &[u8], but_for: Option<&str>) -> Option<String> {
+    pub(crate) fn found_in(&self, bytes: &[u8], except_kind: Option<&str>) -> Option<String> {
         for (at, head) in bytes.windows(HEAD_BYTES).enumerate() {
             let hinted = self
                 .first_two
@@ -69,7 +69,7 @@ impl Canaries {
                 .ok()
                 .and_then(|head| self.by_head.get(&head));
             for form in candidates.into_iter().flatten().map(|index| &self.forms[*index]) {
-                if Some(form.kind) != but_for && bytes[at..].starts_with(&form.bytes) {
+                if Some(form.kind) != except_kind && bytes[at..].starts_with(&form.bytes) {
                     return Some(format!("{}, {}, at {at}", form.kind, form.form));
                 }
             }
@@ -134,7 +134,7 @@ pub(crate) fn pem_bytes(pem: &str) -> Vec<u8> {
 }
 
 #[test]
-fn every_form_of_a_secret_is_found_wherever_it_lies() {
+fn every_encoding_of_a_secret_is_found_at_any_offset() {
     let mut canaries = Canaries::default();
     let key: [u8; 32] = std::array::from_fn(|i| 200 - 3 * i as u8);
     canaries.add_key("a key", &key);
@@ -154,7 +154,7 @@ fn every_form_of_a_secret_is_found_wherever_it_lies() {
 }
 
 #[test]
-fn a_pem_file_gives_its_bytes() {
+fn pem_bytes_decodes_the_first_block() {
     assert_eq!(
         pem_bytes("-----BEGIN X-----\nYXR0YWNrIGF0\nIGRhd24=\n-----END X-----\n"),
         b"attack at dawn"

@@ -180,11 +180,11 @@ async fn use_for_cryptography(kms: &mut Kms, id: &str, other: &str) -> anyhow::R
         number_of_bytes: Some(64),
         ..Default::default()
     };
-    let sealed = kms
+    let encrypted = kms
         .generate_data_key_without_plaintext(within(without, CALL))
         .await?
         .into_inner();
-    assert_eq!(decrypt(kms, &sealed.ciphertext_blob).await?.len(), 64);
+    assert_eq!(decrypt(kms, &encrypted.ciphertext_blob).await?.len(), 64);
     let random = GenerateRandomRequest {
         number_of_bytes: Some(1_024),
         ..Default::default()

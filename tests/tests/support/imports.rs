@@ -1,7 +1,7 @@
 //! Importing key material as a caller does: ask for parameters, wrap by another implementation, import.
 
 use crate::support::CALL;
-use crate::support::calls::patiently;
+use crate::support::calls::retry_slow_rsa;
 use anyhow::Context;
 use kms_proto::kms::v1::*;
 use kms_tests::client::Kms;
@@ -42,12 +42,12 @@ pub(crate) async fn get_parameters(
         wrapping_algorithm: algorithm.to_owned(),
         wrapping_key_spec: wrapping_key.to_owned(),
     };
-    let asked = patiently(async || kms.get_parameters_for_import(within(request.clone(), CALL)).await);
-    let answer = asked.await?.into_inner();
+    let pending = retry_slow_rsa(async || kms.get_parameters_for_import(within(request.clone(), CALL)).await);
+    let response = pending.await?.into_inner();
     Ok(Parameters {
         key_id: key_id.to_owned(),
-        token: answer.import_token,
-        public_key: answer.public_key,
+        token: response.import_token,
+        public_key: response.public_key,
         algorithm: algorithm.to_owned(),
     })
 }
@@ -85,8 +85,8 @@ pub(crate) async fn import(
     kms: &mut Kms,
     request: ImportKeyMaterialRequest,
 ) -> Result<ImportKeyMaterialResponse, Status> {
-    let answer = kms.import_key_material(within(request, CALL)).await?;
-    Ok(answer.into_inner())
+    let response = kms.import_key_material(within(request, CALL)).await?;
+    Ok(response.into_inner())
 }
 
 /// Asks for parameters and gives a request that imports this material.
@@ -136,8 +136,8 @@ pub(crate) async fn delete_material(
         key_id: key_id.to_owned(),
         key_material_id: material_id.map(str::to_owned),
     };
-    let answer = kms.delete_imported_key_material(within(request, CALL)).await?;
-    Ok(answer.into_inner())
+    let response = kms.delete_imported_key_material(within(request, CALL)).await?;
+    Ok(response.into_inner())
 }
 
 /// All materials of a key, oldest first.
@@ -147,8 +147,8 @@ pub(crate) async fn materials(kms: &mut Kms, key_id: &str) -> Result<Vec<Rotatio
         include_key_material: Some("ALL_KEY_MATERIAL".to_owned()),
         ..Default::default()
     };
-    let answer = kms.list_key_rotations(within(request, CALL)).await?;
-    Ok(answer.into_inner().rotations)
+    let response = kms.list_key_rotations(within(request, CALL)).await?;
+    Ok(response.into_inner().rotations)
 }
 
 pub(crate) async fn rotate_now(kms: &mut Kms, key_id: &str) -> Result<(), Status> {

@@ -10,7 +10,7 @@ use kms_tests::names::NodeName;
 use tonic::transport::Channel;
 
 /// A life of a node's disk that the test claims to be.
-pub(crate) struct Speaker<'a> {
+pub(crate) struct RaftCaller<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) node: &'a NodeName,
     /// 16 bytes.
@@ -18,7 +18,7 @@ pub(crate) struct Speaker<'a> {
     pub(crate) boot_count: u64,
 }
 
-impl Speaker<'_> {
+impl RaftCaller<'_> {
     /// The header of a call to a peer.
     pub(crate) fn header(&self, to: &NodeName) -> CallHeader {
         CallHeader {

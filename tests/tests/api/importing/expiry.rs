@@ -1,8 +1,10 @@
 //! When material and tokens expire. The nodes' clocks are moved by the `faults` feature.
 
-use super::{Ground, REGION, state_of};
+use super::{Fixture, REGION, state_of};
 use crate::region::clocks::{DAY_MS, move_clock};
-use crate::support::calls::{create, decrypt_with, encrypt_with, external, mac, refusal, refused_with, told};
+use crate::support::calls::{
+    create, decrypt_with, encrypt_with, expected_refusal, external, mac, refusal, refused_with,
+};
 use crate::support::imports::{
     NEVER_EXPIRES, import, import_material, import_request, materials, usual_parameters,
 };
@@ -20,15 +22,17 @@ const HOUR_MS: i64 = 3_600_000;
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 const EXPIRES: &str = "KEY_MATERIAL_EXPIRES";
 
-fn in_time(duration: Duration) -> Timestamp {
+fn from_now(duration: Duration) -> Timestamp {
     Timestamp::from(SystemTime::now() + duration)
 }
 
-pub(super) async fn valid_to_and_the_expiration_model_must_agree(ground: &mut Ground) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
+pub(super) async fn valid_to_and_the_expiration_model_must_agree(
+    fixture: &mut Fixture,
+) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
-    let material = ground.peer.generate(SYMMETRIC).await?.private;
-    let right = import_request(&mut kms, &mut ground.peer, &id, &material).await?;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
+    let right = import_request(&mut kms, &mut fixture.peer, &id, &material).await?;
     let with = |model: Option<&str>, valid_to: Option<Timestamp>| ImportKeyMaterialRequest {
         expiration_model: model.map(str::to_owned),
         valid_to,
@@ -38,21 +42,21 @@ pub(super) async fn valid_to_and_the_expiration_model_must_agree(ground: &mut Gr
     for (how, request) in [
         (
             "a date for material that never expires",
-            with(Some(NEVER_EXPIRES), Some(in_time(HOUR))),
+            with(Some(NEVER_EXPIRES), Some(from_now(HOUR))),
         ),
         ("no date", with(Some(EXPIRES), None)),
         ("no date, by default", with(None, None)),
         ("a date in the past", with(Some(EXPIRES), Some(long_ago))),
         (
             "more than a year",
-            with(Some(EXPIRES), Some(in_time(YEAR + HOUR))),
+            with(Some(EXPIRES), Some(from_now(YEAR + HOUR))),
         ),
-        ("an unknown model", with(Some("SOMETIMES"), Some(in_time(HOUR)))),
+        ("an unknown model", with(Some("SOMETIMES"), Some(from_now(HOUR)))),
     ] {
-        let answer = import(&mut kms, request).await;
-        assert_eq!(refused_with(answer), "ValidationException", "{how}");
+        let response = import(&mut kms, request).await;
+        assert_eq!(refused_with(response), "ValidationException", "{how}");
     }
-    let valid_to = in_time(YEAR - HOUR);
+    let valid_to = from_now(YEAR - HOUR);
     import(&mut kms, with(None, Some(valid_to))).await?;
     let key = describe(&mut kms, &id).await?;
     assert_eq!(
@@ -64,7 +68,7 @@ pub(super) async fn valid_to_and_the_expiration_model_must_agree(ground: &mut Gr
     let whole_ms = valid_to.nanos / 1_000_000 * 1_000_000;
     assert_eq!((shown.seconds, shown.nanos), (valid_to.seconds, whole_ms));
     // Importing again changes it.
-    import_material(&mut kms, &mut ground.peer, &id, &material).await?;
+    import_material(&mut kms, &mut fixture.peer, &id, &material).await?;
     let key = describe(&mut kms, &id).await?;
     assert_eq!(
         (key.expiration_model.as_deref(), key.valid_to),
@@ -80,14 +84,14 @@ struct Expiring {
 }
 
 impl Expiring {
-    async fn within(ground: &mut Ground, lasts: Duration, spec: &str, usage: &str) -> anyhow::Result<Self> {
-        let mut kms = ground.kms()?;
+    async fn within(fixture: &mut Fixture, lasts: Duration, spec: &str, usage: &str) -> anyhow::Result<Self> {
+        let mut kms = fixture.kms()?;
         let key = create(&mut kms, external(spec, usage)).await?;
-        let material = ground.peer.generate(spec).await?.private;
+        let material = fixture.peer.generate(spec).await?.private;
         let request = ImportKeyMaterialRequest {
             expiration_model: Some(EXPIRES.to_owned()),
-            valid_to: Some(in_time(lasts)),
-            ..import_request(&mut kms, &mut ground.peer, &key.key_id, &material).await?
+            valid_to: Some(from_now(lasts)),
+            ..import_request(&mut kms, &mut fixture.peer, &key.key_id, &material).await?
         };
         import(&mut kms, request).await?;
         Ok(Self { key, material })
@@ -95,16 +99,14 @@ impl Expiring {
 
     fn is_pending_import(&self) -> crate::support::calls::Refusal {
         let text = format!("{} is pending import.", self.key.arn);
-        told("KMSInvalidStateException", text)
+        expected_refusal("KMSInvalidStateException", text)
     }
 }
 
 /// Pulses tell the log that time has passed, and come once a second: nobody waits for one.
-pub(super) async fn material_is_of_no_use_from_the_moment_that_it_expires(
-    ground: &mut Ground,
-) -> anyhow::Result<()> {
-    let expiring = Expiring::within(ground, 3 * SECOND, SYMMETRIC, ENCRYPT).await?;
-    let mut kms = ground.kms()?;
+pub(super) async fn material_is_unusable_as_soon_as_it_expires(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let expiring = Expiring::within(fixture, 3 * SECOND, SYMMETRIC, ENCRYPT).await?;
+    let mut kms = fixture.kms()?;
     let id = &expiring.key.key_id;
     let shown = describe(&mut kms, id)
         .await?
@@ -114,38 +116,38 @@ pub(super) async fn material_is_of_no_use_from_the_moment_that_it_expires(
     let (mut before, mut after) = (0, 0);
     while SystemTime::now() < expires + SECOND {
         let is_past = SystemTime::now() >= expires;
-        let answer = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
+        let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
         if is_past {
             assert_eq!(
-                refusal(answer),
+                refusal(response),
                 expiring.is_pending_import(),
                 "call {after} after expiry"
             );
             after += 1;
         } else {
-            before += u32::from(answer.is_ok());
+            before += u32::from(response.is_ok());
         }
     }
     assert!(before > 0 && after > 0, "{before} calls before, {after} after");
     Ok(())
 }
 
-pub(super) async fn expired_material_and_tokens_are_of_no_use(ground: &mut Ground) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let symmetric = Expiring::within(ground, HOUR, SYMMETRIC, ENCRYPT).await?;
-    let hmac = Expiring::within(ground, HOUR, "HMAC_256", MAC).await?;
+pub(super) async fn expired_material_and_tokens_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
+    let symmetric = Expiring::within(fixture, HOUR, SYMMETRIC, ENCRYPT).await?;
+    let hmac = Expiring::within(fixture, HOUR, "HMAC_256", MAC).await?;
     let id = &symmetric.key.key_id;
     let ciphertext = encrypt_with(&mut kms, id, SYMMETRIC, b"attack at dawn").await?;
 
-    one_clock_that_is_past_it_expires_nothing(ground, id, &ciphertext).await?;
-    move_all_clocks(ground, 2 * HOUR_MS).await?;
+    one_fast_clock_expires_nothing(fixture, id, &ciphertext).await?;
+    move_all_clocks(fixture, 2 * HOUR_MS).await?;
     for expiring in [&symmetric, &hmac] {
-        becomes_pending_import(ground, &expiring.key.key_id).await?;
+        becomes_pending_import(fixture, &expiring.key.key_id).await?;
     }
-    let answer = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
-    assert_eq!(refusal(answer), symmetric.is_pending_import());
-    let answer = mac(&mut kms, &hmac.key.key_id, "HMAC_SHA_256", b"x").await;
-    assert_eq!(refusal(answer), hmac.is_pending_import());
+    let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
+    assert_eq!(refusal(response), symmetric.is_pending_import());
+    let response = mac(&mut kms, &hmac.key.key_id, "HMAC_SHA_256", b"x").await;
+    assert_eq!(refusal(response), hmac.is_pending_import());
     let entry = materials(&mut kms, id)
         .await?
         .pop()
@@ -153,25 +155,25 @@ pub(super) async fn expired_material_and_tokens_are_of_no_use(ground: &mut Groun
     assert_eq!(entry.import_state.as_deref(), Some("PENDING_IMPORT"));
     assert_eq!((entry.expiration_model, entry.valid_to), (None, None));
 
-    import_material(&mut kms, &mut ground.peer, id, &symmetric.material).await?;
-    let opened = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await?;
+    import_material(&mut kms, &mut fixture.peer, id, &symmetric.material).await?;
+    let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await?;
     assert_eq!(
-        opened.plaintext, b"attack at dawn",
+        decrypted.plaintext, b"attack at dawn",
         "reimporting restores the key"
     );
-    a_token_expires_after_a_day(ground).await
+    token_expires_after_a_day(fixture).await
 }
 
 /// It goes by the region's time, and so do the others.
-async fn one_clock_that_is_past_it_expires_nothing(
-    ground: &Ground,
+async fn one_fast_clock_expires_nothing(
+    fixture: &Fixture,
     id: &str,
     ciphertext: &[u8],
 ) -> anyhow::Result<()> {
-    let nodes = ground.cluster.nodes_of(REGION);
-    move_clock(&ground.cluster, &nodes[0], 2 * HOUR_MS)?;
+    let nodes = fixture.cluster.nodes_of(REGION);
+    move_clock(&fixture.cluster, &nodes[0], 2 * HOUR_MS)?;
     for node in &nodes {
-        let mut kms = ground.cluster.kms(node)?;
+        let mut kms = fixture.cluster.kms(node)?;
         assert_eq!(state_of(&mut kms, id).await?, "Enabled", "{node}");
         encrypt_with(&mut kms, id, SYMMETRIC, b"x").await?;
         decrypt_with(&mut kms, id, SYMMETRIC, ciphertext).await?;
@@ -180,14 +182,14 @@ async fn one_clock_that_is_past_it_expires_nothing(
 }
 
 /// Ends when every node knows that the region's time has moved.
-async fn move_all_clocks(ground: &Ground, offset_ms: i64) -> anyhow::Result<()> {
-    let nodes = ground.cluster.nodes_of(REGION);
+async fn move_all_clocks(fixture: &Fixture, offset_ms: i64) -> anyhow::Result<()> {
+    let nodes = fixture.cluster.nodes_of(REGION);
     for node in &nodes {
-        move_clock(&ground.cluster, node, offset_ms)?;
+        move_clock(&fixture.cluster, node, offset_ms)?;
     }
     until("the nodes to agree on the time", SETTLED, || async {
         for node in &nodes {
-            let offset_ms = ground.cluster.status(node).await?.clock_offset_ms;
+            let offset_ms = fixture.cluster.status(node).await?.clock_offset_ms;
             let agrees = offset_ms.is_some_and(|offset_ms| offset_ms.abs() < 1_000);
             anyhow::ensure!(agrees, "{node} is off by {offset_ms:?} ms");
         }
@@ -196,12 +198,12 @@ async fn move_all_clocks(ground: &Ground, offset_ms: i64) -> anyhow::Result<()> 
     .await
 }
 
-async fn becomes_pending_import(ground: &Ground, key_id: &str) -> anyhow::Result<()> {
+async fn becomes_pending_import(fixture: &Fixture, key_id: &str) -> anyhow::Result<()> {
     until(
         &format!("the material of {key_id} to expire"),
         SETTLED,
         || async {
-            let mut kms = any_kms(&ground.cluster, REGION)?;
+            let mut kms = any_kms(&fixture.cluster, REGION)?;
             let state = state_of(&mut kms, key_id).await?;
             anyhow::ensure!(state == "PendingImport", "it is {state}");
             Ok(())
@@ -210,28 +212,33 @@ async fn becomes_pending_import(ground: &Ground, key_id: &str) -> anyhow::Result
     .await
 }
 
-async fn a_token_expires_after_a_day(ground: &mut Ground) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
+async fn token_expires_after_a_day(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
-    let material = ground.peer.generate(SYMMETRIC).await?.private;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
     let parameters = usual_parameters(&mut kms, &id).await?;
-    let request = parameters.request(&mut ground.peer, &material).await?;
-    move_all_clocks(ground, DAY_MS + 3 * HOUR_MS).await?;
-    let expired = told("ExpiredImportTokenException", "The import token has expired.");
-    let answer = import(&mut kms, request.clone()).await;
-    assert_eq!(refusal(answer), expired);
+    let request = parameters.request(&mut fixture.peer, &material).await?;
+    move_all_clocks(fixture, DAY_MS + 3 * HOUR_MS).await?;
+    let expired = expected_refusal("ExpiredImportTokenException", "The import token has expired.");
+    let response = import(&mut kms, request.clone()).await;
+    assert_eq!(refusal(response), expired);
     // Once its row is gone, too: it is the token that says when it ends.
     until("log time to pass the token's expiry", SETTLED, || async {
-        let leader = ground.cluster.leader(REGION).await?;
-        let log_time = ground.cluster.status(&leader).await?.log_time.unwrap_or_default();
-        let passed = in_time(Duration::from_secs(26 * 3_600)).seconds;
+        let leader = fixture.cluster.leader(REGION).await?;
+        let log_time = fixture
+            .cluster
+            .status(&leader)
+            .await?
+            .log_time
+            .unwrap_or_default();
+        let passed = from_now(Duration::from_secs(26 * 3_600)).seconds;
         anyhow::ensure!(log_time.seconds > passed, "it is {}", log_time.seconds);
         Ok(())
     })
     .await?;
-    let answer = import(&mut kms, request).await;
-    assert_eq!(refusal(answer), expired);
-    import_material(&mut kms, &mut ground.peer, &id, &material).await?;
+    let response = import(&mut kms, request).await;
+    assert_eq!(refusal(response), expired);
+    import_material(&mut kms, &mut fixture.peer, &id, &material).await?;
     assert_eq!(state_of(&mut kms, &id).await?, "Enabled");
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! Deleting material and importing it again; several materials of one symmetric key.
 
-use super::{Ground, state_of};
+use super::{Fixture, state_of};
 use crate::support::calls::{Presented, mac};
 use crate::support::calls::{
-    create, decrypt_with, encrypt_with, external, refusal, refused_with, sign, told,
+    create, decrypt_with, encrypt_with, expected_refusal, external, refusal, refused_with, sign,
 };
 use crate::support::imports::{
     EXISTING, NEW, delete_material, import, import_as, import_material, import_request, materials, rotate_now,
@@ -19,7 +19,10 @@ const INCORRECT: &str = "IncorrectKeyMaterialException";
 const INVALID_STATE: &str = "KMSInvalidStateException";
 
 /// The materials of a key, each by its id, what it is for, and whether its bytes are there.
-pub(super) async fn shown(kms: &mut Kms, key_id: &str) -> anyhow::Result<Vec<(String, String, String)>> {
+pub(super) async fn material_states(
+    kms: &mut Kms,
+    key_id: &str,
+) -> anyhow::Result<Vec<(String, String, String)>> {
     let entry = |material: RotationsListEntry| {
         let of = |text: Option<String>| text.unwrap_or_default();
         (
@@ -31,22 +34,22 @@ pub(super) async fn shown(kms: &mut Kms, key_id: &str) -> anyhow::Result<Vec<(St
     Ok(materials(kms, key_id).await?.into_iter().map(entry).collect())
 }
 
-/// What [`shown`] is to give.
-pub(super) fn listed(materials: &[(&str, &str, &str)]) -> Vec<(String, String, String)> {
+/// What [`material_states`] is to give.
+pub(super) fn expected_states(materials: &[(&str, &str, &str)]) -> Vec<(String, String, String)> {
     let own = |(id, state, import): &(&str, &str, &str)| {
         ((*id).to_owned(), (*state).to_owned(), (*import).to_owned())
     };
     materials.iter().map(own).collect()
 }
 
-pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
-    ground: &mut Ground,
+pub(super) async fn deleted_material_is_restored_only_by_the_same_bytes(
+    fixture: &mut Fixture,
 ) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let peer = &mut ground.peer;
+    let mut kms = fixture.kms()?;
+    let peer = &mut fixture.peer;
     let key = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?;
     let id = &key.key_id;
-    let pending = || told(INVALID_STATE, format!("{} is pending import.", key.arn));
+    let pending = || expected_refusal(INVALID_STATE, format!("{} is pending import.", key.arn));
     assert_eq!((key.key_state.as_str(), key.enabled), ("PendingImport", false));
     assert_eq!((key.current_key_material_id, key.expiration_model), (None, None));
     assert_eq!(
@@ -67,14 +70,18 @@ pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
     assert_eq!(now.current_key_material_id, material_id);
     let ciphertext = encrypt_with(&mut kms, id, SYMMETRIC, b"attack at dawn").await?;
 
-    let answer = import_as(&mut kms, peer, id, &other, EXISTING).await?;
+    let response = import_as(&mut kms, peer, id, &other, EXISTING).await?;
     assert_eq!(
-        refused_with(answer),
+        refused_with(response),
         INCORRECT,
         "different bytes as existing material"
     );
-    let answer = import_as(&mut kms, peer, id, &material, NEW).await?;
-    assert_eq!(refused_with(answer), INCORRECT, "the same bytes as new material");
+    let response = import_as(&mut kms, peer, id, &material, NEW).await?;
+    assert_eq!(
+        refused_with(response),
+        INCORRECT,
+        "the same bytes as new material"
+    );
     let other_id = ImportKeyMaterialRequest {
         key_material_id: Some("0".repeat(64)),
         ..import_request(&mut kms, peer, id, &material).await?
@@ -88,9 +95,9 @@ pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
         import_type: Some(NEW.to_owned()),
         ..other_id.clone()
     };
-    let answer = import(&mut kms, new_with_id).await;
+    let response = import(&mut kms, new_with_id).await;
     assert_eq!(
-        refused_with(answer),
+        refused_with(response),
         "ValidationException",
         "an id for new material"
     );
@@ -103,18 +110,18 @@ pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
         assert_eq!(now.current_key_material_id, material_id, "the id is kept");
         assert_eq!(now.expiration_model, None);
     }
-    let awaited = listed(&[(&named, "CURRENT", "PENDING_IMPORT")]);
-    assert_eq!(shown(&mut kms, id).await?, awaited);
+    let awaited = expected_states(&[(&named, "CURRENT", "PENDING_IMPORT")]);
+    assert_eq!(material_states(&mut kms, id).await?, awaited);
     assert_eq!(
         refusal(encrypt_with(&mut kms, id, SYMMETRIC, b"x").await),
         pending()
     );
-    let answer = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await;
-    assert_eq!(refusal(answer), pending());
+    let response = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await;
+    assert_eq!(refusal(response), pending());
     let request = import_request(&mut kms, peer, id, &other).await?;
-    let answer = import(&mut kms, request).await;
+    let response = import(&mut kms, request).await;
     assert_eq!(
-        refused_with(answer),
+        refused_with(response),
         INCORRECT,
         "different bytes for deleted material"
     );
@@ -125,25 +132,25 @@ pub(super) async fn deleted_material_comes_back_by_the_same_bytes_alone(
     };
     assert_eq!(import(&mut kms, with_id).await?.key_material_id, material_id);
     assert_eq!(state_of(&mut kms, id).await?, "Enabled");
-    let opened = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await?;
-    assert_eq!(opened.plaintext, b"attack at dawn");
+    let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await?;
+    assert_eq!(decrypted.plaintext, b"attack at dawn");
     Ok(())
 }
 
 /// Asymmetric and HMAC keys: the same rules, without names of materials and without new ones.
-pub(super) async fn keys_of_other_specs_have_one_material_for_good(
-    ground: &mut Ground,
+pub(super) async fn asymmetric_and_hmac_material_cannot_be_replaced(
+    fixture: &mut Fixture,
 ) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let peer = &mut ground.peer;
+    let mut kms = fixture.kms()?;
+    let peer = &mut fixture.peer;
     for (spec, usage) in [("ECC_NIST_P256", SIGN), ("HMAC_256", MAC)] {
         let id = create(&mut kms, external(spec, usage)).await?.key_id;
         let (material, other) = (
             peer.generate(spec).await?.private,
             peer.generate(spec).await?.private,
         );
-        let answer = import_as(&mut kms, peer, &id, &material, NEW).await?;
-        assert_eq!(refused_with(answer), "UnsupportedOperationException", "{spec}");
+        let response = import_as(&mut kms, peer, &id, &material, NEW).await?;
+        assert_eq!(refused_with(response), "UnsupportedOperationException", "{spec}");
         import_material(&mut kms, peer, &id, &material).await?;
         let before = use_once(&mut kms, spec, &id).await?;
         let request = import_request(&mut kms, peer, &id, &other).await?;
@@ -181,18 +188,16 @@ async fn use_once(kms: &mut Kms, spec: &str, id: &str) -> anyhow::Result<Vec<u8>
     Ok(sign(kms, id, "ECDSA_SHA_256", &message).await?)
 }
 
-pub(super) async fn a_symmetric_key_rotates_to_material_imported_before(
-    ground: &mut Ground,
-) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let peer = &mut ground.peer;
+pub(super) async fn symmetric_key_rotates_to_imported_material(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
+    let peer = &mut fixture.peer;
     let key = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?;
     let id = &key.key_id;
-    let mut made = Vec::new();
+    let mut generated = Vec::new();
     for _ in 0..3 {
-        made.push(peer.generate(SYMMETRIC).await?.private);
+        generated.push(peer.generate(SYMMETRIC).await?.private);
     }
-    let first = import_material(&mut kms, peer, id, &made[0])
+    let first = import_material(&mut kms, peer, id, &generated[0])
         .await?
         .context("an id")?;
     let old = encrypt_with(&mut kms, id, SYMMETRIC, b"old").await?;
@@ -202,13 +207,13 @@ pub(super) async fn a_symmetric_key_rotates_to_material_imported_before(
     );
     assert_eq!(
         refusal(rotate_now(&mut kms, id).await),
-        told(INVALID_STATE, nothing)
+        expected_refusal(INVALID_STATE, nothing)
     );
 
     let described = ImportKeyMaterialRequest {
         import_type: Some(NEW.to_owned()),
         key_material_description: Some("the second".to_owned()),
-        ..import_request(&mut kms, peer, id, &made[1]).await?
+        ..import_request(&mut kms, peer, id, &generated[1]).await?
     };
     let second = import(&mut kms, described)
         .await?
@@ -218,17 +223,17 @@ pub(super) async fn a_symmetric_key_rotates_to_material_imported_before(
         (first.as_str(), "CURRENT", "IMPORTED"),
         (second.as_str(), "PENDING_ROTATION", "IMPORTED"),
     ];
-    assert_eq!(shown(&mut kms, id).await?, listed(&waiting));
-    let answer = import_as(&mut kms, peer, id, &made[2], NEW).await?;
+    assert_eq!(material_states(&mut kms, id).await?, expected_states(&waiting));
+    let response = import_as(&mut kms, peer, id, &generated[2], NEW).await?;
     assert_eq!(
-        refused_with(answer),
+        refused_with(response),
         INVALID_STATE,
         "only one material can be pending rotation"
     );
     let still = encrypt_with(&mut kms, id, SYMMETRIC, b"still").await?;
-    let opened = decrypt_with(&mut kms, id, SYMMETRIC, &still).await?;
+    let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &still).await?;
     assert_eq!(
-        opened.key_material_id.as_deref(),
+        decrypted.key_material_id.as_deref(),
         Some(first.as_str()),
         "pending material must not encrypt"
     );
@@ -238,7 +243,7 @@ pub(super) async fn a_symmetric_key_rotates_to_material_imported_before(
         (first.as_str(), "NON_CURRENT", "IMPORTED"),
         (second.as_str(), "CURRENT", "IMPORTED"),
     ];
-    assert_eq!(shown(&mut kms, id).await?, listed(&rotated));
+    assert_eq!(material_states(&mut kms, id).await?, expected_states(&rotated));
     let second_shown = materials(&mut kms, id).await?.pop().context("two materials")?;
     assert_eq!(
         second_shown.key_material_description.as_deref(),
@@ -248,34 +253,35 @@ pub(super) async fn a_symmetric_key_rotates_to_material_imported_before(
     assert!(second_shown.rotation_date.is_some());
     let new = encrypt_with(&mut kms, id, SYMMETRIC, b"new").await?;
     for (ciphertext, plaintext, material) in [(&old, &b"old"[..], &first), (&new, b"new", &second)] {
-        let opened = decrypt_with(&mut kms, id, SYMMETRIC, ciphertext).await?;
-        assert_eq!(opened.plaintext, plaintext);
-        assert_eq!(opened.key_material_id.as_ref(), Some(material));
+        let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, ciphertext).await?;
+        assert_eq!(decrypted.plaintext, plaintext);
+        assert_eq!(decrypted.key_material_id.as_ref(), Some(material));
     }
-    deleting_any_material_but_a_waiting_one_ends_the_keys_use(ground, &key, &made, [&first, &second]).await?;
-    let opened = decrypt_with(&mut kms, id, SYMMETRIC, &old).await?;
-    assert_eq!(opened.plaintext, b"old");
-    automatic_rotation_is_not_for_imported_keys(&mut kms, &key).await
+    deleting_material_blocks_the_key_unless_it_is_pending(fixture, &key, &generated, [&first, &second])
+        .await?;
+    let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &old).await?;
+    assert_eq!(decrypted.plaintext, b"old");
+    automatic_rotation_is_refused(&mut kms, &key).await
 }
 
-async fn deleting_any_material_but_a_waiting_one_ends_the_keys_use(
-    ground: &mut Ground,
+async fn deleting_material_blocks_the_key_unless_it_is_pending(
+    fixture: &mut Fixture,
     key: &KeyMetadata,
-    made: &[Vec<u8>],
+    generated: &[Vec<u8>],
     [first, second]: [&str; 2],
 ) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let peer = &mut ground.peer;
+    let mut kms = fixture.kms()?;
+    let peer = &mut fixture.peer;
     let id = &key.key_id;
     delete_material(&mut kms, id, Some(first)).await?;
     assert_eq!(state_of(&mut kms, id).await?, "PendingImport");
-    let answer = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
+    let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
     let pending = format!("{} is pending import.", key.arn);
-    assert_eq!(refusal(answer), told(INVALID_STATE, pending));
-    import_material(&mut kms, peer, id, &made[0]).await?;
+    assert_eq!(refusal(response), expected_refusal(INVALID_STATE, pending));
+    import_material(&mut kms, peer, id, &generated[0]).await?;
     assert_eq!(state_of(&mut kms, id).await?, "Enabled");
 
-    let third = import_as(&mut kms, peer, id, &made[2], NEW)
+    let third = import_as(&mut kms, peer, id, &generated[2], NEW)
         .await??
         .key_material_id;
     delete_material(&mut kms, id, third.as_deref()).await?;
@@ -288,30 +294,37 @@ async fn deleting_any_material_but_a_waiting_one_ends_the_keys_use(
         (first, "NON_CURRENT", "IMPORTED"),
         (second, "CURRENT", "IMPORTED"),
     ];
-    assert_eq!(shown(&mut kms, id).await?, listed(&left), "the entry is removed");
+    assert_eq!(
+        material_states(&mut kms, id).await?,
+        expected_states(&left),
+        "the entry is removed"
+    );
     let unknown = delete_material(&mut kms, id, third.as_deref()).await;
     assert_eq!(
         refused_with(unknown),
         "ValidationException",
         "an unknown material id"
     );
-    let again = import_as(&mut kms, peer, id, &made[2], NEW)
+    let again = import_as(&mut kms, peer, id, &generated[2], NEW)
         .await??
         .key_material_id;
     assert_ne!(again, third, "removed material gets a new id");
     Ok(())
 }
 
-async fn automatic_rotation_is_not_for_imported_keys(kms: &mut Kms, key: &KeyMetadata) -> anyhow::Result<()> {
+async fn automatic_rotation_is_refused(kms: &mut Kms, key: &KeyMetadata) -> anyhow::Result<()> {
     let request = EnableKeyRotationRequest {
         key_id: key.key_id.clone(),
         ..Default::default()
     };
-    let answer = kms.enable_key_rotation(within(request, CALL)).await;
+    let response = kms.enable_key_rotation(within(request, CALL)).await;
     let origin = format!(
         "{} origin is EXTERNAL which is not valid for this operation.",
         key.arn
     );
-    assert_eq!(refusal(answer), told("UnsupportedOperationException", origin));
+    assert_eq!(
+        refusal(response),
+        expected_refusal("UnsupportedOperationException", origin)
+    );
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! What an import token is good for.
 
-use super::{Ground, OTHER, REGION, state_of};
-use crate::support::calls::{create, external, refusal, refused_with, told};
+use super::{Fixture, OTHER, REGION, state_of};
+use crate::support::calls::{create, expected_refusal, external, refusal, refused_with};
 use crate::support::imports::{import, import_request, usual_parameters};
 use crate::support::service_model::{ENCRYPT, SYMMETRIC};
 use crate::support::{CALL, SETTLED, describe};
@@ -12,15 +12,15 @@ use kms_tests::wait::until;
 
 const INVALID: &str = "InvalidImportTokenException";
 
-pub(super) async fn altered_and_foreign_tokens_are_invalid(ground: &mut Ground) -> anyhow::Result<()> {
-    let (mut kms, mut other_region) = (ground.kms()?, ground.other()?);
+pub(super) async fn altered_and_foreign_tokens_are_invalid(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let (mut kms, mut other_region) = (fixture.kms()?, fixture.other()?);
     let request = CreateKeyRequest {
         multi_region: Some(true),
         ..external(SYMMETRIC, ENCRYPT)
     };
     let id = create(&mut kms, request).await?.key_id;
-    let material = ground.peer.generate(SYMMETRIC).await?.private;
-    let right = import_request(&mut kms, &mut ground.peer, &id, &material).await?;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
+    let right = import_request(&mut kms, &mut fixture.peer, &id, &material).await?;
     let with_token = |import_token: Vec<u8>| ImportKeyMaterialRequest {
         import_token,
         ..right.clone()
@@ -29,8 +29,8 @@ pub(super) async fn altered_and_foreign_tokens_are_invalid(ground: &mut Ground) 
     for at in (0..token.len()).step_by(5).chain([token.len() - 1]) {
         let mut altered = token.clone();
         altered[at] ^= 1;
-        let answer = import(&mut kms, with_token(altered)).await;
-        assert_eq!(refused_with(answer), INVALID, "byte {at} altered");
+        let response = import(&mut kms, with_token(altered)).await;
+        assert_eq!(refused_with(response), INVALID, "byte {at} altered");
     }
     for other in [
         token[..token.len() - 1].to_vec(),
@@ -41,8 +41,8 @@ pub(super) async fn altered_and_foreign_tokens_are_invalid(ground: &mut Ground) 
     }
     let foreign = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let of_another_key = usual_parameters(&mut kms, &foreign).await?;
-    let answer = import(&mut kms, with_token(of_another_key.token)).await;
-    assert_eq!(refused_with(answer), INVALID, "a token of another key");
+    let response = import(&mut kms, with_token(of_another_key.token)).await;
+    assert_eq!(refused_with(response), INVALID, "a token of another key");
 
     import(&mut kms, right.clone()).await?;
     assert_eq!(state_of(&mut kms, &id).await?, "Enabled");
@@ -53,74 +53,72 @@ pub(super) async fn altered_and_foreign_tokens_are_invalid(ground: &mut Ground) 
     };
     kms.replicate_key(within(replicate, CALL)).await?;
     until("the replica to await its material", SETTLED, || async {
-        let state = describe(&mut ground.other()?, &id).await?.key_state;
+        let state = describe(&mut fixture.other()?, &id).await?.key_state;
         anyhow::ensure!(state == "PendingImport", "it is {state}");
         Ok(())
     })
     .await?;
     let of_another_region = usual_parameters(&mut other_region, &id).await?;
-    let answer = import(&mut kms, with_token(of_another_region.token)).await;
-    assert_eq!(refused_with(answer), INVALID, "a token of another region");
+    let response = import(&mut kms, with_token(of_another_region.token)).await;
+    assert_eq!(refused_with(response), INVALID, "a token of another region");
     Ok(())
 }
 
-pub(super) async fn a_token_is_good_for_one_import_and_for_its_repetition(
-    ground: &mut Ground,
-) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
+pub(super) async fn token_allows_one_import_and_its_retries(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
-    let material = ground.peer.generate(SYMMETRIC).await?.private;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
     let parameters = usual_parameters(&mut kms, &id).await?;
-    let request = parameters.request(&mut ground.peer, &material).await?;
+    let request = parameters.request(&mut fixture.peer, &material).await?;
     let first = import(&mut kms, request.clone()).await?;
-    for node in ground.cluster.nodes_of(REGION) {
-        let again = import(&mut ground.cluster.kms(&node)?, request.clone()).await?;
+    for node in fixture.cluster.nodes_of(REGION) {
+        let again = import(&mut fixture.cluster.kms(&node)?, request.clone()).await?;
         assert_eq!(again, first, "the same request again on {node}");
     }
-    let anew = parameters.request(&mut ground.peer, &material).await?;
-    let answer = import(&mut kms, anew).await;
-    let used = told(INVALID, "The import token is not valid for this KMS key.");
-    assert_eq!(refusal(answer), used, "the same material, wrapped again");
+    let rewrapped = parameters.request(&mut fixture.peer, &material).await?;
+    let response = import(&mut kms, rewrapped).await;
+    let used = expected_refusal(INVALID, "The import token is not valid for this KMS key.");
+    assert_eq!(refusal(response), used, "the same material, wrapped again");
     let described = ImportKeyMaterialRequest {
         key_material_description: Some("other".to_owned()),
         ..request
     };
-    let answer = import(&mut kms, described).await;
+    let response = import(&mut kms, described).await;
     assert_eq!(
-        refused_with(answer),
+        refused_with(response),
         INVALID,
         "the same material, with another description"
     );
     Ok(())
 }
 
-pub(super) async fn parameters_of_one_node_are_good_on_another_and_outlive_the_leader(
-    ground: &mut Ground,
+pub(super) async fn parameters_work_on_any_node_and_survive_leader_loss(
+    fixture: &mut Fixture,
 ) -> anyhow::Result<()> {
-    let nodes = ground.cluster.nodes_of(REGION);
-    let mut kms = ground.kms()?;
-    for (asked, used) in [(0, 1), (1, 2), (2, 0)] {
+    let nodes = fixture.cluster.nodes_of(REGION);
+    let mut kms = fixture.kms()?;
+    for (issuer, used) in [(0, 1), (1, 2), (2, 0)] {
         let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
-        let material = ground.peer.generate(SYMMETRIC).await?.private;
-        let mut asked = ground.cluster.kms(&nodes[asked])?;
-        let request = import_request(&mut asked, &mut ground.peer, &id, &material).await?;
-        import(&mut ground.cluster.kms(&nodes[used])?, request).await?;
+        let material = fixture.peer.generate(SYMMETRIC).await?.private;
+        let mut issuer = fixture.cluster.kms(&nodes[issuer])?;
+        let request = import_request(&mut issuer, &mut fixture.peer, &id, &material).await?;
+        import(&mut fixture.cluster.kms(&nodes[used])?, request).await?;
     }
 
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
-    let material = ground.peer.generate(SYMMETRIC).await?.private;
-    let leader = ground.cluster.leader(REGION).await?;
-    let mut asked = ground.cluster.kms(&leader)?;
-    let request = import_request(&mut asked, &mut ground.peer, &id, &material).await?;
-    ground.cluster.kill(&leader)?;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
+    let leader = fixture.cluster.leader(REGION).await?;
+    let mut issuer = fixture.cluster.kms(&leader)?;
+    let request = import_request(&mut issuer, &mut fixture.peer, &id, &material).await?;
+    fixture.cluster.kill(&leader)?;
     let survivor = nodes.iter().find(|node| **node != leader);
-    let mut survivor = ground.cluster.kms(survivor.context("two nodes are left")?)?;
+    let mut survivor = fixture.cluster.kms(survivor.context("two nodes are left")?)?;
     until("another leader to accept the import", SETTLED, || {
         let (mut kms, request) = (survivor.clone(), request.clone());
         async move { Ok(import(&mut kms, request).await?) }
     })
     .await?;
     assert_eq!(state_of(&mut survivor, &id).await?, "Enabled");
-    ground.cluster.start(&leader)?;
-    ground.cluster.region_ready(REGION).await
+    fixture.cluster.start(&leader)?;
+    fixture.cluster.region_ready(REGION).await
 }

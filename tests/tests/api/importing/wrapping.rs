@@ -1,8 +1,8 @@
 //! How material is wrapped.
 
-use super::{Ground, state_of};
+use super::{Fixture, state_of};
 use crate::support::calls::{
-    create, decrypt_with, encrypt_with, external, key_of, refusal, refused_with, told,
+    create, decrypt_with, encrypt_with, expected_refusal, external, key_of, refusal, refused_with,
 };
 use crate::support::describe;
 use crate::support::imports::{
@@ -21,13 +21,13 @@ fn public_key_bytes(wrapping_key: &str) -> usize {
 }
 
 /// One key is given the same bytes under each: that it knows them again shows that they arrived whole.
-pub(super) async fn every_algorithm_and_wrapping_key_size_takes_symmetric_material(
-    ground: &mut Ground,
+pub(super) async fn symmetric_material_imports_with_every_wrapping_option(
+    fixture: &mut Fixture,
 ) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
+    let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
-    let material = ground.peer.generate(SYMMETRIC).await?.private;
-    let first = import_material(&mut kms, &mut ground.peer, &id, &material).await?;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
+    let first = import_material(&mut kms, &mut fixture.peer, &id, &material).await?;
     assert!(first.is_some(), "a symmetric key has no material id");
     let ciphertext = encrypt_with(&mut kms, &id, SYMMETRIC, b"attack at dawn").await?;
     for wrapping_key in RSA {
@@ -35,12 +35,12 @@ pub(super) async fn every_algorithm_and_wrapping_key_size_takes_symmetric_materi
             delete_material(&mut kms, &id, None).await?;
             let parameters = get_parameters(&mut kms, &id, algorithm, wrapping_key).await?;
             assert_eq!(parameters.public_key.len(), public_key_bytes(wrapping_key));
-            let request = parameters.request(&mut ground.peer, &material).await?;
+            let request = parameters.request(&mut fixture.peer, &material).await?;
             let again = import(&mut kms, request).await?.key_material_id;
             assert_eq!(again, first, "{algorithm} under {wrapping_key}");
-            let opened = decrypt_with(&mut kms, &id, SYMMETRIC, &ciphertext).await?;
+            let decrypted = decrypt_with(&mut kms, &id, SYMMETRIC, &ciphertext).await?;
             assert_eq!(
-                opened.plaintext, b"attack at dawn",
+                decrypted.plaintext, b"attack at dawn",
                 "{algorithm} under {wrapping_key}"
             );
         }
@@ -48,10 +48,10 @@ pub(super) async fn every_algorithm_and_wrapping_key_size_takes_symmetric_materi
     Ok(())
 }
 
-pub(super) async fn every_other_spec_is_taken_by_an_algorithm_that_fits(
-    ground: &mut Ground,
+pub(super) async fn other_specs_import_with_a_compatible_algorithm(
+    fixture: &mut Fixture,
 ) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
+    let mut kms = fixture.kms()?;
     let cases = [
         ("RSA_2048", SIGN, "RSA_AES_KEY_WRAP_SHA_1", "RSA_2048"),
         ("RSA_3072", ENCRYPT, "RSA_AES_KEY_WRAP_SHA_256", "RSA_2048"),
@@ -70,12 +70,12 @@ pub(super) async fn every_other_spec_is_taken_by_an_algorithm_that_fits(
     for (spec, usage, algorithm, wrapping_key) in cases {
         let id = create(&mut kms, external(spec, usage)).await?.key_id;
         assert_eq!(state_of(&mut kms, &id).await?, "PendingImport", "{spec}");
-        let material = ground.peer.generate(spec).await?.private;
+        let material = fixture.peer.generate(spec).await?.private;
         let parameters = get_parameters(&mut kms, &id, algorithm, wrapping_key).await?;
-        let request = parameters.request(&mut ground.peer, &material).await?;
-        let answer = import(&mut kms, request).await?;
+        let request = parameters.request(&mut fixture.peer, &material).await?;
+        let response = import(&mut kms, request).await?;
         assert_eq!(
-            answer.key_material_id, None,
+            response.key_material_id, None,
             "{spec}: only symmetric keys have a material id"
         );
         let key = describe(&mut kms, &id).await?;
@@ -88,8 +88,8 @@ pub(super) async fn every_other_spec_is_taken_by_an_algorithm_that_fits(
     Ok(())
 }
 
-pub(super) async fn algorithms_that_do_not_fit_are_refused(ground: &mut Ground) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
+pub(super) async fn incompatible_algorithms_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
     let unsupported = "UnsupportedOperationException";
     let too_long = RSA
         .iter()
@@ -99,12 +99,12 @@ pub(super) async fn algorithms_that_do_not_fit_are_refused(ground: &mut Ground) 
         let id = create(&mut kms, external(spec, SIGN)).await?.key_id;
         for wrapping_key in too_long_for {
             for algorithm in ["RSAES_OAEP_SHA_1", "RSAES_OAEP_SHA_256"] {
-                let answer = get_parameters(&mut kms, &id, algorithm, wrapping_key).await;
+                let response = get_parameters(&mut kms, &id, algorithm, wrapping_key).await;
                 let text = format!(
                     "Key material of KeySpec {spec} cannot be imported with WrappingAlgorithm {algorithm} and \
                      WrappingKeySpec {wrapping_key}."
                 );
-                assert_eq!(refusal(answer), told(unsupported, text));
+                assert_eq!(refusal(response), expected_refusal(unsupported, text));
             }
         }
     }
@@ -116,32 +116,38 @@ pub(super) async fn algorithms_that_do_not_fit_are_refused(ground: &mut Ground) 
         ("RSAES_OAEP_SHA_384", "RSA_2048", "ValidationException"),
         ("RSAES_OAEP_SHA_256", "RSA_1024", "ValidationException"),
     ] {
-        let answer = get_parameters(&mut kms, &id, algorithm, wrapping_key).await;
+        let response = get_parameters(&mut kms, &id, algorithm, wrapping_key).await;
         assert_eq!(
-            refused_with(answer),
+            refused_with(response),
             exception,
             "{algorithm} under {wrapping_key}"
         );
     }
-    let made_here = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?;
-    let answer = get_parameters(&mut kms, &made_here.key_id, USUAL_ALGORITHM, USUAL_WRAPPING_KEY).await;
+    let generated_key = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?;
+    let response = get_parameters(
+        &mut kms,
+        &generated_key.key_id,
+        USUAL_ALGORITHM,
+        USUAL_WRAPPING_KEY,
+    )
+    .await;
     let text = format!(
         "{} origin is AWS_KMS which is not valid for this operation.",
-        made_here.arn
+        generated_key.arn
     );
-    assert_eq!(refusal(answer), told(unsupported, text));
+    assert_eq!(refusal(response), expected_refusal(unsupported, text));
     Ok(())
 }
 
-pub(super) async fn wrong_wrapping_is_an_invalid_ciphertext_and_says_nothing_more(
-    ground: &mut Ground,
+pub(super) async fn bad_wrapping_gives_invalid_ciphertext_without_details(
+    fixture: &mut Fixture,
 ) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
+    let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
-    let material = ground.peer.generate(SYMMETRIC).await?.private;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
     let parameters = usual_parameters(&mut kms, &id).await?;
     let others = usual_parameters(&mut kms, &id).await?;
-    let peer = &mut ground.peer;
+    let peer = &mut fixture.peer;
     let right = parameters.request(peer, &material).await?;
     let wrapped = &right.encrypted_key_material;
     let altered = |at: usize| {
@@ -171,8 +177,12 @@ pub(super) async fn wrong_wrapping_is_an_invalid_ciphertext_and_says_nothing_mor
         ("not wrapped", material.clone()),
     ];
     for (how, encrypted) in wrong {
-        let answer = import(&mut kms, parameters.request_of(encrypted)).await;
-        assert_eq!(refusal(answer), told("InvalidCiphertextException", ""), "{how}");
+        let response = import(&mut kms, parameters.request_of(encrypted)).await;
+        assert_eq!(
+            refusal(response),
+            expected_refusal("InvalidCiphertextException", ""),
+            "{how}"
+        );
     }
     import(&mut kms, right).await?;
     assert_eq!(

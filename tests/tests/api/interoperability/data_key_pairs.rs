@@ -1,8 +1,8 @@
 //! Data key pairs of every spec: their private keys load there and work there with the public keys that came along.
 
-use super::{Accepted, KeyHere, Sides};
+use super::{Accepted, ClusterKey, Sides};
 use crate::support::CALL;
-use crate::support::calls::{create, decrypt_with, derive, key_of, patiently};
+use crate::support::calls::{create, decrypt_with, derive, key_of, retry_slow_rsa};
 use crate::support::service_model::{
     AGREE, DATA_KEY_PAIRS, ENCRYPT, NIST_CURVES, SYMMETRIC, signing_algorithms,
 };
@@ -45,18 +45,24 @@ async fn with_plaintext(sides: &mut Sides, under: &str, spec: &str) -> anyhow::R
         ..Default::default()
     };
     let kms = sides.here();
-    let made = patiently(async || kms.generate_data_key_pair(within(request.clone(), CALL)).await);
-    let made = made.await?.into_inner();
-    assert_eq!(made.key_pair_spec, *spec);
-    let opened = decrypt_with(sides.here(), under, SYMMETRIC, &made.private_key_ciphertext_blob).await?;
-    assert_eq!(opened.plaintext, made.private_key_plaintext, "{spec}");
+    let generated = retry_slow_rsa(async || kms.generate_data_key_pair(within(request.clone(), CALL)).await);
+    let generated = generated.await?.into_inner();
+    assert_eq!(generated.key_pair_spec, *spec);
+    let decrypted = decrypt_with(
+        sides.here(),
+        under,
+        SYMMETRIC,
+        &generated.private_key_ciphertext_blob,
+    )
+    .await?;
+    assert_eq!(decrypted.plaintext, generated.private_key_plaintext, "{spec}");
     assert_eq!(
-        opened.key_material_id.as_deref(),
-        Some(made.key_material_id.as_str())
+        decrypted.key_material_id.as_deref(),
+        Some(generated.key_material_id.as_str())
     );
     Ok(Pair {
-        private: made.private_key_plaintext,
-        public: made.public_key,
+        private: generated.private_key_plaintext,
+        public: generated.public_key,
     })
 }
 
@@ -67,15 +73,21 @@ async fn without_plaintext(sides: &mut Sides, under: &str, spec: &str) -> anyhow
         ..Default::default()
     };
     let kms = sides.here();
-    let made = patiently(async || {
+    let generated = retry_slow_rsa(async || {
         kms.generate_data_key_pair_without_plaintext(within(request.clone(), CALL))
             .await
     });
-    let made = made.await?.into_inner();
-    let opened = decrypt_with(sides.here(), under, SYMMETRIC, &made.private_key_ciphertext_blob).await?;
+    let generated = generated.await?.into_inner();
+    let decrypted = decrypt_with(
+        sides.here(),
+        under,
+        SYMMETRIC,
+        &generated.private_key_ciphertext_blob,
+    )
+    .await?;
     Ok(Pair {
-        private: opened.plaintext,
-        public: made.public_key,
+        private: decrypted.plaintext,
+        public: generated.public_key,
     })
 }
 
@@ -93,16 +105,19 @@ async fn works_there(sides: &mut Sides, spec: &str, pair: &Pair) -> anyhow::Resu
         let there = &mut sides.there;
         let algorithm = "RSAES_OAEP_SHA_256";
         let ciphertext = there.encrypt(&pair.public, algorithm, MESSAGE).await?;
-        let opened = there.decrypt(&pair.private, algorithm, &ciphertext).await?;
-        anyhow::ensure!(opened == MESSAGE, "{algorithm}");
+        let decrypted = there.decrypt(&pair.private, algorithm, &ciphertext).await?;
+        anyhow::ensure!(decrypted == MESSAGE, "{algorithm}");
     } else if NIST_CURVES.contains(&spec) {
-        let KeyHere { id, public, .. } = sides.make_here(spec, AGREE).await?;
+        let ClusterKey { id, public, .. } = sides.create_here(spec, AGREE).await?;
         let here = derive(sides.here(), &id, &pair.public).await?;
         anyhow::ensure!(here == sides.there.agree(&pair.private, &public).await?, "ECDH");
     } else if spec.starts_with("ML_KEM") {
-        let made = sides.there.encapsulate(&pair.public).await?;
-        let opened = sides.there.decapsulate(&pair.private, &made.ciphertext).await?;
-        anyhow::ensure!(opened == made.secret, "ML-KEM");
+        let generated = sides.there.encapsulate(&pair.public).await?;
+        let decrypted = sides
+            .there
+            .decapsulate(&pair.private, &generated.ciphertext)
+            .await?;
+        anyhow::ensure!(decrypted == generated.secret, "ML-KEM");
     }
     Ok(())
 }

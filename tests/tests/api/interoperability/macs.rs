@@ -1,7 +1,7 @@
 //! Message authentication codes: HMAC keys never leave, so those that both sides know were made there.
 
 use super::{Accepted, Sides};
-use crate::support::calls::{mac, random_bytes, refusal, told, verify_mac};
+use crate::support::calls::{expected_refusal, mac, random_bytes, refusal, verify_mac};
 use crate::support::service_model::{MAC, MACS};
 use anyhow::Context;
 
@@ -15,24 +15,31 @@ pub(super) async fn are_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> 
             let shared = key.imported.context("an imported key")?.private;
             let (id, name) = (&key.id, algorithm.name);
             let message = random_bytes(MESSAGE_BYTES);
-            let made_here = mac(sides.here(), id, name, &message).await?;
+            let cluster_mac = mac(sides.here(), id, name, &message).await?;
             let there = &mut sides.there;
             assert!(
-                there.accepts_mac(&shared, name, &message, &made_here).await?,
+                there.accepts_mac(&shared, name, &message, &cluster_mac).await?,
                 "{spec}"
             );
             assert!(
-                !there.accepts_mac(&shared, name, b"another", &made_here).await?,
+                !there.accepts_mac(&shared, name, b"another", &cluster_mac).await?,
                 "{spec}"
             );
             accepted.there += 1;
-            let mut made_there = there.mac(&shared, name, &message).await?;
-            let answer = verify_mac(sides.here(), id, name, &message, &made_there).await?;
-            assert!(answer.mac_valid, "a successful response must report a valid MAC");
+            let mut reference_mac = there.mac(&shared, name, &message).await?;
+            let response = verify_mac(sides.here(), id, name, &message, &reference_mac).await?;
+            assert!(
+                response.mac_valid,
+                "a successful response must report a valid MAC"
+            );
             accepted.here += 1;
-            made_there[0] ^= 1;
-            let answer = verify_mac(sides.here(), id, name, &message, &made_there).await;
-            assert_eq!(refusal(answer), told("KMSInvalidMacException", ""), "{spec}");
+            reference_mac[0] ^= 1;
+            let response = verify_mac(sides.here(), id, name, &message, &reference_mac).await;
+            assert_eq!(
+                refusal(response),
+                expected_refusal("KMSInvalidMacException", ""),
+                "{spec}"
+            );
         }
     }
     Ok(accepted)

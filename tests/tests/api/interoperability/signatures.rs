@@ -1,7 +1,7 @@
 //! Signatures: all algorithms of all specs, over every type of message.
 
-use super::{Accepted, KeyHere, Sides};
-use crate::support::calls::{Presented, random_bytes, refusal, sign, told, verify};
+use super::{Accepted, ClusterKey, Sides};
+use crate::support::calls::{Presented, expected_refusal, random_bytes, refusal, sign, verify};
 use crate::support::service_model::{SIGN, SPECS, SigningAlgorithm, can_be_imported, signing_algorithms};
 use anyhow::Context;
 use kms_tests::interop::Peer;
@@ -18,8 +18,8 @@ pub(super) async fn are_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> 
         if !usages.contains(&SIGN) {
             continue;
         }
-        let made = sides.make_here(spec, SIGN).await?;
-        are_accepted_of(sides, spec, &made, &mut accepted).await?;
+        let generated = sides.create_here(spec, SIGN).await?;
+        are_accepted_of(sides, spec, &generated, &mut accepted).await?;
         if can_be_imported(spec) {
             let imported = sides.import_here(spec, SIGN).await?;
             are_accepted_of(sides, spec, &imported, &mut accepted).await?;
@@ -31,7 +31,7 @@ pub(super) async fn are_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> 
 async fn are_accepted_of(
     sides: &mut Sides,
     spec: &str,
-    key: &KeyHere,
+    key: &ClusterKey,
     accepted: &mut Accepted,
 ) -> anyhow::Result<()> {
     for algorithm in signing_algorithms(spec) {
@@ -39,12 +39,12 @@ async fn are_accepted_of(
             let what = || format!("{spec}, {}, {message_type}", algorithm.name);
             let message = random_bytes(MESSAGE_BYTES);
             let presented = present(&mut sides.there, key, algorithm, message_type, &message).await?;
-            made_here(sides, key, algorithm, &message, &presented)
+            check_cluster_signature(sides, key, algorithm, &message, &presented)
                 .await
                 .with_context(what)?;
             accepted.there += 1;
             if key.imported.is_some() {
-                made_there(sides, key, algorithm, &message, &presented)
+                check_reference_signature(sides, key, algorithm, &message, &presented)
                     .await
                     .with_context(what)?;
                 accepted.here += 1;
@@ -57,7 +57,7 @@ async fn are_accepted_of(
 /// The message as it is given to Sign and Verify.
 async fn present(
     there: &mut Peer,
-    key: &KeyHere,
+    key: &ClusterKey,
     algorithm: &SigningAlgorithm,
     message_type: &'static str,
     message: &[u8],
@@ -80,9 +80,9 @@ fn digest(algorithm: &str, message: &[u8]) -> Vec<u8> {
     }
 }
 
-async fn made_here(
+async fn check_cluster_signature(
     sides: &mut Sides,
-    key: &KeyHere,
+    key: &ClusterKey,
     algorithm: &SigningAlgorithm,
     message: &[u8],
     presented: &Presented,
@@ -105,9 +105,9 @@ async fn made_here(
     Ok(())
 }
 
-async fn made_there(
+async fn check_reference_signature(
     sides: &mut Sides,
-    key: &KeyHere,
+    key: &ClusterKey,
     algorithm: &SigningAlgorithm,
     message: &[u8],
     presented: &Presented,
@@ -115,9 +115,9 @@ async fn made_there(
     let name = algorithm.name;
     let private = &key.imported.as_ref().context("an imported key")?.private;
     let mut signature = sides.there.sign(private, name, message).await?;
-    let answer = verify(sides.here(), &key.id, name, presented, &signature).await?;
+    let response = verify(sides.here(), &key.id, name, presented, &signature).await?;
     assert!(
-        answer.signature_valid,
+        response.signature_valid,
         "a successful response must report a valid signature"
     );
     if name.starts_with("RSASSA_PSS") {
@@ -125,16 +125,19 @@ async fn made_there(
             .there
             .sign_with_salt(private, name, message, OTHER_SALT_BYTES)
             .await?;
-        let answer = verify(sides.here(), &key.id, name, presented, &salted).await;
+        let response = verify(sides.here(), &key.id, name, presented, &salted).await;
         assert_eq!(
-            refusal(answer),
-            told("KMSInvalidSignatureException", ""),
+            refusal(response),
+            expected_refusal("KMSInvalidSignatureException", ""),
             "another salt"
         );
     }
     let last = signature.last_mut().context("a signature has bytes")?;
     *last ^= 1;
-    let answer = verify(sides.here(), &key.id, name, presented, &signature).await;
-    assert_eq!(refusal(answer), told("KMSInvalidSignatureException", ""));
+    let response = verify(sides.here(), &key.id, name, presented, &signature).await;
+    assert_eq!(
+        refusal(response),
+        expected_refusal("KMSInvalidSignatureException", "")
+    );
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::Keys;
 use super::attempts::{MESSAGE, presented};
 use crate::support::CALL;
 use crate::support::calls::{
-    Presented, Refusal, decrypt_with, encrypt_with, mac, refusal, sign, told, verify, verify_mac,
+    Presented, Refusal, decrypt_with, encrypt_with, expected_refusal, mac, refusal, sign, verify, verify_mac,
 };
 use crate::support::service_model::{
     ENCRYPT, ENCRYPTION, MAC, MACS, MESSAGE_TYPES, SIGN, SIGNING, SYMMETRIC,
@@ -16,7 +16,7 @@ use tonic::Status;
 
 fn incompatible(algorithm: &str, spec: &str) -> Refusal {
     let text = format!("Algorithm {algorithm} is incompatible with key spec {spec}.");
-    told("InvalidKeyUsageException", text)
+    expected_refusal("InvalidKeyUsageException", text)
 }
 
 pub(super) async fn every_pair_of_spec_and_signing_algorithm_signs_or_is_refused(
@@ -30,8 +30,8 @@ pub(super) async fn every_pair_of_spec_and_signing_algorithm_signs_or_is_refused
             let message = presented(name);
             let signed = sign(&mut kms, id, name, &message).await;
             if algorithm.specs.contains(&spec) {
-                let answer = verify(&mut kms, id, name, &message, &signed?).await?;
-                assert_eq!(answer.signing_algorithm, name);
+                let response = verify(&mut kms, id, name, &message, &signed?).await?;
+                assert_eq!(response.signing_algorithm, name);
             } else {
                 assert_eq!(refusal(signed), incompatible(name, spec), "Sign");
                 let verified = verify(&mut kms, id, name, &message, &subject.signature).await;
@@ -53,9 +53,12 @@ pub(super) async fn every_pair_of_spec_and_other_algorithm_works_or_is_refused(
             let name = algorithm.name;
             let encrypted = encrypt_with(&mut kms, id, name, MESSAGE).await;
             if algorithm.specs.contains(&spec) {
-                let opened = decrypt_with(&mut kms, id, name, &encrypted?).await?;
+                let decrypted = decrypt_with(&mut kms, id, name, &encrypted?).await?;
                 assert_eq!(
-                    (opened.plaintext.as_slice(), opened.encryption_algorithm.as_str()),
+                    (
+                        decrypted.plaintext.as_slice(),
+                        decrypted.encryption_algorithm.as_str()
+                    ),
                     (MESSAGE, name)
                 );
                 continue;
@@ -64,7 +67,7 @@ pub(super) async fn every_pair_of_spec_and_other_algorithm_works_or_is_refused(
             assert_eq!(refusal(encrypted), refused, "Encrypt");
             let decrypted = decrypt_with(&mut kms, id, name, &[7; 256]).await;
             // A ciphertext that is none of a symmetric key is what an RSA key's is without its algorithm.
-            let unreadable = told("InvalidCiphertextException", "");
+            let unreadable = expected_refusal("InvalidCiphertextException", "");
             let expected = if name == SYMMETRIC { &unreadable } else { &refused };
             assert_eq!(refusal(decrypted), *expected, "Decrypt");
             assert_eq!(
@@ -78,12 +81,12 @@ pub(super) async fn every_pair_of_spec_and_other_algorithm_works_or_is_refused(
         let (spec, id) = (subject.spec(), subject.id());
         for algorithm in MACS {
             let name = algorithm.name;
-            let made = mac(&mut kms, id, name, MESSAGE).await;
+            let generated = mac(&mut kms, id, name, MESSAGE).await;
             if algorithm.specs.contains(&spec) {
-                let answer = verify_mac(&mut kms, id, name, MESSAGE, &made?).await?;
-                assert_eq!(answer.mac_algorithm, name);
+                let response = verify_mac(&mut kms, id, name, MESSAGE, &generated?).await?;
+                assert_eq!(response.mac_algorithm, name);
             } else {
-                assert_eq!(refusal(made), incompatible(name, spec), "GenerateMac");
+                assert_eq!(refusal(generated), incompatible(name, spec), "GenerateMac");
                 let checked = verify_mac(&mut kms, id, name, MESSAGE, &subject.mac).await;
                 assert_eq!(refusal(checked), incompatible(name, spec), "VerifyMac");
             }
@@ -131,7 +134,7 @@ pub(super) async fn every_pair_of_algorithm_and_message_type_signs_or_is_refused
                     continue;
                 }
                 let text = format!("MessageType {message_type} is not supported for algorithm {name}.");
-                let refused = told("ValidationException", text);
+                let refused = expected_refusal("ValidationException", text);
                 assert_eq!(refusal(signed), refused, "Sign with {spec}");
                 let verified = verify(&mut kms, subject.id(), name, &message, &subject.signature).await;
                 assert_eq!(refusal(verified), refused, "Verify with {spec}");

@@ -207,12 +207,12 @@ pub(crate) async fn attempt(
         Attempt::ReEncryptFrom => re_encrypt(kms, subject, helper, dry_run).await,
         Attempt::ReEncryptTo => re_encrypt(kms, helper, subject, dry_run).await,
         Attempt::GenerateDataKey => data_key(kms, subject, dry_run).await,
-        Attempt::GenerateDataKeyWithoutPlaintext => sealed_data_key(kms, subject, dry_run).await,
+        Attempt::GenerateDataKeyWithoutPlaintext => encrypted_data_key(kms, subject, dry_run).await,
         Attempt::GenerateDataKeyPair => data_key_pair(kms, subject, dry_run).await,
-        Attempt::GenerateDataKeyPairWithoutPlaintext => sealed_data_key_pair(kms, subject, dry_run).await,
+        Attempt::GenerateDataKeyPairWithoutPlaintext => encrypted_data_key_pair(kms, subject, dry_run).await,
         Attempt::Sign => sign_message(kms, subject, dry_run).await,
         Attempt::Verify => verify_message(kms, subject, dry_run).await,
-        Attempt::GenerateMac => make_mac(kms, subject, dry_run).await,
+        Attempt::GenerateMac => generate_mac_tag(kms, subject, dry_run).await,
         Attempt::VerifyMac => check_mac(kms, subject, dry_run).await,
         Attempt::DeriveSharedSecret => derive_secret(kms, subject, dry_run).await,
         Attempt::Encapsulate => encapsulate_secret(kms, subject, dry_run).await,
@@ -270,7 +270,7 @@ async fn data_key(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Re
     kms.generate_data_key(within(request, CALL)).await.map(drop)
 }
 
-async fn sealed_data_key(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Result<(), Status> {
+async fn encrypted_data_key(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Result<(), Status> {
     let request = GenerateDataKeyWithoutPlaintextRequest {
         key_id: subject.key.arn.clone(),
         key_spec: Some(DATA_KEY.to_owned()),
@@ -292,7 +292,11 @@ async fn data_key_pair(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) 
     kms.generate_data_key_pair(within(request, CALL)).await.map(drop)
 }
 
-async fn sealed_data_key_pair(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Result<(), Status> {
+async fn encrypted_data_key_pair(
+    kms: &mut Kms,
+    subject: &Subject,
+    dry_run: Option<bool>,
+) -> Result<(), Status> {
     let request = GenerateDataKeyPairWithoutPlaintextRequest {
         key_id: subject.key.arn.clone(),
         key_pair_spec: DATA_KEY_PAIR.to_owned(),
@@ -331,7 +335,7 @@ async fn verify_message(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>)
     kms.verify(within(request, CALL)).await.map(drop)
 }
 
-async fn make_mac(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Result<(), Status> {
+async fn generate_mac_tag(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Result<(), Status> {
     let request = GenerateMacRequest {
         key_id: subject.key.arn.clone(),
         message: MESSAGE.to_vec(),

@@ -3,8 +3,8 @@
 use super::Keys;
 use super::attempts::{MESSAGE, presented};
 use crate::support::calls::{
-    Presented, Refusal, create, decapsulate, decrypt_with, derive, encrypt_with, key_of, public_key, refusal,
-    sign, told, verify, verify_mac,
+    Presented, Refusal, create, decapsulate, decrypt_with, derive, encrypt_with, expected_refusal, key_of,
+    public_key, refusal, sign, verify, verify_mac,
 };
 use crate::support::imports::rotate_now;
 use crate::support::service_model::{
@@ -26,7 +26,7 @@ fn altered(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn invalid_ciphertext() -> Refusal {
-    told("InvalidCiphertextException", "")
+    expected_refusal("InvalidCiphertextException", "")
 }
 
 pub(super) async fn failures_of_cryptography_carry_no_message(keys: &Keys) -> anyhow::Result<()> {
@@ -35,8 +35,12 @@ pub(super) async fn failures_of_cryptography_carry_no_message(keys: &Keys) -> an
         let (id, algorithm) = (subject.id(), subject.encryption_algorithm());
         let ciphertext = &subject.ciphertext;
         for wrong in [altered(ciphertext), ciphertext[1..].to_vec(), vec![7; 300]] {
-            let answer = decrypt_with(&mut kms, id, algorithm, &wrong).await;
-            assert_eq!(refusal(answer), invalid_ciphertext(), "Decrypt with {algorithm}");
+            let response = decrypt_with(&mut kms, id, algorithm, &wrong).await;
+            assert_eq!(
+                refusal(response),
+                invalid_ciphertext(),
+                "Decrypt with {algorithm}"
+            );
         }
         let request = ReEncryptRequest {
             ciphertext_blob: Some(altered(ciphertext)),
@@ -45,9 +49,9 @@ pub(super) async fn failures_of_cryptography_carry_no_message(keys: &Keys) -> an
             destination_key_id: keys.with_spec(SYMMETRIC, ENCRYPT)?.id().to_owned(),
             ..Default::default()
         };
-        let answer = kms.re_encrypt(within(request, CALL)).await;
+        let response = kms.re_encrypt(within(request, CALL)).await;
         assert_eq!(
-            refusal(answer),
+            refusal(response),
             invalid_ciphertext(),
             "ReEncrypt with {algorithm}"
         );
@@ -57,53 +61,53 @@ pub(super) async fn failures_of_cryptography_carry_no_message(keys: &Keys) -> an
         encryption_context: BTreeMap::from([("tenant".to_owned(), "another".to_owned())]),
         ..Default::default()
     };
-    let answer = kms.decrypt(within(request, CALL)).await;
+    let response = kms.decrypt(within(request, CALL)).await;
     assert_eq!(
-        refusal(answer),
+        refusal(response),
         invalid_ciphertext(),
         "another encryption context"
     );
     for subject in keys.with_usage(MAC) {
         for wrong in [altered(&subject.mac), subject.mac[1..].to_vec()] {
-            let answer = verify_mac(&mut kms, subject.id(), subject.mac_algorithm(), MESSAGE, &wrong).await;
+            let response = verify_mac(&mut kms, subject.id(), subject.mac_algorithm(), MESSAGE, &wrong).await;
             assert_eq!(
-                refusal(answer),
-                told("KMSInvalidMacException", ""),
+                refusal(response),
+                expected_refusal("KMSInvalidMacException", ""),
                 "{}",
                 subject.spec()
             );
         }
     }
     for subject in keys.with_usage(ENCAPSULATE) {
-        let answer = decapsulate(&mut kms, subject.id(), &subject.encapsulated[1..]).await;
-        assert_eq!(refusal(answer), invalid_ciphertext(), "{}", subject.spec());
+        let response = decapsulate(&mut kms, subject.id(), &subject.encapsulated[1..]).await;
+        assert_eq!(refusal(response), invalid_ciphertext(), "{}", subject.spec());
     }
     Ok(())
 }
 
-pub(super) async fn a_wrong_key_on_decrypt_is_an_incorrect_key(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn decrypt_with_wrong_key_gives_incorrect_key(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let right = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let wrong = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?.key_id;
     let text = "The key ID in the request does not identify a CMK that can perform this operation.";
-    let incorrect = || told("IncorrectKeyException", text);
-    let answer = decrypt_with(&mut kms, &wrong, SYMMETRIC, &right.ciphertext).await;
-    assert_eq!(refusal(answer), incorrect(), "Decrypt");
+    let incorrect = || expected_refusal("IncorrectKeyException", text);
+    let response = decrypt_with(&mut kms, &wrong, SYMMETRIC, &right.ciphertext).await;
+    assert_eq!(refusal(response), incorrect(), "Decrypt");
     let request = ReEncryptRequest {
         ciphertext_blob: Some(right.ciphertext.clone()),
         source_key_id: Some(wrong.clone()),
         destination_key_id: wrong,
         ..Default::default()
     };
-    let answer = kms.re_encrypt(within(request, CALL)).await;
-    assert_eq!(refusal(answer), incorrect(), "ReEncrypt");
+    let response = kms.re_encrypt(within(request, CALL)).await;
+    assert_eq!(refusal(response), incorrect(), "ReEncrypt");
 
     // RSA ciphertexts name no key: the caller must, and a wrong one is seen only by what does not open.
     let rsa = keys.with_spec("RSA_2048", ENCRYPT)?;
     let algorithm = rsa.encryption_algorithm();
     let other = create(&mut kms, key_of("RSA_2048", ENCRYPT)).await?.key_id;
-    let answer = decrypt_with(&mut kms, &other, algorithm, &rsa.ciphertext).await;
-    assert_eq!(refusal(answer), invalid_ciphertext());
+    let response = decrypt_with(&mut kms, &other, algorithm, &rsa.ciphertext).await;
+    assert_eq!(refusal(response), invalid_ciphertext());
     let request = DecryptRequest {
         ciphertext_blob: Some(rsa.ciphertext.clone()),
         encryption_algorithm: Some(algorithm.to_owned()),
@@ -112,36 +116,36 @@ pub(super) async fn a_wrong_key_on_decrypt_is_an_incorrect_key(keys: &Keys) -> a
     let text = format!("You must specify a key with the algorithm {algorithm}.");
     assert_eq!(
         refusal(kms.decrypt(within(request, CALL)).await),
-        told(VALIDATION, text)
+        expected_refusal(VALIDATION, text)
     );
     Ok(())
 }
 
-pub(super) async fn verify_answers_yes_or_fails(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn verify_succeeds_or_returns_an_error(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
-    let invalid = || told("KMSInvalidSignatureException", "");
+    let invalid = || expected_refusal("KMSInvalidSignatureException", "");
     for subject in keys.with_usage(SIGN) {
         let (spec, id) = (subject.spec(), subject.id());
         for algorithm in signing_algorithms(spec) {
             let name = algorithm.name;
             let message = presented(name);
             let signature = sign(&mut kms, id, name, &message).await?;
-            let answer = verify(&mut kms, id, name, &message, &signature).await?;
-            assert!(answer.signature_valid, "{spec}, {name}");
+            let response = verify(&mut kms, id, name, &message, &signature).await?;
+            assert!(response.signature_valid, "{spec}, {name}");
             for wrong in [
                 altered(&signature),
                 signature[1..].to_vec(),
                 vec![0; signature.len()],
             ] {
-                let answer = verify(&mut kms, id, name, &message, &wrong).await;
-                assert_eq!(refusal(answer), invalid(), "{spec}, {name}");
+                let response = verify(&mut kms, id, name, &message, &wrong).await;
+                assert_eq!(refusal(response), invalid(), "{spec}, {name}");
             }
             let another = Presented {
                 bytes: altered(&message.bytes),
                 ..message
             };
-            let answer = verify(&mut kms, id, name, &another, &signature).await;
-            assert_eq!(refusal(answer), invalid(), "{spec}, {name}: another message");
+            let response = verify(&mut kms, id, name, &another, &signature).await;
+            assert_eq!(refusal(response), invalid(), "{spec}, {name}: another message");
         }
     }
     // Of another key of the same spec, and of another algorithm of the same key.
@@ -149,16 +153,16 @@ pub(super) async fn verify_answers_yes_or_fails(keys: &Keys) -> anyhow::Result<(
     let other = create(&mut kms, key_of("RSA_2048", SIGN)).await?.key_id;
     let message = presented("RSASSA_PSS_SHA_256");
     let signature = sign(&mut kms, rsa.id(), "RSASSA_PSS_SHA_256", &message).await?;
-    let answer = verify(&mut kms, &other, "RSASSA_PSS_SHA_256", &message, &signature).await;
-    assert_eq!(refusal(answer), invalid());
+    let response = verify(&mut kms, &other, "RSASSA_PSS_SHA_256", &message, &signature).await;
+    assert_eq!(refusal(response), invalid());
     for name in ["RSASSA_PSS_SHA_384", "RSASSA_PKCS1_V1_5_SHA_256"] {
-        let answer = verify(&mut kms, rsa.id(), name, &message, &signature).await;
-        assert_eq!(refusal(answer), invalid(), "{name}");
+        let response = verify(&mut kms, rsa.id(), name, &message, &signature).await;
+        assert_eq!(refusal(response), invalid(), "{name}");
     }
     Ok(())
 }
 
-pub(super) async fn a_digest_of_a_wrong_length_names_the_algorithm(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn wrong_digest_length_error_names_the_algorithm(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for algorithm in SIGNING {
         let subject = keys.with_spec(algorithm.specs[0], SIGN)?;
@@ -171,7 +175,7 @@ pub(super) async fn a_digest_of_a_wrong_length_names_the_algorithm(keys: &Keys) 
             None => continue,
         };
         let refused = || {
-            told(
+            expected_refusal(
                 VALIDATION,
                 format!("{what} is invalid length for algorithm {name}."),
             )
@@ -190,7 +194,7 @@ pub(super) async fn a_digest_of_a_wrong_length_names_the_algorithm(keys: &Keys) 
     Ok(())
 }
 
-pub(super) async fn decrypt_names_the_material_that_opened(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn decrypt_returns_the_material_id(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let id = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?.key_id;
     let first = describe(&mut kms, &id).await?.current_key_material_id;
@@ -198,8 +202,8 @@ pub(super) async fn decrypt_names_the_material_that_opened(keys: &Keys) -> anyho
     rotate_now(&mut kms, &id).await?;
     let second = describe(&mut kms, &id).await?.current_key_material_id;
     assert!(first.is_some() && second.is_some() && first != second);
-    let opened = decrypt_with(&mut kms, &id, SYMMETRIC, &old).await?;
-    assert_eq!(opened.key_material_id, first, "after a rotation");
+    let decrypted = decrypt_with(&mut kms, &id, SYMMETRIC, &old).await?;
+    assert_eq!(decrypted.key_material_id, first, "after a rotation");
     let request = ReEncryptRequest {
         ciphertext_blob: Some(old),
         destination_key_id: id.clone(),
@@ -208,8 +212,8 @@ pub(super) async fn decrypt_names_the_material_that_opened(keys: &Keys) -> anyho
     let again = kms.re_encrypt(within(request, CALL)).await?.into_inner();
     let ids = (&again.source_key_material_id, &again.destination_key_material_id);
     assert_eq!(ids, (&first, &second), "ReEncrypt");
-    let opened = decrypt_with(&mut kms, &id, SYMMETRIC, &again.ciphertext_blob).await?;
-    assert_eq!(opened.key_material_id, second);
+    let decrypted = decrypt_with(&mut kms, &id, SYMMETRIC, &again.ciphertext_blob).await?;
+    assert_eq!(decrypted.key_material_id, second);
     let request = GenerateDataKeyRequest {
         key_id: id.clone(),
         key_spec: Some("AES_256".to_owned()),
@@ -219,13 +223,13 @@ pub(super) async fn decrypt_names_the_material_that_opened(keys: &Keys) -> anyho
     assert_eq!(Some(data_key.key_material_id), second, "GenerateDataKey");
 
     let rsa = keys.with_spec("RSA_2048", ENCRYPT)?;
-    let opened = decrypt_with(&mut kms, rsa.id(), rsa.encryption_algorithm(), &rsa.ciphertext).await?;
-    assert_eq!(opened.key_material_id, None, "an RSA key has no material id");
+    let decrypted = decrypt_with(&mut kms, rsa.id(), rsa.encryption_algorithm(), &rsa.ciphertext).await?;
+    assert_eq!(decrypted.key_material_id, None, "an RSA key has no material id");
     Ok(())
 }
 
 /// RFC 8017, 7.1.1: as long as the modulus, less two digests and two octets.
-pub(super) async fn an_oaep_plaintext_that_is_too_long_names_the_limit(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn long_oaep_plaintext_error_names_the_limit(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for (spec, modulus_bytes) in RSA.iter().zip([256, 384, 512]) {
         let id = keys.with_spec(spec, ENCRYPT)?.id();
@@ -236,8 +240,8 @@ pub(super) async fn an_oaep_plaintext_that_is_too_long_names_the_limit(keys: &Ke
                 "Algorithm {algorithm} and key spec {spec} cannot encrypt data larger than {limit} bytes."
             );
             let plaintext = vec![7; limit + 1];
-            let answer = encrypt_with(&mut kms, id, algorithm, &plaintext).await;
-            assert_eq!(refusal(answer), told(VALIDATION, text.as_str()));
+            let response = encrypt_with(&mut kms, id, algorithm, &plaintext).await;
+            assert_eq!(refusal(response), expected_refusal(VALIDATION, text.as_str()));
             let request = EncryptRequest {
                 key_id: id.to_owned(),
                 plaintext: plaintext.clone(),
@@ -245,8 +249,12 @@ pub(super) async fn an_oaep_plaintext_that_is_too_long_names_the_limit(keys: &Ke
                 dry_run: Some(true),
                 ..Default::default()
             };
-            let answer = kms.encrypt(within(request, CALL)).await;
-            assert_eq!(refusal(answer), told(VALIDATION, text.as_str()), "dry run");
+            let response = kms.encrypt(within(request, CALL)).await;
+            assert_eq!(
+                refusal(response),
+                expected_refusal(VALIDATION, text.as_str()),
+                "dry run"
+            );
             let symmetric = keys.with_spec(SYMMETRIC, ENCRYPT)?.id();
             let long = encrypt_with(&mut kms, symmetric, SYMMETRIC, &plaintext).await?;
             for dry_run in [None, Some(true)] {
@@ -257,10 +265,10 @@ pub(super) async fn an_oaep_plaintext_that_is_too_long_names_the_limit(keys: &Ke
                     dry_run,
                     ..Default::default()
                 };
-                let answer = kms.re_encrypt(within(request, CALL)).await;
+                let response = kms.re_encrypt(within(request, CALL)).await;
                 assert_eq!(
-                    refusal(answer),
-                    told(VALIDATION, text.as_str()),
+                    refusal(response),
+                    expected_refusal(VALIDATION, text.as_str()),
                     "ReEncrypt, {dry_run:?}"
                 );
             }
@@ -272,7 +280,7 @@ pub(super) async fn an_oaep_plaintext_that_is_too_long_names_the_limit(keys: &Ke
 pub(super) async fn number_of_bytes_and_key_spec_exclude_each_other(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let id = keys.with_spec(SYMMETRIC, ENCRYPT)?.id();
-    let either = || told(VALIDATION, "Please specify either number of bytes or key spec.");
+    let either = || expected_refusal(VALIDATION, "Please specify either number of bytes or key spec.");
     for (number_of_bytes, key_spec) in [(Some(32), Some("AES_256".to_owned())), (None, None)] {
         let request = GenerateDataKeyRequest {
             key_id: id.to_owned(),
@@ -290,15 +298,15 @@ pub(super) async fn number_of_bytes_and_key_spec_exclude_each_other(keys: &Keys)
             key_spec,
             ..Default::default()
         };
-        let answer = kms
+        let response = kms
             .generate_data_key_without_plaintext(within(request, CALL))
             .await;
-        assert_eq!(refusal(answer), either());
+        assert_eq!(refusal(response), either());
     }
     Ok(())
 }
 
-pub(super) async fn an_unacceptable_public_key_is_refused_by_name(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn invalid_public_key_gives_a_validation_error(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let p256 = keys.with_spec("ECC_NIST_P256", AGREE)?;
     let own = public_key(&mut kms, p256.id()).await?;
@@ -312,8 +320,8 @@ pub(super) async fn an_unacceptable_public_key_is_refused_by_name(keys: &Keys) -
         ("followed by a byte", [own.as_slice(), &[0]].concat()),
         ("no DER", vec![7; 91]),
     ] {
-        let answer = refusal(derive(&mut kms, p256.id(), &public).await);
-        let shown = format!("{answer:?}");
+        let response = refusal(derive(&mut kms, p256.id(), &public).await);
+        let shown = format!("{response:?}");
         assert!(
             shown.contains(VALIDATION) && shown.contains("the public key is not acceptable"),
             "{what}: {shown}"

@@ -2,7 +2,7 @@
 
 use super::Keys;
 use super::attempts::{Attempt, Subject, attempt};
-use crate::support::calls::{refusal, told};
+use crate::support::calls::{expected_refusal, refusal};
 use crate::support::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::KeyMetadata;
 use std::collections::BTreeSet;
@@ -25,9 +25,7 @@ const OPERATIONS: [&str; 14] = [
     "VerifyMac",
 ];
 
-pub(super) async fn every_operation_that_has_it_checks_everything_and_does_nothing(
-    keys: &Keys,
-) -> anyhow::Result<()> {
+pub(super) async fn dry_run_validates_every_operation_without_effect(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let text = "The request would have succeeded, but the DryRun option is set.";
@@ -35,13 +33,18 @@ pub(super) async fn every_operation_that_has_it_checks_everything_and_does_nothi
     for operation in Attempt::ALL {
         let able = |s: &&Subject| !operation.makes_data_keys() || s.spec() == SYMMETRIC;
         for subject in keys.with_usage(operation.usage()).filter(able) {
-            let answer = attempt(&mut kms, *operation, subject, helper, Some(true)).await;
-            let refused = told("DryRunOperationException", text);
-            assert_eq!(refusal(answer), refused, "{operation:?} with {}", subject.spec());
-            let answer = attempt(&mut kms, *operation, subject, helper, Some(false)).await;
+            let response = attempt(&mut kms, *operation, subject, helper, Some(true)).await;
+            let refused = expected_refusal("DryRunOperationException", text);
+            assert_eq!(
+                refusal(response),
+                refused,
+                "{operation:?} with {}",
+                subject.spec()
+            );
+            let response = attempt(&mut kms, *operation, subject, helper, Some(false)).await;
             assert!(
-                answer.is_ok(),
-                "{operation:?} with {}: {answer:?}",
+                response.is_ok(),
+                "{operation:?} with {}: {response:?}",
                 subject.spec()
             );
         }
@@ -50,26 +53,26 @@ pub(super) async fn every_operation_that_has_it_checks_everything_and_does_nothi
             .iter()
             .find(|s| s.key.key_usage != operation.usage());
         if let Some(other) = other {
-            let answer = attempt(&mut kms, *operation, other, helper, Some(true)).await;
+            let response = attempt(&mut kms, *operation, other, helper, Some(true)).await;
             let (key, name) = (&other.key, operation.operation());
             let text = format!(
                 "{} key usage is {} which is not valid for {name}.",
                 key.arn, key.key_usage
             );
             assert_eq!(
-                refusal(answer),
-                told("InvalidKeyUsageException", text),
+                refusal(response),
+                expected_refusal("InvalidKeyUsageException", text),
                 "{operation:?}"
             );
         }
         tried.insert(operation.operation());
     }
     assert_eq!(tried, BTreeSet::from(OPERATIONS));
-    what_would_fail_fails(keys).await
+    dry_run_fails_like_the_real_call(keys).await
 }
 
 /// A dry run of what does not verify or open is no success.
-async fn what_would_fail_fails(keys: &Keys) -> anyhow::Result<()> {
+async fn dry_run_fails_like_the_real_call(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let cases = [
@@ -81,10 +84,10 @@ async fn what_would_fail_fails(keys: &Keys) -> anyhow::Result<()> {
     for (operation, exception) in cases {
         for subject in keys.with_usage(operation.usage()) {
             let wrong = Subject::unused(KeyMetadata::clone(&subject.key));
-            let answer = attempt(&mut kms, operation, &wrong, helper, Some(true)).await;
+            let response = attempt(&mut kms, operation, &wrong, helper, Some(true)).await;
             assert_eq!(
-                refusal(answer),
-                told(exception, ""),
+                refusal(response),
+                expected_refusal(exception, ""),
                 "{operation:?} with {}",
                 subject.spec()
             );

@@ -30,7 +30,7 @@ async fn last_operation(kms: &mut Kms, key_id: &str) -> anyhow::Result<Option<St
 }
 
 /// Uses a key on one node, which tells of it at once, and gives the key.
-pub(super) async fn the_node_that_did_it_tells_at_once(keys: &Keys) -> anyhow::Result<String> {
+pub(super) async fn serving_node_reports_a_use_immediately(keys: &Keys) -> anyhow::Result<String> {
     let mut kms = keys.kms()?;
     let key = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?;
     let unused = last_usage(&mut kms, &key.key_id).await?;
@@ -70,7 +70,7 @@ pub(super) async fn the_node_that_did_it_tells_at_once(keys: &Keys) -> anyhow::R
     Ok(key.key_id)
 }
 
-pub(super) async fn every_tracked_operation_is_noted(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn every_tracked_operation_is_recorded(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let destination = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?;
@@ -91,11 +91,11 @@ pub(super) async fn every_tracked_operation_is_noted(keys: &Keys) -> anyhow::Res
             assert_eq!(other.as_deref(), Some(name), "the other key");
         }
     }
-    what_is_no_use_is_not_noted(&mut kms, keys, helper).await
+    other_calls_are_not_recorded(&mut kms, keys, helper).await
 }
 
 /// Refused calls, dry runs, and operations that do no cryptography.
-async fn what_is_no_use_is_not_noted(kms: &mut Kms, keys: &Keys, symmetric: &Subject) -> anyhow::Result<()> {
+async fn other_calls_are_not_recorded(kms: &mut Kms, keys: &Keys, symmetric: &Subject) -> anyhow::Result<()> {
     attempt(kms, Attempt::Encrypt, symmetric, symmetric, None).await?;
     let wrong = Subject::unused(symmetric.key.clone());
     for (operation, subject, dry_run) in [
@@ -103,8 +103,8 @@ async fn what_is_no_use_is_not_noted(kms: &mut Kms, keys: &Keys, symmetric: &Sub
         (Attempt::GenerateDataKey, symmetric, Some(true)),
         (Attempt::Sign, symmetric, None),
     ] {
-        let answer = attempt(kms, operation, subject, symmetric, dry_run).await;
-        assert!(answer.is_err(), "{operation:?}");
+        let response = attempt(kms, operation, subject, symmetric, dry_run).await;
+        assert!(response.is_err(), "{operation:?}");
         let last = last_operation(kms, symmetric.id()).await?;
         assert_eq!(last.as_deref(), Some("Encrypt"), "after {operation:?}");
     }
@@ -115,7 +115,10 @@ async fn what_is_no_use_is_not_noted(kms: &mut Kms, keys: &Keys, symmetric: &Sub
     Ok(())
 }
 
-pub(super) async fn the_other_nodes_tell_after_the_next_batch(keys: &Keys, used: &str) -> anyhow::Result<()> {
+pub(super) async fn other_nodes_report_a_use_after_the_next_flush(
+    keys: &Keys,
+    used: &str,
+) -> anyhow::Result<()> {
     for node in keys.cluster.nodes_of(REGION) {
         until(
             &format!("{node} to report the last use"),

@@ -12,7 +12,7 @@ use kms_proto::kms::v1::ReplicateKeyRequest;
 use kms_tests::client::Kms;
 use kms_tests::ledger::within;
 
-pub(super) async fn what_one_region_makes_another_accepts_for_every_spec(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn replicas_of_every_spec_interoperate(keys: &Keys) -> anyhow::Result<()> {
     let (mut here, mut there) = (keys.kms()?, keys.other()?);
     for subject in &keys.subjects {
         let request = ReplicateKeyRequest {
@@ -20,8 +20,8 @@ pub(super) async fn what_one_region_makes_another_accepts_for_every_spec(keys: &
             replica_region: OTHER.to_owned(),
             ..Default::default()
         };
-        let answer = here.replicate_key(within(request, CALL)).await;
-        answer.with_context(|| format!("ReplicateKey of {}", subject.spec()))?;
+        let response = here.replicate_key(within(request, CALL)).await;
+        response.with_context(|| format!("ReplicateKey of {}", subject.spec()))?;
     }
     for subject in &keys.subjects {
         let (spec, usage) = (subject.spec(), &subject.key.key_usage);
@@ -45,8 +45,8 @@ async fn accepts(mut from: Kms, mut to: Kms, subject: &Subject) -> anyhow::Resul
         ENCRYPT => {
             let algorithm = subject.encryption_algorithm();
             let ciphertext = encrypt_with(&mut from, id, algorithm, MESSAGE).await?;
-            let opened = decrypt_with(&mut to, id, algorithm, &ciphertext).await?;
-            assert_eq!(opened.plaintext, MESSAGE);
+            let decrypted = decrypt_with(&mut to, id, algorithm, &ciphertext).await?;
+            assert_eq!(decrypted.plaintext, MESSAGE);
         }
         SIGN => {
             for algorithm in signing_algorithms(subject.spec()) {
@@ -57,17 +57,17 @@ async fn accepts(mut from: Kms, mut to: Kms, subject: &Subject) -> anyhow::Resul
         }
         MAC => {
             let algorithm = subject.mac_algorithm();
-            let made = mac(&mut from, id, algorithm, MESSAGE).await?;
-            verify_mac(&mut to, id, algorithm, MESSAGE, &made).await?;
+            let generated = mac(&mut from, id, algorithm, MESSAGE).await?;
+            verify_mac(&mut to, id, algorithm, MESSAGE, &generated).await?;
         }
         AGREE => {
             let secret = derive(&mut from, id, &subject.public_key).await?;
             assert_eq!(derive(&mut to, id, &subject.public_key).await?, secret);
         }
         _ => {
-            let made = encapsulate(&mut from, id).await?;
-            let opened = decapsulate(&mut to, id, &made.shared_secret_ciphertext_blob).await?;
-            assert_eq!(opened, made.shared_secret);
+            let generated = encapsulate(&mut from, id).await?;
+            let decrypted = decapsulate(&mut to, id, &generated.shared_secret_ciphertext_blob).await?;
+            assert_eq!(decrypted, generated.shared_secret);
         }
     }
     Ok(())

@@ -4,7 +4,7 @@
 use super::Keys;
 use super::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
 use crate::support::CALL;
-use crate::support::calls::{create, external, key_of, public_key, refusal, told};
+use crate::support::calls::{create, expected_refusal, external, key_of, public_key, refusal};
 use crate::support::service_model::{ENCAPSULATE, ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::*;
 use kms_tests::ledger::within;
@@ -20,7 +20,7 @@ pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) ->
         };
         kms.disable_key(within(disable, CALL)).await?;
         refuses(keys, &subject, "DisabledException", "is disabled.").await?;
-        the_usage_is_told_before_the_state(keys, &subject).await?;
+        usage_error_precedes_state_error(keys, &subject).await?;
         let schedule = ScheduleKeyDeletionRequest {
             key_id,
             pending_window_in_days: Some(7),
@@ -41,13 +41,13 @@ pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) ->
 async fn refuses(keys: &Keys, subject: &Subject, exception: &str, text: &str) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
-    let refused = || told(exception, format!("{} {text}", subject.key.arn));
+    let refused = || expected_refusal(exception, format!("{} {text}", subject.key.arn));
     let mut tried = 0;
     for operation in Attempt::ALL.iter().filter(|a| a.usage() == subject.key.key_usage) {
-        let answer = attempt(&mut kms, *operation, subject, helper, None).await;
-        assert_eq!(refusal(answer), refused(), "{operation:?}");
-        let answer = attempt(&mut kms, *operation, subject, helper, Some(true)).await;
-        assert_eq!(refusal(answer), refused(), "{operation:?}, dry run");
+        let response = attempt(&mut kms, *operation, subject, helper, None).await;
+        assert_eq!(refusal(response), refused(), "{operation:?}");
+        let response = attempt(&mut kms, *operation, subject, helper, Some(true)).await;
+        assert_eq!(refusal(response), refused(), "{operation:?}, dry run");
         tried += 1;
     }
     assert!(tried > 0, "no operation for {}", subject.key.key_usage);
@@ -61,7 +61,7 @@ async fn refuses(keys: &Keys, subject: &Subject, exception: &str, text: &str) ->
     Ok(())
 }
 
-async fn the_usage_is_told_before_the_state(keys: &Keys, disabled: &Subject) -> anyhow::Result<()> {
+async fn usage_error_precedes_state_error(keys: &Keys, disabled: &Subject) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let others = [Attempt::Sign, Attempt::GenerateMac];
@@ -69,14 +69,17 @@ async fn the_usage_is_told_before_the_state(keys: &Keys, disabled: &Subject) -> 
         .into_iter()
         .filter(|other| other.usage() != disabled.key.key_usage)
     {
-        let answer = attempt(&mut kms, operation, disabled, helper, None).await;
+        let response = attempt(&mut kms, operation, disabled, helper, None).await;
         let text = format!(
             "{} key usage is {} which is not valid for {}.",
             disabled.key.arn,
             disabled.key.key_usage,
             operation.operation()
         );
-        assert_eq!(refusal(answer), told("InvalidKeyUsageException", text));
+        assert_eq!(
+            refusal(response),
+            expected_refusal("InvalidKeyUsageException", text)
+        );
     }
     Ok(())
 }

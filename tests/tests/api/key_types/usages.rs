@@ -3,7 +3,7 @@
 use super::Keys;
 use super::attempts::{Attempt, attempt};
 use crate::support::CALL;
-use crate::support::calls::{Refusal, refusal, told};
+use crate::support::calls::{Refusal, expected_refusal, refusal};
 use crate::support::service_model::{ENCRYPT, HMAC, SYMMETRIC};
 use kms_proto::kms::v1::*;
 use kms_tests::ledger::within;
@@ -18,23 +18,23 @@ pub(super) async fn every_operation_refuses_keys_of_other_usages(keys: &Keys) ->
     for tried in Attempt::ALL {
         for subject in &keys.subjects {
             let (key, operation) = (&subject.key, tried.operation());
-            let answer = attempt(&mut kms, *tried, subject, helper, None).await;
+            let response = attempt(&mut kms, *tried, subject, helper, None).await;
             pairs.insert((operation, key.key_usage.as_str()));
-            let invalid = |text: String| told("InvalidKeyUsageException", text);
+            let invalid = |text: String| expected_refusal("InvalidKeyUsageException", text);
             if key.key_usage != tried.usage() {
                 let text = format!(
                     "{} key usage is {} which is not valid for {operation}.",
                     key.arn, key.key_usage
                 );
-                assert_eq!(refusal(answer), invalid(text), "{tried:?}");
+                assert_eq!(refusal(response), invalid(text), "{tried:?}");
             } else if tried.makes_data_keys() && key.key_spec != SYMMETRIC {
                 let text = format!(
                     "Algorithm {SYMMETRIC} is incompatible with key spec {}.",
                     key.key_spec
                 );
-                assert_eq!(refusal(answer), invalid(text), "{tried:?}");
+                assert_eq!(refusal(response), invalid(text), "{tried:?}");
             } else {
-                assert!(answer.is_ok(), "{tried:?} with {}: {answer:?}", key.key_spec);
+                assert!(response.is_ok(), "{tried:?} with {}: {response:?}", key.key_spec);
             }
         }
     }
@@ -42,9 +42,7 @@ pub(super) async fn every_operation_refuses_keys_of_other_usages(keys: &Keys) ->
     Ok(())
 }
 
-pub(super) async fn public_keys_and_rotation_are_for_the_specs_that_have_them(
-    keys: &Keys,
-) -> anyhow::Result<()> {
+pub(super) async fn public_keys_and_rotation_depend_on_the_spec(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for subject in &keys.subjects {
         let (spec, arn) = (subject.spec(), &subject.key.arn);
@@ -52,12 +50,12 @@ pub(super) async fn public_keys_and_rotation_are_for_the_specs_that_have_them(
             key_id: arn.clone(),
             ..Default::default()
         };
-        let answer = kms.get_public_key(within(request, CALL)).await;
+        let response = kms.get_public_key(within(request, CALL)).await;
         if spec == SYMMETRIC || HMAC.contains(&spec) {
             let text = format!("{arn} key spec is {spec} which is not valid for GetPublicKey.");
-            assert_eq!(refusal(answer), told(UNSUPPORTED, text));
+            assert_eq!(refusal(response), expected_refusal(UNSUPPORTED, text));
         } else {
-            let shown = answer?.into_inner();
+            let shown = response?.into_inner();
             let key = &subject.key;
             assert!(!shown.public_key.is_empty(), "{spec}");
             assert_eq!(
@@ -80,7 +78,7 @@ pub(super) async fn public_keys_and_rotation_are_for_the_specs_that_have_them(
             let status = kms.get_key_rotation_status(within(status, CALL)).await?;
             assert!(!status.into_inner().key_rotation_enabled, "{spec}");
             for (operation, refused) in rotation(keys, arn).await? {
-                assert_eq!(refused, told(UNSUPPORTED, ""), "{operation}");
+                assert_eq!(refused, expected_refusal(UNSUPPORTED, ""), "{operation}");
             }
         }
     }

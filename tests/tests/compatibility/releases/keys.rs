@@ -111,9 +111,9 @@ async fn check_use(cluster: &Cluster, used: &Value) -> anyhow::Result<()> {
                 encryption_algorithm: used["algorithm"].as_str().map(str::to_owned),
                 ..Default::default()
             };
-            let opened = kms.decrypt(within(request, CALL)).await?.into_inner();
+            let decrypted = kms.decrypt(within(request, CALL)).await?.into_inner();
             anyhow::ensure!(
-                opened.plaintext == bytes(&used["plain"])?,
+                decrypted.plaintext == bytes(&used["plain"])?,
                 "the plaintext differs"
             );
         }
@@ -170,10 +170,10 @@ pub(super) async fn check_other_account(cluster: &Cluster, other: &Value) -> any
     };
     let node = NodeName::new(EAST, 1);
     let mut kms = Kms::new(credentials.lazy_channel(&cluster.address(&node, Endpoint::Client))?);
-    let opened = decrypt(&mut kms, &ciphertext)
+    let decrypted = decrypt(&mut kms, &ciphertext)
         .await
         .with_context(|| format!("key {key_id} of account {OTHER_ACCOUNT}"))?;
-    anyhow::ensure!(!opened.is_empty(), "the plaintext is empty");
+    anyhow::ensure!(!decrypted.is_empty(), "the plaintext is empty");
     let stranger = decrypt(&mut cluster.kms(&node)?, &ciphertext).await;
     anyhow::ensure!(stranger.is_err(), "another account can decrypt it too");
     Ok(())

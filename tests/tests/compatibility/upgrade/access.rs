@@ -12,7 +12,7 @@ use kms_tests::wait::until;
 
 const ALLOWED: &str = "allowed";
 const DENIED: &str = "AccessDeniedException";
-const NOBODY: &str = "UnrecognizedClientException";
+const UNRECOGNIZED: &str = "UnrecognizedClientException";
 
 /// Three administrators that the release created.
 pub(super) struct Access {
@@ -29,8 +29,8 @@ async fn expect(
     caller: &AwsCredentials,
     wanted: &str,
 ) -> anyhow::Result<()> {
-    let answer = client(cluster, region, caller)?.create_key().send().await;
-    let found = answer
+    let response = client(cluster, region, caller)?.create_key().send().await;
+    let found = response
         .as_ref()
         .map_or_else(|error| error.code(), |_| Some(ALLOWED));
     anyhow::ensure!(found == Some(wanted), "{region}: {found:?}, not {wanted}");
@@ -80,7 +80,11 @@ impl Access {
     /// How a region at the release's level refuses a user without permissions. A level without users would treat the
     /// access key as an administrator's, so such a region must not know the key at all.
     fn refusal_at_released_level(&self) -> &'static str {
-        if self.release_has_users { DENIED } else { NOBODY }
+        if self.release_has_users {
+            DENIED
+        } else {
+            UNRECOGNIZED
+        }
     }
 
     /// Changes permissions while the other region runs the release. Returns the access key of a user without any.
@@ -103,8 +107,8 @@ impl Access {
             &["DetachUserPolicy", "UserName=leaves", everything],
         )?;
         iam(cluster, EAST, &["DeleteUser", "UserName=leaves"])?;
-        expect(cluster, EAST, &self.leaves, NOBODY).await?;
-        soon(cluster, WEST, &self.leaves, NOBODY).await?;
+        expect(cluster, EAST, &self.leaves, UNRECOGNIZED).await?;
+        soon(cluster, WEST, &self.leaves, UNRECOGNIZED).await?;
         expect(cluster, WEST, &newer, ALLOWED).await.unwrap_err();
         soon(cluster, WEST, &newer, self.refusal_at_released_level()).await?;
         expect(cluster, WEST, &self.stays, ALLOWED).await?;
@@ -123,6 +127,6 @@ impl Access {
             expect(cluster, WEST, &self.demoted, DENIED).await
         })
         .await?;
-        expect(cluster, WEST, &self.leaves, NOBODY).await
+        expect(cluster, WEST, &self.leaves, UNRECOGNIZED).await
     }
 }

@@ -9,7 +9,7 @@ use kms_tests::summary::{figure, skipped};
 use kms_tests::wait::until;
 use std::process::Command;
 
-const PROMISE: &str = "locked memory";
+const GUARANTEE: &str = "locked memory";
 
 /// Connections of a burst.
 const CONNECTIONS: usize = 600;
@@ -27,11 +27,11 @@ fn memory_mib(cluster: &Cluster, node: &NodeName, what: &str) -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_burst_took_is_given_back_although_it_is_locked() -> anyhow::Result<()> {
+async fn locked_memory_is_released_after_a_burst() -> anyhow::Result<()> {
     let (cluster, node) = one_node("memory", "info").await?;
     cluster.bring_up().await?;
     if memory_mib(&cluster, &node, "VmLck")? == 0 {
-        skipped(PROMISE, "this user may not lock memory");
+        skipped(GUARANTEE, "this user may not lock memory");
         cluster.passed();
         return Ok(());
     }
@@ -56,7 +56,7 @@ async fn what_a_burst_took_is_given_back_although_it_is_locked() -> anyhow::Resu
     })
     .await?;
     figure(
-        PROMISE,
+        GUARANTEE,
         &format!("{before} MiB, {peak} MiB in a burst, {after} MiB after it"),
     );
     cluster.passed();
@@ -93,12 +93,12 @@ fn start_with_limit(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_limit_of_locked_memory_that_a_busy_node_would_reach_is_found_at_the_start() -> anyhow::Result<()> {
+async fn insufficient_memlock_limit_is_detected_at_startup() -> anyhow::Result<()> {
     let (cluster, node) = one_node("memlock", "info").await?;
-    let said = start_with_limit(&cluster, &node)?;
-    match said.starts_with("prlimit:") {
-        true => skipped(PROMISE, "this user may not raise RLIMIT_MEMLOCK"),
-        false => assert!(said.contains("cannot lock memory"), "{said}"),
+    let printed = start_with_limit(&cluster, &node)?;
+    match printed.starts_with("prlimit:") {
+        true => skipped(GUARANTEE, "this user may not raise RLIMIT_MEMLOCK"),
+        false => assert!(printed.contains("cannot lock memory"), "{printed}"),
     }
     cluster.passed();
     Ok(())

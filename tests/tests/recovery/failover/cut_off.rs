@@ -4,11 +4,11 @@ use super::*;
 
 /// Since when a region has not heard another one, in ms.
 fn silence(cluster: &Cluster, here: &str, there: &str) -> anyhow::Result<Option<u64>> {
-    let answer = cluster.kmsctl(&["--output", "json", "--context", here, "region", "peers"])?;
-    let answer: Value = serde_json::from_str(&answer)?;
-    let mut pairs = answer["Pairs"].as_array().context("regions are paired")?.iter();
+    let response = cluster.kmsctl(&["--output", "json", "--context", here, "region", "peers"])?;
+    let response: Value = serde_json::from_str(&response)?;
+    let mut pairs = response["Pairs"].as_array().context("regions are paired")?.iter();
     let pair = pairs.find(|pair| pair["Identity"]["Name"] == there);
-    let pair = pair.with_context(|| format!("{there} is not in {answer}"))?;
+    let pair = pair.with_context(|| format!("{there} is not in {response}"))?;
     Ok(pair["Greeting"]["LastHeardMs"].as_u64())
 }
 
@@ -33,7 +33,7 @@ async fn period(cluster: &Cluster, region: &str, key_id: &str) -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> anyhow::Result<()> {
+async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyhow::Result<()> {
     let cluster = TestCluster::start("cut-off", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
@@ -95,7 +95,7 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
         .await?;
 
         let reason = format!("round {round}");
-        let ask = [
+        let promote_args = [
             "promote",
             "--lost",
             LOST,
@@ -106,7 +106,7 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
             "--yes",
             "--although-it-answers",
         ];
-        disaster(&cluster, HEIR, &ask)?;
+        disaster(&cluster, HEIR, &promote_args)?;
         assert_eq!(primary(&cluster, HEIR, &key).await?, HEIR);
         assert!(
             period(&cluster, HEIR, &key).await? >= done,
@@ -141,14 +141,19 @@ async fn a_region_that_is_cut_off_calls_no_change_done_that_others_undo() -> any
         })
         .await?;
         // The keys of earlier rounds were given back, and are lost again.
-        ask_again(&cluster, &key, undone, round + 1).await?;
+        adopt_rolled_back_change(&cluster, &key, undone, round + 1).await?;
     }
     cluster.passed();
     Ok(())
 }
 
 /// What a region had changed while it was cut off is shown there, and in force again after its key was given back.
-async fn ask_again(cluster: &Cluster, key: &str, undone: i32, keys: usize) -> anyhow::Result<()> {
+async fn adopt_rolled_back_change(
+    cluster: &Cluster,
+    key: &str,
+    undone: i32,
+    keys: usize,
+) -> anyhow::Result<()> {
     let shown = disaster(cluster, LOST, &["review"])?;
     let kept = shown["Keys"].as_array().context("a list")?;
     assert_eq!(kept.len(), 1, "{shown}");

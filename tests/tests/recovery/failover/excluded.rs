@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rotation_goes_on_without_a_dead_replica_which_catches_up() -> anyhow::Result<()> {
+async fn rotation_completes_without_excluded_replica_which_catches_up() -> anyhow::Result<()> {
     let cluster = TestCluster::start("excluded", &THREE_REGIONS, 1).await?;
     let keys = keys_everywhere(&cluster, 3).await?;
     let mut here = any_kms(&cluster, LOST)?;
@@ -13,7 +13,7 @@ async fn a_rotation_goes_on_without_a_dead_replica_which_catches_up() -> anyhow:
         here.rotate_key_on_demand(within(request, CALL)).await?;
     }
     let exclude = |region: &str| {
-        let answer = cluster.kmsctl(&[
+        let response = cluster.kmsctl(&[
             "--context",
             LOST,
             "--output",
@@ -22,7 +22,7 @@ async fn a_rotation_goes_on_without_a_dead_replica_which_catches_up() -> anyhow:
             "exclude",
             region,
         ])?;
-        anyhow::Ok(serde_json::from_str::<Value>(&answer)?)
+        anyhow::Ok(serde_json::from_str::<Value>(&response)?)
     };
     let rotated = |key: String| {
         let cluster = &cluster;
@@ -83,11 +83,11 @@ async fn a_rotation_goes_on_without_a_dead_replica_which_catches_up() -> anyhow:
     cluster.region_ready(THIRD).await?;
     let there = any_kms(&cluster, THIRD)?;
     for ciphertext in &ciphertexts {
-        let opened = || {
+        let decrypted = || {
             let mut there = there.clone();
             async move { decrypt(&mut there, ciphertext).await }
         };
-        until("the replica to catch up", SETTLED, opened).await?;
+        until("the replica to catch up", SETTLED, decrypted).await?;
     }
     // Rotations wait for it again.
     until("the exclusion to end", SETTLED, || async {

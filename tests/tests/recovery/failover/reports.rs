@@ -129,8 +129,8 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `kmsctl` on a pseudo-terminal, types `answer`, and returns the exit code and the screen.
-fn on_terminal(cluster: &Cluster, arguments: &str, answer: &str) -> anyhow::Result<(Option<i32>, String)> {
+/// Runs `kmsctl` on a pseudo-terminal, types `response`, and returns the exit code and the screen.
+fn on_terminal(cluster: &Cluster, arguments: &str, response: &str) -> anyhow::Result<(Option<i32>, String)> {
     let mut child = Command::new("script")
         .args(["--quiet", "--return", "--command"])
         .arg(format!(
@@ -143,7 +143,7 @@ fn on_terminal(cluster: &Cluster, arguments: &str, answer: &str) -> anyhow::Resu
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    writeln!(child.stdin.take().context("a pipe")?, "{answer}")?;
+    writeln!(child.stdin.take().context("a pipe")?, "{response}")?;
     let output = child.wait_with_output()?;
     Ok((output.status.code(), String::from_utf8(output.stdout)?))
 }
@@ -176,8 +176,8 @@ async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> 
         "{code:?} {screen}"
     );
 
-    for (arguments, answer) in [(dismiss.clone(), "yes"), (format!("{dismiss} --yes"), "no")] {
-        let (code, screen) = on_terminal(&cluster, &arguments, answer)?;
+    for (arguments, response) in [(dismiss.clone(), "yes"), (format!("{dismiss} --yes"), "no")] {
+        let (code, screen) = on_terminal(&cluster, &arguments, response)?;
         assert!(code == Some(0) && !is_member()?, "{code:?} {screen}");
         until("the region to be admitted again", SETTLED, || async {
             cluster.kmsctl(&["--context", HEIR, "council", "admit", THIRD])

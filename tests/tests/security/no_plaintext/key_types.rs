@@ -26,7 +26,7 @@ fn canary(of: &str) -> Vec<u8> {
     format!("canary-{of}-{}", uuid::Uuid::new_v4()).into_bytes()
 }
 
-pub(super) async fn plant(cluster: &Cluster, canaries: &mut Canaries) -> anyhow::Result<()> {
+pub(super) async fn generate_canaries(cluster: &Cluster, canaries: &mut Canaries) -> anyhow::Result<()> {
     let mut kms = any_kms(cluster, REGION)?;
     for spec in ["ECC_NIST_P256", "ECC_NIST_EDWARDS25519", "ML_DSA_44"] {
         signed_messages(&mut kms, spec, canaries).await?;
@@ -80,11 +80,11 @@ async fn authenticated_messages(kms: &mut Kms, canaries: &mut Canaries) -> anyho
     for _ in 0..ROUNDS {
         let message = canary("message");
         canaries.add("an authenticated message", &message);
-        let mut made = mac(kms, &id, "HMAC_SHA_256", &message).await?;
-        verify_mac(kms, &id, "HMAC_SHA_256", &message, &made).await?;
-        made[0] ^= 1;
+        let mut generated = mac(kms, &id, "HMAC_SHA_256", &message).await?;
+        verify_mac(kms, &id, "HMAC_SHA_256", &message, &generated).await?;
+        generated[0] ^= 1;
         assert!(
-            verify_mac(kms, &id, "HMAC_SHA_256", &message, &made)
+            verify_mac(kms, &id, "HMAC_SHA_256", &message, &generated)
                 .await
                 .is_err()
         );
@@ -99,8 +99,8 @@ async fn rsa_plaintexts(kms: &mut Kms, canaries: &mut Canaries) -> anyhow::Resul
         let plaintext = canary("plaintext");
         canaries.add("an RSA plaintext", &plaintext);
         let ciphertext = encrypt_with(kms, &id, "RSAES_OAEP_SHA_256", &plaintext).await?;
-        let opened = decrypt_with(kms, &id, "RSAES_OAEP_SHA_256", &ciphertext).await?;
-        assert_eq!(opened.plaintext, plaintext);
+        let decrypted = decrypt_with(kms, &id, "RSAES_OAEP_SHA_256", &ciphertext).await?;
+        assert_eq!(decrypted.plaintext, plaintext);
         let long = plaintext.repeat(10);
         assert!(encrypt_with(kms, &id, "RSAES_OAEP_SHA_256", &long).await.is_err());
         assert!(
@@ -116,9 +116,9 @@ async fn shared_secrets(kms: &mut Kms, canaries: &mut Canaries) -> anyhow::Resul
     let encapsulating = create(kms, key_of("ML_KEM_768", ENCAPSULATE)).await?.key_id;
     let agreeing = create(kms, key_of("ECC_NIST_P384", AGREE)).await?.key_id;
     for _ in 0..ROUNDS {
-        let made = encapsulate(kms, &encapsulating).await?;
-        canaries.add("an encapsulated secret", &made.shared_secret);
-        let mut ciphertext = made.shared_secret_ciphertext_blob;
+        let generated = encapsulate(kms, &encapsulating).await?;
+        canaries.add("an encapsulated secret", &generated.shared_secret);
+        let mut ciphertext = generated.shared_secret_ciphertext_blob;
         decapsulate(kms, &encapsulating, &ciphertext).await?;
         ciphertext[0] ^= 1;
         let rejected = decapsulate(kms, &encapsulating, &ciphertext).await?;
@@ -137,11 +137,11 @@ async fn data_key_pair(kms: &mut Kms, spec: &str, canaries: &mut Canaries) -> an
         key_pair_spec: spec.to_owned(),
         ..Default::default()
     };
-    let sealed = kms
+    let encrypted = kms
         .generate_data_key_pair_without_plaintext(within(request, CALL))
         .await?;
-    let sealed = sealed.into_inner().private_key_ciphertext_blob;
-    let private = decrypt_with(kms, &under, SYMMETRIC, &sealed).await?.plaintext;
+    let encrypted = encrypted.into_inner().private_key_ciphertext_blob;
+    let private = decrypt_with(kms, &under, SYMMETRIC, &encrypted).await?.plaintext;
     canaries.add("a data key pair's private key", &private);
     canaries.add_key("a part of a data key pair's private key", &secret_part(&private)?);
     Ok(())

@@ -83,7 +83,7 @@ async fn peer_shows_policies(cluster: &Cluster, count: usize) -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_disks_accept_every_removal_and_policy_replacement() -> anyhow::Result<()> {
     if !available() {
-        skipped(PROMISE, "they need root and loop devices");
+        skipped(GUARANTEE, "they need root and loop devices");
         return Ok(());
     }
     let cluster = TestCluster::make("full-revocations", &[REGION, PEER], 1, |_| ()).await?;

@@ -7,19 +7,19 @@ use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, long};
 use std::time::{Duration, Instant};
 
-const PROMISE: &str = "AWS clients, rights that are taken away";
+const GUARANTEE: &str = "AWS clients, rights that are taken away";
 const PROGRAM: &str = "taken_away.py";
 const LONG: Duration = Duration::from_secs(3_600);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_taken_away_from_a_user_is_gone_at_every_node() -> anyhow::Result<()> {
+async fn revocation_takes_effect_on_every_node() -> anyhow::Result<()> {
     let [here, there] = REGIONS;
     let one_there = |plan: &mut Plan| drop(plan.regions.insert(there.to_owned(), [1].into()));
     let cluster = TestCluster::start_with("taken_away", &REGIONS, 3, one_there).await?;
     cluster.make_aws_profiles().await?;
     let place = Workplace::new(&cluster)?;
     let Some(mut command) = place.program(Runtime::Python, PROGRAM) else {
-        skipped(PROMISE, Runtime::Python.absent());
+        skipped(GUARANTEE, Runtime::Python.absent());
         return Ok(());
     };
     command
@@ -33,15 +33,15 @@ async fn what_is_taken_away_from_a_user_is_gone_at_every_node() -> anyhow::Resul
                 .http_ports(here)
                 .map(|port| format!("http://127.0.0.1:{port}")),
         );
-    let (began, mut taken, mut kills) = (Instant::now(), 0, 0);
+    let (began, mut revocations, mut kills) = (Instant::now(), 0, 0);
     let rounds = async {
         loop {
-            let kept = place.run(PROGRAM, &mut command).await?.output;
-            let ways = kept.matches("afterwards and refused").count();
+            let printed = place.run(PROGRAM, &mut command).await?.output;
+            let ways = printed.matches("afterwards and refused").count();
             anyhow::ensure!(ways > 10, "{PROGRAM} tested too few revocations");
-            taken += ways;
+            revocations += ways;
             if !long() || began.elapsed() > LONG {
-                return Ok(kept.lines().last().unwrap_or_default().to_owned());
+                return Ok(printed.lines().last().unwrap_or_default().to_owned());
             }
         }
     };
@@ -51,8 +51,8 @@ async fn what_is_taken_away_from_a_user_is_gone_at_every_node() -> anyhow::Resul
     };
     let took = began.elapsed();
     figure(
-        PROMISE,
-        &format!("{taken} times in {took:.1?}, with {kills} nodes killed; {elsewhere}"),
+        GUARANTEE,
+        &format!("{revocations} times in {took:.1?}, with {kills} nodes killed; {elsewhere}"),
     );
     cluster.passed();
     Ok(())

@@ -43,8 +43,8 @@ pub(crate) fn two_operators(cluster: &Cluster, region: &str, command: &[&str]) -
         Ok(serde_json::from_str(&cluster.kmsctl(&all)?)?)
     };
     become_operator(cluster, "operator")?;
-    let asked = run(&["--break-glass"])?;
-    let approval = asked["Approval"].as_str().context("an approval")?;
+    let requested = run(&["--break-glass"])?;
+    let approval = requested["Approval"].as_str().context("an approval")?;
     let alone = run(&["--break-glass", approval]).unwrap_err().to_string();
     assert!(alone.contains("operator requested this approval"), "{alone}");
     become_operator(cluster, "olga")?;
@@ -58,8 +58,7 @@ fn break_glass(cluster: &Cluster, here: &str, lost: &str) -> anyhow::Result<Valu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_opens() -> anyhow::Result<()>
-{
+async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Result<()> {
     let cluster = TestCluster::start("glass", &[LOST, HEIR], 1).await?;
     let links = RegionLinks::between(&cluster).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
@@ -117,11 +116,11 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
         Ok(())
     })
     .await?;
-    let give_way = ["settle", "--keep", HEIR, "--yes"];
-    let early = disaster(&cluster, LOST, &give_way).unwrap_err().to_string();
+    let settle = ["settle", "--keep", HEIR, "--yes"];
+    let early = disaster(&cluster, LOST, &settle).unwrap_err().to_string();
     assert!(early.contains("has not named us-east-1 lost"), "{early}");
     break_glass(&cluster, HEIR, LOST)?;
-    disaster(&cluster, LOST, &give_way)?;
+    disaster(&cluster, LOST, &settle)?;
     for region in [LOST, HEIR] {
         for key in &keys {
             until("both sides to agree", SETTLED, || async {
@@ -155,8 +154,8 @@ async fn two_regions_that_both_break_the_glass_are_settled_and_every_ciphertext_
         "--break-glass",
     ];
     become_operator(&cluster, "operator")?;
-    let asked: Value = serde_json::from_str(&cluster.kmsctl(&dismiss)?)?;
-    let approval = asked["Approval"].as_str().context("an approval")?;
+    let requested: Value = serde_json::from_str(&cluster.kmsctl(&dismiss)?)?;
+    let approval = requested["Approval"].as_str().context("an approval")?;
     become_operator(&cluster, "olga")?;
     let node = NodeName::new(HEIR, 1);
     for ahead_ms in [16 * 60_000, 0] {

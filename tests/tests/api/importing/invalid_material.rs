@@ -1,6 +1,6 @@
 //! Material that is no acceptable key of the KMS key's spec.
 
-use super::{Ground, state_of};
+use super::{Fixture, state_of};
 use crate::support::calls::{create, external, random_bytes, refusal};
 use crate::support::imports::{Parameters, import, usual_parameters};
 use crate::support::service_model::{ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
@@ -16,12 +16,12 @@ const ECC: &[&str] = &[
 ];
 
 /// A key that awaits its material, and parameters that serve for all that is refused: only an import uses them up.
-struct Awaiting {
+struct PendingKey {
     id: String,
     parameters: Parameters,
 }
 
-impl Awaiting {
+impl PendingKey {
     async fn key(kms: &mut Kms, spec: &str, usage: &str) -> anyhow::Result<Self> {
         let id = create(kms, external(spec, usage)).await?.key_id;
         let parameters = usual_parameters(kms, &id).await?;
@@ -36,16 +36,16 @@ impl Awaiting {
         material: &[u8],
     ) -> anyhow::Result<()> {
         let request = self.parameters.request(peer, material).await?;
-        let told = format!("{:?}", refusal(import(kms, request).await));
+        let error = format!("{:?}", refusal(import(kms, request).await));
         let named =
             "exception: \"IncorrectKeyMaterialException\", message: \"the key material is not acceptable";
-        assert!(told.contains(named), "{what}: {told}");
+        assert!(error.contains(named), "{what}: {error}");
         assert_eq!(state_of(kms, &self.id).await?, "PendingImport", "{what}");
         Ok(())
     }
 
     /// What is right is still taken afterwards, so that it was not the token that was refused.
-    async fn takes(self, kms: &mut Kms, peer: &mut Peer, material: &[u8]) -> anyhow::Result<()> {
+    async fn accepts(self, kms: &mut Kms, peer: &mut Peer, material: &[u8]) -> anyhow::Result<()> {
         let request = self.parameters.request(peer, material).await?;
         import(kms, request).await?;
         assert_eq!(state_of(kms, &self.id).await?, "Enabled");
@@ -54,9 +54,9 @@ impl Awaiting {
 }
 
 /// Exactly 32 bytes of AES; for HMAC from as many bytes as the hash function gives to 128.
-pub(super) async fn material_of_a_wrong_length_is_refused(ground: &mut Ground) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let peer = &mut ground.peer;
+pub(super) async fn material_of_a_wrong_length_is_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
+    let peer = &mut fixture.peer;
     for (spec, usage, shortest, longest) in [
         (SYMMETRIC, ENCRYPT, 32, 32),
         ("HMAC_224", MAC, 28, 128),
@@ -64,19 +64,19 @@ pub(super) async fn material_of_a_wrong_length_is_refused(ground: &mut Ground) -
         ("HMAC_384", MAC, 48, 128),
         ("HMAC_512", MAC, 64, 128),
     ] {
-        let key = Awaiting::key(&mut kms, spec, usage).await?;
+        let key = PendingKey::key(&mut kms, spec, usage).await?;
         for length in [1, 16, shortest - 1, longest + 1, 2 * longest] {
             let what = format!("{length} bytes for {spec}");
             key.refuses(&mut kms, peer, &what, &random_bytes(length)).await?;
         }
-        key.takes(&mut kms, peer, &random_bytes(longest)).await?;
+        key.accepts(&mut kms, peer, &random_bytes(longest)).await?;
     }
     Ok(())
 }
 
-pub(super) async fn weak_and_malformed_keys_are_refused(ground: &mut Ground) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let peer = &mut ground.peer;
+pub(super) async fn weak_and_malformed_keys_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
+    let peer = &mut fixture.peer;
     let malformed: &[&str] = &["public key", "cut short", "followed by a byte", "not DER"];
     let of_rsa: &[&str] = &[
         "RSA exponent 3",
@@ -99,29 +99,29 @@ pub(super) async fn weak_and_malformed_keys_are_refused(ground: &mut Ground) -> 
         ("ECC_SECG_P256K1", [of_curves, malformed].concat()),
         ("ECC_NIST_EDWARDS25519", [&["X25519"], malformed].concat()),
     ] {
-        let key = Awaiting::key(&mut kms, spec, SIGN).await?;
+        let key = PendingKey::key(&mut kms, spec, SIGN).await?;
         let good = peer.generate(spec).await?.private;
         for kind in kinds {
             let material = peer.malform(&good, kind).await?;
             let what = format!("{kind} for {spec}");
             key.refuses(&mut kms, peer, &what, &material).await?;
         }
-        key.takes(&mut kms, peer, &good).await?;
+        key.accepts(&mut kms, peer, &good).await?;
     }
     Ok(())
 }
 
-pub(super) async fn keys_of_another_curve_or_size_are_refused(ground: &mut Ground) -> anyhow::Result<()> {
-    let mut kms = ground.kms()?;
-    let peer = &mut ground.peer;
+pub(super) async fn keys_of_another_curve_or_size_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+    let mut kms = fixture.kms()?;
+    let peer = &mut fixture.peer;
     for family in [ECC, RSA] {
-        let mut made = Vec::new();
+        let mut generated = Vec::new();
         for spec in family {
-            made.push((*spec, peer.generate(spec).await?.private));
+            generated.push((*spec, peer.generate(spec).await?.private));
         }
         for spec in family {
-            let key = Awaiting::key(&mut kms, spec, SIGN).await?;
-            for (other, material) in made.iter().filter(|(other, _)| other != spec) {
+            let key = PendingKey::key(&mut kms, spec, SIGN).await?;
+            for (other, material) in generated.iter().filter(|(other, _)| other != spec) {
                 let what = format!("{other} for {spec}");
                 key.refuses(&mut kms, peer, &what, material).await?;
             }

@@ -2,7 +2,7 @@
 
 use super::Keys;
 use crate::support::CALL;
-use crate::support::calls::{external, key_of, refusal, refused_with, told};
+use crate::support::calls::{expected_refusal, external, key_of, refusal, refused_with};
 use crate::support::service_model::{
     AGREEMENT, Algorithm, ENCAPSULATION, ENCRYPT, ENCRYPTION, MACS, SIGN, SPECS, SYMMETRIC, USAGES,
     can_be_imported, signing_algorithms,
@@ -24,20 +24,20 @@ async fn try_to_create(
 }
 
 /// Those that are allowed have been made already: [`Keys`].
-pub(super) async fn every_pair_of_spec_and_usage_is_made_or_refused(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn every_spec_and_usage_is_created_or_refused(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
-    let (mut made, mut refused) = (0, 0);
+    let (mut created, mut refused) = (0, 0);
     for (spec, usages) in SPECS {
         for usage in USAGES {
             if usages.contains(usage) {
                 let subject = keys.with_spec(spec, usage)?;
                 assert_eq!(subject.key.key_state, "Enabled", "{spec} for {usage}");
-                made += 1;
+                created += 1;
                 continue;
             }
-            let answer = try_to_create(&mut kms, key_of(spec, usage)).await;
+            let response = try_to_create(&mut kms, key_of(spec, usage)).await;
             let text = format!("KeyUsage {usage} is not compatible with KeySpec {spec}");
-            assert_eq!(refusal(answer), told(VALIDATION, text));
+            assert_eq!(refusal(response), expected_refusal(VALIDATION, text));
             refused += 1;
         }
         if *spec != SYMMETRIC {
@@ -45,17 +45,17 @@ pub(super) async fn every_pair_of_spec_and_usage_is_made_or_refused(keys: &Keys)
                 key_usage: None,
                 ..key_of(spec, "")
             };
-            let answer = try_to_create(&mut kms, request).await;
+            let response = try_to_create(&mut kms, request).await;
             let text =
                 "You must specify a KeyUsage value for all KMS keys except for symmetric encryption keys.";
-            assert_eq!(refusal(answer), told(VALIDATION, text));
+            assert_eq!(refusal(response), expected_refusal(VALIDATION, text));
         }
     }
-    assert_eq!((made, refused), (25, 70), "19 specs and 5 usages");
+    assert_eq!((created, refused), (25, 70), "19 specs and 5 usages");
     Ok(())
 }
 
-pub(super) fn what_a_new_key_can_do_is_in_its_metadata(keys: &Keys) -> anyhow::Result<()> {
+pub(super) fn metadata_lists_the_supported_algorithms(keys: &Keys) -> anyhow::Result<()> {
     for subject in &keys.subjects {
         let key = &subject.key;
         let (spec, usage) = (key.key_spec.as_str(), key.key_usage.as_str());
@@ -98,12 +98,12 @@ fn of(algorithms: &'static [Algorithm], spec: &str) -> BTreeSet<&'static str> {
     of_spec.map(|algorithm| algorithm.name).collect()
 }
 
-pub(super) async fn origins_and_specs_that_do_not_exist_here_are_refused(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn unsupported_origins_and_specs_are_refused(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for (spec, usages) in SPECS {
-        let answer = try_to_create(&mut kms, external(spec, usages[0])).await;
+        let response = try_to_create(&mut kms, external(spec, usages[0])).await;
         if can_be_imported(spec) {
-            let key = answer?.into_inner().key_metadata.unwrap_or_default();
+            let key = response?.into_inner().key_metadata.unwrap_or_default();
             assert_eq!(
                 (key.key_state.as_str(), key.origin.as_str()),
                 ("PendingImport", "EXTERNAL"),
@@ -112,17 +112,17 @@ pub(super) async fn origins_and_specs_that_do_not_exist_here_are_refused(keys: &
             continue;
         }
         let text = format!("KeySpec {spec} is not supported for Origin EXTERNAL.");
-        assert_eq!(refusal(answer), told(UNSUPPORTED, text));
+        assert_eq!(refusal(response), expected_refusal(UNSUPPORTED, text));
     }
     for origin in ["AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"] {
         let request = CreateKeyRequest {
             origin: Some(origin.to_owned()),
             ..Default::default()
         };
-        let answer = try_to_create(&mut kms, request).await;
+        let response = try_to_create(&mut kms, request).await;
         assert_eq!(
-            refusal(answer),
-            told(UNSUPPORTED, format!("Origin {origin} is not supported yet."))
+            refusal(response),
+            expected_refusal(UNSUPPORTED, format!("Origin {origin} is not supported yet."))
         );
     }
     sm2_is_refused(keys).await
@@ -132,10 +132,10 @@ pub(super) async fn origins_and_specs_that_do_not_exist_here_are_refused(keys: &
 async fn sm2_is_refused(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for usage in USAGES {
-        let answer = try_to_create(&mut kms, key_of("SM2", usage)).await;
+        let response = try_to_create(&mut kms, key_of("SM2", usage)).await;
         assert_eq!(
-            refusal(answer),
-            told(UNSUPPORTED, "KeySpec SM2 is not supported in this region.")
+            refusal(response),
+            expected_refusal(UNSUPPORTED, "KeySpec SM2 is not supported in this region.")
         );
     }
     let symmetric = keys.with_spec(SYMMETRIC, ENCRYPT)?;
@@ -144,9 +144,9 @@ async fn sm2_is_refused(keys: &Keys) -> anyhow::Result<()> {
         key_pair_spec: "SM2".to_owned(),
         ..Default::default()
     };
-    let answer = kms.generate_data_key_pair(within(pair, CALL)).await;
-    let refused = told(UNSUPPORTED, "KeyPairSpec SM2 is not supported in this region.");
-    assert_eq!(refusal(answer), refused);
+    let response = kms.generate_data_key_pair(within(pair, CALL)).await;
+    let refused = expected_refusal(UNSUPPORTED, "KeyPairSpec SM2 is not supported in this region.");
+    assert_eq!(refusal(response), refused);
     let sign = SignRequest {
         key_id: keys.with_spec("ECC_NIST_P256", SIGN)?.id().to_owned(),
         message: vec![7],
