@@ -1,4 +1,4 @@
-//! Promises of the whole product, on real processes. One file a promise.
+//! End-to-end tests of the product's guarantees, on real processes. Each file covers one guarantee.
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
 mod access;

@@ -1,4 +1,4 @@
-//! Steps that several promises share.
+//! Helpers that several tests share.
 
 pub(crate) mod calls;
 pub(crate) mod canaries;
@@ -26,7 +26,7 @@ use std::time::Duration;
 pub(crate) const CALL: Duration = Duration::from_secs(5);
 pub(crate) const SETTLED: Duration = Duration::from_secs(60);
 
-/// A client of a region's first running node.
+/// Returns a client of a region's first running node.
 pub(crate) fn any_kms(cluster: &Cluster, region: &str) -> anyhow::Result<Kms> {
     let running = cluster
         .nodes_of(region)
@@ -35,7 +35,7 @@ pub(crate) fn any_kms(cluster: &Cluster, region: &str) -> anyhow::Result<Kms> {
     cluster.kms(&running.with_context(|| format!("no node of {region} is running"))?)
 }
 
-/// Makes a key and gives its id.
+/// Creates a symmetric key and returns its id.
 pub(crate) async fn create_key(kms: &mut Kms, multi_region: bool) -> anyhow::Result<String> {
     let request = CreateKeyRequest {
         multi_region: Some(multi_region),
@@ -70,7 +70,7 @@ pub(crate) async fn encrypt(kms: &mut Kms, key_id: &str, plaintext: &[u8]) -> an
         .ciphertext_blob)
 }
 
-/// A request that is known when it is repeated.
+/// Sets the request id, by which a node recognizes a retry.
 pub(crate) fn with_id<T>(mut request: tonic::Request<T>, id: &str) -> tonic::Request<T> {
     request
         .metadata_mut()
@@ -85,7 +85,7 @@ pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &
         replica_region: to.to_owned(),
         ..Default::default()
     };
-    // As SDKs do, while the other region has not confirmed it.
+    // Like an SDK, retry with the same request id until the other region has confirmed the replica.
     let id = format!("{:x}", rand::random::<u128>());
     let response = until("the replica to be confirmed", SETTLED, || async {
         match any_kms(cluster, from)?
@@ -107,7 +107,7 @@ pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &
     enabled(cluster, to, key_id).await
 }
 
-/// Has a primary rotate every so many days, and waits until its replica on another region's node does so too.
+/// Sets a primary's rotation period, and waits until the node `replica` in another region reports it.
 pub(crate) async fn rotation_reaches(
     cluster: &Cluster,
     primary: &str,
@@ -152,7 +152,7 @@ pub(crate) async fn enabled(cluster: &Cluster, region: &str, key_id: &str) -> an
     .await
 }
 
-/// Waits until every running node of a region shows the same state hash at the same index, and gives it.
+/// Waits until all running nodes of a region have the same log index and state hash, and returns both.
 pub(crate) async fn same_state_hash(cluster: &Cluster, region: &str) -> anyhow::Result<(u64, String)> {
     cluster.same_state_hash(region, SETTLED).await
 }
@@ -164,7 +164,7 @@ pub(crate) async fn status(cluster: &Cluster, node: &NodeName) -> anyhow::Result
     .await
 }
 
-/// The lines of a node's log that hold `text`.
+/// Returns the lines of a node's log that contain `text`.
 pub(crate) fn log_lines(cluster: &Cluster, node: &NodeName, text: &str) -> anyhow::Result<Vec<String>> {
     let log = std::fs::read(cluster.node(node).log())?;
     let log = String::from_utf8_lossy(&log);
@@ -181,13 +181,13 @@ pub(crate) fn kmsctl_json(cluster: &Cluster, region: &str, arguments: &[&str]) -
     Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
 }
 
-/// What `kmsctl iam` answers.
+/// Runs `kmsctl iam` against a region and parses its output.
 pub(crate) fn iam(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
     let command = [&["--context", region, "iam"], arguments].concat();
     Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
 }
 
-/// Makes a user without rights, and an access key of it.
+/// Creates an IAM user without permissions, and returns a new access key for it.
 pub(crate) fn new_user(cluster: &Cluster, region: &str, name: &str) -> anyhow::Result<AwsCredentials> {
     let name = format!("UserName={name}");
     iam(cluster, region, &["CreateUser", &name])?;

@@ -1,5 +1,5 @@
-//! Access keys while leaders are killed: one that was answered proves its caller in every region, and one whose deletion
-//! was answered proves nothing on any node of its home, from that moment on.
+//! Creates and deletes access keys while leaders are killed. An acknowledged access key must authenticate in
+//! every region. Once its deletion is acknowledged, no node of its home region may accept it.
 
 use crate::support::{CALL, SETTLED, same_state_hash};
 use http::StatusCode;
@@ -17,32 +17,32 @@ use std::time::Duration;
 
 const HOME: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
-/// Between two changes: there is an end to how many access keys are looked at afterwards.
+/// Pause between changes. It limits the number of access keys that must be verified afterwards.
 const PACE: Duration = Duration::from_millis(25);
-/// Of so many access keys that are made, one is deleted.
+/// One in this many new access keys is deleted.
 const DELETED_ONE_IN: usize = 3;
 const REFUSED: &str = "UnrecognizedClientException";
 
-/// Changes that are answered between two kills, at least.
+/// Minimum number of acknowledged changes between two kills.
 const CHANGES: usize = 20;
 
-/// How far those who change have come, and whether they are to stop.
+/// The writer's change count and stop flag.
 #[derive(Default)]
 struct Progress {
     changes: AtomicUsize,
     stop: AtomicBool,
 }
 
-/// What was answered.
+/// The changes that the cluster acknowledged.
 #[derive(Default)]
 struct Acknowledged {
     created: Vec<AwsCredentials>,
     deleted: Vec<AwsCredentials>,
-    /// Deletions after which another node was asked at once, and refused.
+    /// Number of deletions that were checked on another node immediately afterwards.
     refused_at_once: usize,
 }
 
-/// What a node answers to a call that an access key signs.
+/// Calls ListKeys on `node`, signed with `key`, and returns the response's status and body.
 async fn call_as(
     callers: &Callers,
     node: &NodeName,
@@ -72,8 +72,8 @@ async fn delete(cluster: &Cluster, node: &NodeName, key: &AwsCredentials) -> any
     Ok(())
 }
 
-/// Makes access keys and deletes some of them, at one node after the other, until it is to stop. What was not answered
-/// is unknown and not remembered.
+/// Creates access keys and deletes some of them, using each node in turn, until the stop flag is set. Calls
+/// that fail have an unknown outcome and are not recorded.
 async fn create_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Result<Acknowledged> {
     let nodes = cluster.nodes_of(HOME);
     let mut turns = nodes.iter().cycle();
@@ -97,7 +97,7 @@ async fn create_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Re
             continue;
         }
         let elsewhere = next();
-        // A node that does not answer admits nobody either.
+        // An unreachable node cannot accept the deleted key, so a transport error is not a failure.
         if let Ok((status, body)) = call_as(&caller_of(cluster, elsewhere)?, elsewhere, &key).await {
             let refused = status.is_server_error() || body.contains(REFUSED);
             assert!(refused, "{elsewhere} after the deletion: {status} {body}");
@@ -108,7 +108,7 @@ async fn create_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Re
     Ok(acknowledged)
 }
 
-/// Kills leaders of the home region, one after the other while changes are made, and starts each again.
+/// Repeatedly kills and restarts the home region's leader while changes are in progress.
 async fn kill_leaders(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
     for _ in 0..rounds(2, 10) {
         let wanted = progress.changes.load(Ordering::Relaxed) + CHANGES;
@@ -132,7 +132,7 @@ async fn kill_leaders(cluster: &Cluster, progress: &Progress) -> anyhow::Result<
     Ok(())
 }
 
-/// Each node's word on each access key.
+/// Checks that every node accepts each created access key and rejects each deleted one.
 async fn verify(cluster: &Cluster, acknowledged: &Acknowledged) -> anyhow::Result<()> {
     for node in cluster.nodes_of(HOME).into_iter().chain(cluster.nodes_of(OTHER)) {
         let callers = caller_of(cluster, &node)?;

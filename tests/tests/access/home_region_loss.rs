@@ -1,4 +1,5 @@
-//! Sessions and rights of an account outlive a restart of all nodes, and the loss of its home region.
+//! An account's sessions and permissions survive a restart of all nodes and the loss of its home region.
+//! After failover, the successor region accepts changes to the account.
 
 use crate::recovery::failover::{HEIR, LOST, THIRD, kill_and_promote};
 use crate::security::hostile_http;

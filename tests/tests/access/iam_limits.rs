@@ -1,4 +1,5 @@
-//! An account at the limits of IAM is stored like any other, and whoever calls too often is throttled alone.
+//! An account at IAM's limits can be snapshotted, sent to a lagging node and reloaded. Rate limits throttle
+//! only the caller or account that exceeds them.
 
 use crate::security::hostile_http;
 use crate::support::{SETTLED, log_lines, same_state_hash, status};
@@ -16,7 +17,7 @@ const GUARANTEE: &str = "limits of IAM";
 const PROGRAM: &str = "iam_limits.py";
 const DONE_WITHIN: Duration = Duration::from_secs(1_800);
 
-/// Calls a second: so few that a busy machine makes more.
+/// Rate limits in calls per second, low enough that even a busy machine exceeds them.
 const CALLER_RATE: &str = "3";
 const ACCOUNT_RATE: &str = "5";
 
@@ -33,7 +34,7 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
     .await?;
     cluster.make_aws_profiles().await?;
     let nodes = cluster.nodes_of(HOME);
-    // Neither the leader nor the first node, which AWS clients call.
+    // The lagging node is neither the leader nor the first node, which the AWS clients call.
     let late = if cluster.leader(HOME).await? == nodes[2] {
         &nodes[1]
     } else {
@@ -46,7 +47,7 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
     }
     hostile_http::run(&cluster, PROGRAM, &arguments, DONE_WITHIN).await?;
 
-    // The log that it has missed is gone.
+    // The log entries that the node missed have been purged, so it needs a snapshot.
     cluster.start(late)?;
     until("the late node to have a snapshot", SETTLED, || async {
         anyhow::ensure!(status(&cluster, late).await?.snapshot_index > 0, "it has none");
@@ -55,7 +56,7 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
     .await?;
     same_state_hash(&cluster, HOME).await?;
 
-    // Two open their images; the one that is called has nothing but snapshot and log.
+    // Two nodes restart from their images. The node that serves the calls has only its snapshot and log.
     cluster.kmsctl(&["--context", HOME, "region", "snapshot"])?;
     let summary = || cluster.kmsctl(&["--context", HOME, "iam", "GetAccountSummary"]);
     let before = summary()?;

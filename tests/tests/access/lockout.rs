@@ -1,4 +1,4 @@
-//! A key policy shuts its writer out only when that is asked for, and an operator brings the key back.
+//! A key policy can lock out its author only if the safety check is bypassed. An operator can then reset it.
 
 use crate::support::{any_kms, create_key, describe, encrypt};
 use kms_tests::test_cluster::TestCluster;

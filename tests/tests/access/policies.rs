@@ -65,7 +65,7 @@ async fn create_protected_key(kms: &mut Kms) -> anyhow::Result<String> {
     Ok(key_id)
 }
 
-/// The outcomes of DisableKey and ScheduleKeyDeletion: `ok`, or the exception.
+/// Calls DisableKey and ScheduleKeyDeletion, and returns `ok` or the exception name for each.
 async fn disable_and_delete(kms: &mut Kms, key_id: &str) -> [String; 2] {
     let key_id = key_id.to_owned();
     let disabled = kms
@@ -99,7 +99,7 @@ async fn trailing_days_count_unflushed_uses_on_other_members() -> anyhow::Result
         move_clock(&cluster, node, 10 * DAY_MS)?;
     }
     let next_week = prost_types::Timestamp::from(SystemTime::now()).seconds + 7 * DAY_MS / 1_000;
-    // A node dates calls by the region's time, which follows the clocks with a delay.
+    // A node timestamps calls in cluster time, which lags behind a change of the clocks.
     for node in [&leader, follower] {
         until("the node to use the new time", SETTLED, || async {
             let log_time = status(&cluster, node).await?.log_time.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Services that encrypt for those who ask them.
+//! Services, such as an object store, that use KMS on behalf of their callers, with a caller's key or their
+//! own.
 
 use crate::security::hostile_http;
 use kms_tests::cluster::Endpoint;

@@ -1,4 +1,5 @@
-//! `kmsctl policy simulate` foretells what becomes of a real call, and why, in the words of the audit trail.
+//! `kmsctl policy simulate` predicts the decision for a real call, and gives the same reason as the audit
+//! trail.
 
 use crate::clients::rust_sdk::client;
 use crate::support::{any_kms, create_key, iam, new_user};
@@ -117,7 +118,7 @@ async fn simulation_matches_the_real_call_and_its_audit_record() -> anyhow::Resu
         "{mistyped}"
     );
 
-    // Whoever may not read a key's policy is not told what it comes to.
+    // A caller who may not read the key policy may not simulate it either.
     let file = cluster.folder().join("policy.json").display().to_string();
     let hidden = json!({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:PutKeyPolicy", "Resource": "*"});
     std::fs::write(&file, json!({ "Statement": hidden }).to_string())?;

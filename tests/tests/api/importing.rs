@@ -1,6 +1,5 @@
-//! Which material is taken and how it is wrapped, what is refused and by
-//! which name, what tokens are good for, how material is deleted, expires and comes back, and how keys with several
-//! materials and multi-Region keys are used.
+//! Importing key material: validation, wrapping, import tokens, deletion, expiry, rotation and multi-Region
+//! keys.
 
 mod expiry;
 mod invalid_material;
@@ -18,10 +17,10 @@ use kms_tests::test_cluster::TestCluster;
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
 
-/// Where the promises are tried.
+/// The cluster and the reference implementation that all scenarios share.
 struct Fixture {
     cluster: TestCluster,
-    /// Makes and wraps key material.
+    /// Generates and wraps key material.
     peer: Peer,
 }
 
@@ -67,7 +66,7 @@ async fn key_material_import_follows_the_service_model() -> anyhow::Result<()> {
     multi_region::rotation_waits_until_every_region_has_the_new_material(&mut fixture).await?;
     expiry::valid_to_and_the_expiration_model_must_agree(&mut fixture).await?;
     expiry::material_is_unusable_as_soon_as_it_expires(&mut fixture).await?;
-    // Moves clocks, and log time never goes back.
+    // This scenario must be last, because it advances the clocks and log time never goes back.
     expiry::expired_material_and_tokens_are_refused(&mut fixture).await?;
     fixture.cluster.passed();
     Ok(())

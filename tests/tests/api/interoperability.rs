@@ -1,8 +1,10 @@
-//! Each signature, MAC, ciphertext and shared secret made here is accepted by an independent
-//! implementation, and the other way round, per spec and algorithm.
+//! For each spec and algorithm, the cluster and an independent reference implementation accept each other's
+//! signatures, MACs, ciphertexts and shared secrets. In names, `here` is the cluster and `there` the
+//! reference.
 //!
-//! What needs a private key on the other side needs a key that was made there and imported here. ML-DSA and ML-KEM keys
-//! cannot be imported; signatures made there and encapsulations made here are compared in the crypto crate.
+//! Checks in which the reference needs the private key use a key that it generated and the cluster imported.
+//! ML-DSA and ML-KEM keys cannot be imported, so the crypto crate's tests cover the reference's ML-DSA
+//! signatures and the cluster's ML-KEM encapsulations.
 
 mod agreement;
 mod data_key_pairs;
@@ -22,7 +24,7 @@ use std::collections::BTreeMap;
 const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "interoperability";
 
-/// The region's nodes, the other implementation, and the keys that each of them made.
+/// Clients of the cluster's nodes, the reference implementation, and the keys that the reference generated.
 struct Sides {
     nodes: Vec<Kms>,
     turn: usize,
@@ -30,16 +32,16 @@ struct Sides {
     reference_keys: BTreeMap<&'static str, PeerKey>,
 }
 
-/// A key that is used here: made here, or made there and imported.
+/// A KMS key that the cluster generated, or imported from the reference.
 struct ClusterKey {
     id: String,
-    /// As GetPublicKey answers it; empty for HMAC keys.
+    /// The result of GetPublicKey. Empty for HMAC keys.
     public: Vec<u8>,
-    /// What it was imported from.
+    /// The reference's copy of the key, if it was imported.
     imported: Option<PeerKey>,
 }
 
-/// How many were accepted, by the way they went.
+/// Number of results that each side accepted from the other.
 #[derive(Debug, Default)]
 struct Accepted {
     there: usize,
@@ -47,7 +49,7 @@ struct Accepted {
 }
 
 impl Sides {
-    /// The next node's turn: what one node made, another takes.
+    /// Returns a client of the next node, so that one node's output is checked by another.
     fn here(&mut self) -> &mut Kms {
         self.turn = (self.turn + 1) % self.nodes.len();
         &mut self.nodes[self.turn]
@@ -63,7 +65,8 @@ impl Sides {
         })
     }
 
-    /// Imports the one key of a spec that was made there; RSA keys take long to make.
+    /// Imports the reference's key of this spec. It is generated only once, because RSA key generation is
+    /// slow.
     async fn import_here(&mut self, spec: &'static str, usage: &str) -> anyhow::Result<ClusterKey> {
         if !self.reference_keys.contains_key(spec) {
             let generated = self.there.generate(spec).await?;

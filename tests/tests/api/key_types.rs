@@ -1,6 +1,6 @@
-//! Every pair of key spec and usage, key spec and algorithm, operation and key usage, operation and
-//! key state, each with its exact error; the details of errors that clients rely on; dry runs, multi-Region keys of
-//! every spec, and the last use of a key.
+//! Checks every combination of key spec, usage, algorithm, operation and key state, with the exact error for
+//! each invalid one. Also covers the error details that clients rely on, dry runs, multi-Region keys of every
+//! spec, and GetKeyLastUsage.
 
 mod algorithms;
 pub(crate) mod attempts;
@@ -24,14 +24,15 @@ use kms_tests::test_cluster::TestCluster;
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
 
-/// The keys that the tables are tried with: one for each pair of spec and usage, multi-Region, and never changed.
+/// The keys that all scenarios share: one multi-Region key for each spec and usage. Their state never
+/// changes.
 struct Keys {
     cluster: TestCluster,
     subjects: Vec<Subject>,
 }
 
 impl Keys {
-    /// Makes a key for each pair that the service model allows.
+    /// Creates a key for each spec and usage that the service model allows.
     async fn make(cluster: TestCluster) -> anyhow::Result<Self> {
         let mut kms = any_kms(&cluster, REGION)?;
         let mut subjects = Vec::new();

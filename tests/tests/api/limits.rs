@@ -1,5 +1,5 @@
-//! Every limit is enforced with the right exception, malformed input is refused as such, and no input
-//! makes a node panic.
+//! Leaders and followers reject malformed input and exceeded limits with the right exception, and never
+//! panic.
 
 use crate::api::quotas::every_quota;
 use crate::support::every_operation::every_operation_once;
@@ -26,7 +26,7 @@ pub(crate) fn tag(tag_key: &str) -> Tag {
     }
 }
 
-/// Runs a call that must be refused, and gives the exception.
+/// Runs a call that must fail, and returns the exception name.
 macro_rules! refused {
     ($kms:expr, $method:ident, $request:expr) => {{
         let status = $kms

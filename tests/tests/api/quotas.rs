@@ -1,4 +1,4 @@
-//! How many and how long, at the bound and one beyond it.
+//! Limits on counts and lengths, tested at the limit and just above it.
 
 use crate::api::limits::{key, refused, tag};
 use crate::support::{CALL, create_key};
@@ -8,7 +8,7 @@ use kms_tests::cluster::ACCOUNT;
 use kms_tests::ledger::within;
 use tonic::Code;
 
-/// Every bound on numbers and lengths that needs no further region.
+/// Checks every limit that can be reached in a single region.
 pub(crate) async fn every_quota(kms: &mut Kms) -> anyhow::Result<()> {
     aliases(kms).await?;
     tags(kms).await?;
@@ -22,7 +22,7 @@ fn alias(run: &str, number: usize) -> String {
     format!("alias/{run}-{number:02}")
 }
 
-/// 50 aliases of one key, however they come to it.
+/// A key has at most 50 aliases, whether they come from CreateAlias or UpdateAlias.
 async fn aliases(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let other = create_key(kms, false).await?;
@@ -51,7 +51,7 @@ async fn aliases(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// 50 tags of one key, over several requests; 128 characters of a tag key, 256 of a value.
+/// A key has at most 50 tags across requests. A tag key has at most 128 characters, and a value 256.
 async fn tags(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let request = |tags: Vec<Tag>| TagResourceRequest {
@@ -64,7 +64,7 @@ async fn tags(kms: &mut Kms) -> anyhow::Result<()> {
         refused!(kms, tag_resource, request(numbered(50..51))),
         "TagException"
     );
-    // A tag that the key has already is no further one.
+    // Overwriting an existing tag does not count toward the limit.
     kms.tag_resource(within(request(numbered(49..50)), CALL)).await?;
     assert_eq!(
         refused!(kms, tag_resource, request(numbered(0..51))),
@@ -98,7 +98,8 @@ async fn tags(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// 8,192 characters of description; 72 KiB of it and the tags together, in bytes; 32 KiB of a policy.
+/// The limits are 8,192 characters for a description, 72 KiB for description and tags together, and 32 KiB
+/// for a policy.
 async fn long_texts(kms: &mut Kms) -> anyhow::Result<()> {
     let of_bytes = |bytes: usize| {
         let policy = format!(
@@ -116,7 +117,7 @@ async fn long_texts(kms: &mut Kms) -> anyhow::Result<()> {
             "LimitExceededException"
         );
     }
-    // 8,192 characters of four bytes each are allowed, and so is each of the tags; all together are too many bytes.
+    // The description (8,192 four-byte characters) and the tags are each valid, but too large together.
     let described = CreateKeyRequest {
         description: Some("\u{20000}".repeat(8_192)),
         ..Default::default()
@@ -138,7 +139,7 @@ async fn long_texts(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// 1 to 1,024 bytes.
+/// A data key has 1 to 1,024 bytes.
 async fn random_and_data_keys(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let of = |bytes: i32| GenerateDataKeyRequest {
@@ -168,7 +169,7 @@ async fn random_and_data_keys(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sizes of pages, and markers: made up, of another list, and of another key.
+/// Checks page sizes, and markers that are invented, altered or from another listing.
 async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let run = uuid::Uuid::new_v4().to_string();
@@ -247,7 +248,7 @@ async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
         let actual = refused!(kms, list_key_rotations, rotations(None, marker));
         assert_eq!(actual, "InvalidMarkerException");
     }
-    // The right ones go on where the page ended.
+    // A valid marker continues where its page ended.
     let rest = kms
         .list_aliases(within(aliases(None, aliases_marker), CALL))
         .await?

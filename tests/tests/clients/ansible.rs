@@ -1,4 +1,4 @@
-//! Ansible's modules for users, roles, policies and keys: a second run finds everything as it is written.
+//! Ansible's modules for users, roles, policies and keys are idempotent against the cluster.
 
 use anyhow::Context;
 use kms_tests::cluster::ACCOUNT;
@@ -14,7 +14,7 @@ const DONE_WITHIN: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_playbook_run_changes_nothing() -> anyhow::Result<()> {
-    // `ansible-playbook`, with the collection amazon.aws.
+    // The path of `ansible-playbook`, installed with the amazon.aws collection.
     let Some(ansible) = std::env::var_os("CONCORD_ANSIBLE") else {
         skipped(
             GUARANTEE,

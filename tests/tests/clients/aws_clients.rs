@@ -1,5 +1,4 @@
-//! Clients as they come from their registries work against two regions.
-//! One cluster serves them all, one after another.
+//! Unmodified AWS clients work against two regions. They run in turn on one shared cluster.
 
 mod examples;
 mod revocation;
@@ -11,7 +10,8 @@ use workplace::{Runtime, Workplace};
 
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
-/// Programs below `tests/interop`, with the client that each shows. They print a line for each promise that was kept.
+/// The programs in `tests/interop`, with the client that each one tests. A program prints one line for each
+/// check that passes.
 const PROGRAMS: [(Runtime, &str, &str); 10] = [
     (Runtime::Python, "boto3_calls.py", "boto3"),
     (

@@ -37,7 +37,8 @@ fn client(cluster: &TestCluster, region: &str, at: &str, signer: &AwsCredentials
     Ok(Client::from_conf(config))
 }
 
-/// Where the other region has no room for it, the caller is told so, and nothing is left that waits.
+/// If the account is at its key quota in the other region, ReplicateKey reports that and leaves no pending
+/// replica behind.
 async fn replica_over_quota_is_refused(here: &Client) -> anyhow::Result<()> {
     let created = here.create_key().multi_region(true).send().await?;
     let key = created.key_metadata().context("metadata")?.key_id().to_owned();
@@ -119,15 +120,15 @@ async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::
         "Credential should be scoped to a valid region, not 'mars-north-1'."
     );
 
-    // The region that is meant goes down and comes back all the while.
+    // The target region repeatedly goes down and comes back.
     let node = NodeName::new(THERE, 1);
     let (mut answered, mut refused) = (0, 0);
     for call in 0..CALLS {
         match call % 250 {
             100 => cluster.kill(&node)?,
-            // Each of these waits for nobody: the port is closed.
+            // While the node was down its port was closed, so calls failed without waiting.
             150 => {
-                // Its accounts may have no more keys from now on.
+                // Lower the key quota for `replica_over_quota_is_refused`.
                 std::fs::write(cluster.node(&node).data().join("fault-keys-per-account"), "1")?;
                 cluster.start(&node)?;
                 cluster.region_ready(THERE).await?;

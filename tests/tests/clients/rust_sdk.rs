@@ -1,5 +1,4 @@
-//! The AWS SDK for Rust, as it comes from its registry and with its default
-//! features off, works against two regions.
+//! The unmodified AWS SDK for Rust, without its default features, works against two regions.
 
 use anyhow::Context;
 use aws_credential_types::Credentials;
@@ -107,7 +106,7 @@ async fn one_region_encrypts_another_decrypts(here: &Client, there: &Client) -> 
         .send()
         .await?;
     let ciphertext = encrypted.ciphertext_blob().context("a ciphertext")?.clone();
-    // Whether a caller may decrypt is asked without a ciphertext.
+    // A dry run can check the permission to decrypt without a ciphertext.
     let only = there.decrypt().key_id(key).dry_run(true);
     let refused = only
         .dry_run_modifiers(DryRunModifierType::IgnoreCiphertext)

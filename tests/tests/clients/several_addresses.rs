@@ -1,4 +1,5 @@
-//! AWS clients name one endpoint: a name with the addresses of all nodes keeps them going when any node is killed.
+//! AWS clients take a single endpoint. If its host name resolves to all nodes, they survive the loss of any
+//! node.
 
 use crate::security::hostile_http;
 use anyhow::Context;
@@ -11,7 +12,7 @@ const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "one name, three addresses";
 const DONE_WITHIN: Duration = Duration::from_secs(120);
 
-/// How long callers go on without the node, and with it again.
+/// How long the callers run after each kill, and after each restart.
 const MEANWHILE: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]

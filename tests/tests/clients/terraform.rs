@@ -1,6 +1,5 @@
-//! Terraform, as most people make KMS keys: every resource and data source of its AWS provider that is about KMS, and those of IAM that
-//! say who may use keys, are made,
-//! found as it was made, changed, imported and destroyed.
+//! Terraform creates, refreshes, changes, imports and destroys its AWS provider's KMS resources and the IAM
+//! resources that control access to keys. It also reads the matching data sources.
 
 use crate::support::iam;
 use anyhow::Context;
@@ -22,7 +21,7 @@ struct Terraform<'a> {
 
 impl Terraform<'_> {
     fn run(&self, arguments: &[&str]) -> anyhow::Result<Output> {
-        // Options stand before what is named: `state rm -no-color ADDRESS`.
+        // Options must precede operands: `state rm -no-color ADDRESS`.
         let (command, rest) = arguments.split_at(if arguments.first() == Some(&"state") { 2 } else { 1 });
         let run = Command::new("terraform")
             .args(command)
@@ -49,7 +48,7 @@ impl Terraform<'_> {
         Ok(printed.into_owned())
     }
 
-    /// Everything is as it is written.
+    /// Checks that the real resources match the configuration.
     fn assert_empty_plan(&self) -> anyhow::Result<()> {
         let plan = self.run(&["plan", "-detailed-exitcode"])?;
         let printed = String::from_utf8_lossy(&plan.stdout);
@@ -60,13 +59,13 @@ impl Terraform<'_> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kms_resource_is_created_changed_imported_and_destroyed() -> anyhow::Result<()> {
-    // Where `hashicorp/aws` lies as a mirror that Terraform installs from.
+    // A file system mirror that contains the `hashicorp/aws` provider.
     let Some(providers) = std::env::var_os("CONCORD_TERRAFORM_PROVIDERS") else {
         skipped(GUARANTEE, "neither it nor its AWS provider is installed here");
         return Ok(());
     };
     let mut cluster = TestCluster::start("terraform", &[HERE, THERE], 1).await?;
-    // Its provider waits for what AWS needs time for.
+    // The provider mostly sleeps, waiting for AWS's propagation delays, so other tests can run meanwhile.
     cluster.beside_others();
     let signer = cluster.make_administrator(ACCOUNT).await?;
     let folder = cluster.folder().join("terraform");

@@ -1,4 +1,5 @@
-//! A region writes what earlier versions do not read only when all of its nodes read it: asked by an operator, or by itself.
+//! A region raises its feature level, on an operator's command or automatically, only when all of its nodes
+//! support the new level.
 
 use crate::support::{SETTLED, status};
 use kms_tests::cluster::Cluster;
@@ -10,7 +11,8 @@ use std::io::Write;
 
 const REGION: &str = "us-east-1";
 
-/// The node's program knows this level from its next start on: builds with the `faults` feature read the file.
+/// Restarts a node as if its binary supported `level`. Builds with the `faults` feature read the level from a
+/// file.
 async fn restart_with_level(cluster: &Cluster, node: &NodeName, level: u32) -> anyhow::Result<()> {
     cluster.stop(node)?;
     std::fs::write(
@@ -47,12 +49,12 @@ async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyho
     let raised = raise(&cluster, next)?;
     assert!(raised.contains(&next.to_string()), "{raised}");
 
-    // The level after it comes without an operator, once each node has run long enough.
+    // The following level is raised automatically once every node has run long enough.
     for node in &nodes {
         let mut config = OpenOptions::new()
             .append(true)
             .open(cluster.node(node).config())?;
-        // The file ends in its section `consensus`.
+        // The last section of the file is `[consensus]`.
         writeln!(config, "raise_feature_level_after_s = 1")?;
         restart_with_level(&cluster, node, later).await?;
     }

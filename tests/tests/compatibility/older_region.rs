@@ -1,4 +1,5 @@
-//! A region of a feature level without users, among newer ones, gives nobody more than they do.
+//! A region whose feature level has no IAM users grants no more access than its newer peers. It receives only
+//! administrators' access keys, and cannot become an account's home region.
 
 use crate::clients::rust_sdk::client;
 use crate::recovery::failover::{HEIR, LOST, THIRD, disaster};

@@ -1,8 +1,8 @@
-//! Data that a release stored opens completely in this version. `tests/releases` has the stores, and its README
-//! explains how to add one.
+//! Data that a release stored opens completely in this version. `tests/releases` has the stores, and its
+//! README explains how to add one.
 //!
-//! These tests do not depend on the date. Certificates are issued anew, and the nodes' clocks continue from the time
-//! when the store was stopped, so nothing has expired, rotated or been deleted.
+//! These tests do not depend on the date. Certificates are reissued, and the nodes' clocks continue from the
+//! time when the store was stopped, so nothing has expired, rotated or been deleted.
 
 mod access;
 mod audit;
@@ -31,7 +31,8 @@ const WEST: &str = "eu-west-1";
 /// Each release, with the newest feature level that it supports.
 pub(crate) const RELEASES: [(&str, u32); 2] = [("490e71a", 1), ("76a2c35", 10)];
 
-/// How long after the creation of its newest key a store's clock resumes. This is later than its last log entry.
+/// How long after the creation of its newest key a store's clock resumes. This is later than its last log
+/// entry.
 const CLOCK_AHEAD_MS: i64 = 120_000;
 
 /// The settings that the stores with access control were created with.

@@ -1,5 +1,5 @@
-//! A region that serves is brought to this version node by node, from each released version whose program is there, and a
-//! node back again. Meanwhile a node is replaced, and the other region still runs the old version.
+//! Upgrades a region under load, node by node, from each release whose binary is available. One node is also
+//! downgraded and one is replaced, while the other region still runs the release.
 
 mod access;
 
@@ -26,7 +26,8 @@ const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
 const GUARANTEE: &str = "rolling upgrades";
 
-/// The server of a release: `RELEASE-kmsd-ARCHITECTURE.xz` in the folder that `CONCORD_RELEASED_PROGRAMS` names.
+/// Returns the path of `RELEASE-kmsd-ARCHITECTURE.xz` in the folder `CONCORD_RELEASED_PROGRAMS`, if it
+/// exists.
 fn released_binary(release: &str) -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("CONCORD_RELEASED_PROGRAMS")?);
     Some(folder.join(format!("{release}-kmsd-{ARCH}.xz"))).filter(|file| file.is_file())
@@ -43,7 +44,7 @@ fn unpack(packed: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(std::fs::set_permissions(to, Permissions::from_mode(0o700))?)
 }
 
-/// Restarts a node with another program, as an operator does, and waits for it.
+/// Restarts a node with another binary, and waits until its region is ready.
 async fn restart_with_binary(cluster: &Cluster, node: &NodeName, binary: &Path) -> anyhow::Result<()> {
     cluster.stop(node)?;
     cluster.node(node).start(binary, &[])?;
@@ -92,7 +93,7 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     };
     restart_with_binary(&cluster, first, &new).await?;
     rotate_leadership(&cluster).await?;
-    // A mixed region stands the loss of a node, too.
+    // A node can be replaced while the region runs mixed versions.
     let newcomer = start_newcomer(&mut cluster, EAST).await?;
     add_node(&cluster, &newcomer).await?;
     remove_node(&cluster, third).await?;
@@ -115,7 +116,7 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     raise_feature_level(&cluster, level, &shared).await?;
     let newer = access.beside_an_old_region(&cluster).await?;
 
-    // From then on a restart node by node loses no record.
+    // After the upgrade, a rolling restart loses no audit record.
     let nodes = cluster.nodes_of(EAST);
     let clients: anyhow::Result<Vec<_>> = nodes.iter().map(|node| cluster.kms(node)).collect();
     let callers = Callers::start(&clients?, &shared, 3);
@@ -124,11 +125,11 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     }
     let answered = callers.end().await?;
     anyhow::ensure!(answered.len() > 10, "only {} calls were answered", answered.len());
-    // The trail of the node that was replaced went with its disk.
+    // The replaced node's audit trail was lost with its disk.
     let without_replaced = ["--without", &third.to_string()];
     complete(&export(&cluster, "upgraded.jsonl", &without_replaced)?, &answered)?;
 
-    // The other region follows as it is, and when it is new itself.
+    // Replication to the other region works both before and after that region's upgrade.
     let west = cluster.nodes_of(WEST).remove(0);
     rotation_reaches(&cluster, EAST, &west, &shared, 100).await?;
     restart_with_binary(&cluster, &west, &new).await?;
@@ -145,7 +146,8 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     Ok(())
 }
 
-/// Checks that the upgraded nodes keep the release's feature level, and refuse what it lacks, until an operator raises it.
+/// Checks that the upgraded nodes keep the release's feature level, and refuse newer features, until an
+/// operator raises it.
 async fn raise_feature_level(cluster: &Cluster, released_level: u32, key: &str) -> anyhow::Result<()> {
     let node = cluster.nodes_of(EAST).remove(0);
     assert_eq!(status(cluster, &node).await?.feature_level, released_level);

@@ -1,4 +1,5 @@
-//! Regions decide together who they are: all at first, then a majority, whoever asks and whoever is silent.
+//! Council membership. Forming the council needs every region. Later changes need a majority, and any member
+//! can propose them.
 
 use crate::support::SETTLED;
 use kms_tests::cluster::Cluster;
@@ -22,7 +23,7 @@ fn members(council: &Value) -> Vec<&str> {
     members.filter_map(|member| member["Region"].as_str()).collect()
 }
 
-/// Waits until a region knows this resolution, and these members.
+/// Waits until a region reports this resolution number and these members.
 async fn wait_for_resolution(
     cluster: &Cluster,
     region: &str,
@@ -53,7 +54,7 @@ async fn council_decides_while_a_majority_is_reachable() -> anyhow::Result<()> {
     assert_eq!(run(HERE, &["status"])?["Resolution"], 0);
     assert!(refused(HERE, &["dismiss", THERE]).contains("there is no council yet"));
 
-    // All have to agree at first.
+    // Forming the council requires every region.
     let third = NodeName::new(THIRD, 1);
     cluster.kill(&third)?;
     let missing = refused(HERE, &["form"]);
@@ -63,7 +64,7 @@ async fn council_decides_while_a_majority_is_reachable() -> anyhow::Result<()> {
     );
     cluster.start(&third)?;
     cluster.region_ready(THIRD).await?;
-    // Two operators at once want the same.
+    // Two operators form the council concurrently.
     let (one, other) = tokio::join!(
         async { tokio::task::block_in_place(|| run(HERE, &["form", "--reason", "the first"])) },
         async { tokio::task::block_in_place(|| run(THERE, &["form", "--reason", "the second"])) },
@@ -80,7 +81,7 @@ async fn council_decides_while_a_majority_is_reachable() -> anyhow::Result<()> {
     let unpair = cluster.kmsctl(&["--context", HERE, "region", "unpair", THIRD, "--yes"]);
     assert!(unpair.unwrap_err().to_string().contains("member of the council"));
 
-    // A majority is enough, and the one that was away follows.
+    // A majority is enough. The region that was down learns the resolution when it returns.
     cluster.kill(&third)?;
     let left = run(THERE, &["dismiss", THIRD, "--reason", "INC-4211"])?;
     assert_eq!(
@@ -94,7 +95,7 @@ async fn council_decides_while_a_majority_is_reachable() -> anyhow::Result<()> {
     wait_for_resolution(&cluster, THIRD, 2, &[THERE, HERE]).await?;
     assert!(refused(THIRD, &["admit", THIRD]).contains("not a member of the council"));
 
-    // Of two, both are a majority.
+    // With two members, a majority requires both.
     cluster.kill(&NodeName::new(THERE, 1))?;
     let alone = refused(HERE, &["admit", THIRD]);
     assert!(

@@ -1,4 +1,4 @@
-//! Regions greet each other: an operator of one sees whether another lives, and since when it does not.
+//! Region heartbeats show an operator whether a peer region is reachable, and for how long it has not been.
 
 use crate::support::SETTLED;
 use anyhow::Context;
@@ -10,7 +10,7 @@ use serde_json::Value;
 const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
 
-/// What `kmsctl region peers` says of the other region's greeting.
+/// Returns the peer region's heartbeat as `kmsctl region peers` reports it.
 fn heartbeat(cluster: &Cluster) -> anyhow::Result<Value> {
     let response = cluster.kmsctl(&["--output", "json", "--context", HERE, "region", "peers"])?;
     let response: Value = serde_json::from_str(&response)?;
@@ -34,7 +34,7 @@ async fn peer_status_shows_how_long_a_region_is_unreachable() -> anyhow::Result<
     };
     until("the other region to answer", SETTLED, answers).await?;
 
-    // Without a majority it is as good as gone: nothing that it says is confirmed.
+    // A region without a quorum counts as unreachable, because it cannot confirm its responses.
     let there = cluster.nodes_of(THERE);
     cluster.kill_all(&there[..2])?;
     until("the other region to be unreachable for 5 s", SETTLED, || async {

@@ -1,4 +1,4 @@
-//! Regions that are far from each other: everything is as it is between near ones, and takes no more round trips than it needs.
+//! Replication and primary moves work over high-latency links. The test reports how long they take.
 
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, replicate};
 use anyhow::Context;
@@ -10,10 +10,10 @@ use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
 use kms_tests::wait::until;
 use std::time::{Duration, Instant};
 
-/// Each way between any two regions.
+/// The one-way delay between any two regions.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// Times of one thing, for its median and its 99th percentile.
+/// Latency samples of one operation, reported as median and 99th percentile.
 #[derive(Default)]
 struct Times(Vec<Duration>);
 
@@ -52,15 +52,15 @@ async fn changes_and_primary_moves_complete_over_slow_links() -> anyhow::Result<
     let [mut moves, mut confirmed, mut after_move, mut arrived]: [Times; 4] = Default::default();
     let mut home = first;
     for round in 0..rounds(4, 200) {
-        // A change that copies share is answered when another region has it.
-        // The first one is made while the move before it is being shipped.
+        // A change to shared state is acknowledged once another region has it. The first change of each round
+        // overlaps with the shipment of the preceding move.
         let days = 100 + 2 * i32::try_from(round)?;
         for (days, confirmed) in [(days, &mut after_move), (days + 1, &mut confirmed)] {
             let request = EnableKeyRotationRequest {
                 key_id: key.clone(),
                 rotation_period_in_days: Some(days),
             };
-            // As callers have it: with a connection that is open.
+            // Open the connection first, so that connecting is not measured.
             let mut kms = any_kms(&cluster, home)?;
             describe(&mut kms, &key).await?;
             let began = Instant::now();

@@ -1,5 +1,5 @@
-//! A ciphertext made in any region decrypts in any other that has a replica, also after three rotations
-//! and a primary move, and while the other regions are down.
+//! A ciphertext from any region decrypts in every region with a replica, even after three rotations and a
+//! primary move, and while the other regions are down.
 
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
 use kms_proto::kms::v1::{RotateKeyOnDemandRequest, UpdatePrimaryRegionRequest};

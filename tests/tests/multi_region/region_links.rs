@@ -1,5 +1,5 @@
-//! Links between regions that are cut and mended: nothing is lost, nothing is left behind, and who asks for what needs the
-//! other region is told that it is away.
+//! Failures of the links between regions lose no change and leak no resource. Commands that need an
+//! unreachable region report that it is unreachable.
 
 use crate::support::{CALL, SETTLED, create_key, describe, enabled, replicate};
 use anyhow::Context;
@@ -62,10 +62,10 @@ async fn replica_exists_when_replicate_key_returns() -> anyhow::Result<()> {
         known += usize::from(describe(&mut there, &key_id).await.is_ok());
         last = key_id;
     }
-    // A call waits for a limited time, which a busy machine may exceed.
+    // ReplicateKey waits for a limited time, which a busy machine may exceed.
     assert!(known + 2 >= REPLICAS, "{known} of {REPLICAS}");
 
-    // Nor is a move called done that the other region has declined.
+    // UpdatePrimaryRegion also waits for the other region, and fails if that region declines the move.
     enabled(&cluster, THERE, &last).await?;
     cluster.kmsctl(&["--context", THERE, "keys", "disable", &last])?;
     let to_there = || UpdatePrimaryRegionRequest {
@@ -94,20 +94,20 @@ async fn replica_exists_when_replicate_key_returns() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Changes of one key while a link is hurt: whatever kept one for each of them would grow.
+/// Number of changes to one key during a link failure, enough to expose a queue that grows with each change.
 const CHANGES: usize = 200;
 
-/// How much more memory a node may hold after many rounds than after the first, in bytes: keys are added, too, and the
-/// answers of the last ten minutes are remembered.
+/// Allowed memory growth between the first and the last round. Some growth is expected, because keys are
+/// added and the responses of the last ten minutes are retained.
 const MEMORY_GROWTH_BYTES_MAX: u64 = 24 << 20;
 
-/// Files and connections that a node has open.
+/// Counts a node's open file descriptors, including sockets.
 fn open_files(cluster: &Cluster, node: &NodeName) -> anyhow::Result<usize> {
     let pid = cluster.node(node).running().context("the node runs")?;
     Ok(std::fs::read_dir(format!("/proc/{pid}/fd"))?.count())
 }
 
-/// The ways in which a link fails, one after the other.
+/// Injects a different kind of link failure in each round.
 fn inject_link_fault(links: &[FaultProxy], round: usize) {
     for link in links {
         match round % 5 {
@@ -120,7 +120,8 @@ fn inject_link_fault(links: &[FaultProxy], round: usize) {
     }
 }
 
-/// Hurts the link, changes one key often, and has another replicated; mends it, and sees all of it arrive.
+/// Breaks the link, changes one key many times and replicates another. Then repairs the link and waits for
+/// everything to arrive.
 async fn cut_and_repair(
     cluster: &Cluster,
     links: &RegionLinks,
@@ -164,10 +165,10 @@ async fn link_failures_lose_no_change_and_leak_no_resources() -> anyhow::Result<
         }
     }
     for (node, files, bytes) in before {
-        // A connection whose other end is gone is found out by its silence.
+        // A connection to a vanished peer is closed only after a timeout.
         until(&format!("{node} to close dead connections"), SETTLED, || async {
             let now = open_files(&cluster, &node)?;
-            // One connection each way may be being made anew.
+            // One connection in each direction may be reconnecting.
             anyhow::ensure!(now <= files + 4, "{now} open files, {files} before");
             Ok(())
         })
@@ -183,7 +184,7 @@ async fn link_failures_lose_no_change_and_leak_no_resources() -> anyhow::Result<
     Ok(())
 }
 
-/// kmsctl while it runs, and what it says to people.
+/// A running `kmsctl` process and its standard error.
 struct RunningKmsctl {
     process: Child,
     lines: Lines<BufReader<ChildStderr>>,
@@ -251,7 +252,7 @@ async fn promote_and_replicate_warn_of_an_unreachable_region() -> anyhow::Result
             && warning.contains("The replica is created when the region is reachable"),
         "{warning}"
     );
-    // Who does not wait is told, too.
+    // The warning also appears without `--wait`.
     let mut not_waiting = RunningKmsctl::start(&cluster, &["promote", moved_too, THERE])?;
     let warning = not_waiting.line().await?;
     assert!(warning.contains(unreachable), "{warning}");

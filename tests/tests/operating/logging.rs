@@ -1,4 +1,4 @@
-//! What an operator sees of a node's process: a log that never holds the service up and is worth reading, and metrics.
+//! A node's log and process metrics. Logging never blocks requests, and does not repeat itself.
 
 mod memory;
 
@@ -16,13 +16,13 @@ use std::time::{Duration, Instant};
 
 const REGION: &str = "us-east-1";
 
-/// Files of a cluster of one node, whose log has this filter.
+/// Prepares, but does not start, a single-node cluster with this log filter.
 async fn one_node(test: &str, filter: &str) -> anyhow::Result<(TestCluster, NodeName)> {
     let cluster = TestCluster::make(test, &[REGION], 1, |plan| plan.log_filter = filter.to_owned()).await?;
     Ok((cluster, NodeName::new(REGION, 1)))
 }
 
-/// What a node tells at `/metrics`.
+/// Returns the body of a node's `/metrics` page.
 pub(crate) fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", cluster.port(node, Endpoint::Metrics)))?;
     stream.set_read_timeout(Some(CALL))?;
@@ -35,12 +35,12 @@ pub(crate) fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Stri
     Ok(text.to_owned())
 }
 
-/// One of them, now.
+/// Returns the current value of one of a node's metrics.
 pub(crate) fn gauge(cluster: &Cluster, node: &NodeName, name: &str) -> anyhow::Result<f64> {
     value(&metrics(cluster, node)?, name)
 }
 
-/// The value of a metric without labels.
+/// Returns the value of a series. `name` must include any labels.
 fn value(metrics: &str, name: &str) -> anyhow::Result<f64> {
     let mut lines = metrics.lines().filter_map(|line| line.split_once(' '));
     let (_, value) = lines
@@ -58,7 +58,8 @@ fn start_into_pipe(cluster: &Cluster, node: &NodeName) -> anyhow::Result<PipeRea
     Ok(output)
 }
 
-/// Calls until so many lines of the log are lost; no call may be held up. Gives the slowest.
+/// Calls Encrypt until the node has dropped `lines` log lines, and checks that no call was blocked. Returns
+/// the latency of the slowest call.
 async fn call_until_lines_are_lost(
     cluster: &Cluster,
     node: &NodeName,
@@ -95,7 +96,7 @@ async fn stalled_log_blocks_no_call_and_reports_dropped_lines() -> anyhow::Resul
         "stalled log reader",
         &format!("the slowest call took {slowest:?}"),
     );
-    // Somebody reads again, to the end.
+    // Resume reading the log until the node exits.
     let reader = std::thread::spawn(move || std::io::read_to_string(output));
     cluster.stop(&node)?;
     let log = reader.join().ok().context("the reader panicked")??;
@@ -125,7 +126,7 @@ async fn failing_node_exits_even_when_its_log_pipe_is_full() -> anyhow::Result<(
     let (cluster, node) = one_node("log-full", "info").await?;
     let _taken = TcpListener::bind(("127.0.0.1", cluster.port(&node, Endpoint::Client)))?;
     let (_output, mut into) = pipe()?;
-    // As much as a pipe takes.
+    // Fill the pipe's buffer.
     into.write_all(&[b'\n'; 64 << 10])?;
     let mut command = Command::new(&cluster.binaries().kmsd);
     command.stdout(into.try_clone()?).stderr(into);
@@ -141,7 +142,7 @@ async fn first_start_is_quiet_and_member_outage_is_logged_once() -> anyhow::Resu
     let leader = cluster.leader(REGION).await?;
     let nodes = cluster.nodes_of(REGION);
     for node in &nodes {
-        // The harness and the machine give reasons to warn, and nothing else does.
+        // The only acceptable warnings are those that the harness and the machine cause.
         let known = [
             "this build can move its clock",
             "in plain HTTP",
@@ -160,7 +161,7 @@ async fn first_start_is_quiet_and_member_outage_is_logged_once() -> anyhow::Resu
         logged("").is_ok_and(|lines| !lines.is_empty())
     })
     .await?;
-    // What went wrong only once has no end to tell. The leader calls several times in this time.
+    // Recovery is logged only after repeated failures. The leader retries several times during this pause.
     tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.start(victim)?;
     until_true("the leader to log the recovery", SETTLED, || async {

@@ -1,4 +1,4 @@
-//! What operators are told.
+//! Status output and errors give operators the real cause of a problem.
 
 use crate::support::{SETTLED, any_kms, create_key, replicate};
 use kms_proto::admin::v1::RemoveNodeRequest;
@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
 
-/// Only the leader ships, so only it knows why a peer region is not reached: kmsctl must find it, wherever it is in
-/// the list of endpoints.
+/// Only the leader replicates to peer regions, so only it knows why one is unreachable. `kmsctl` must find
+/// the leader wherever it is in the list of endpoints.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replication_status_shows_a_dead_peer_region_whichever_node_leads() -> anyhow::Result<()> {
     let cluster = TestCluster::start("operators", &[REGION, OTHER], 3).await?;
@@ -55,14 +55,14 @@ async fn replication_status_shows_a_dead_peer_region_whichever_node_leads() -> a
     Ok(())
 }
 
-/// The longest that an operator waits for what is wrong with a node that he names.
+/// The longest acceptable wait for an error about a node that the operator specified.
 const AT_ONCE: Duration = Duration::from_secs(20);
 
 fn member(cluster: &Cluster, node: &NodeName, endpoint: Endpoint) -> String {
     format!("{}=127.0.0.1:{}", node.id, cluster.port(node, endpoint))
 }
 
-/// What `kmsctl` says when it refuses, which it must do soon.
+/// Runs a `kmsctl region` command that must fail promptly, and returns its error.
 fn refused(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
     let began = Instant::now();
     let outcome = cluster.kmsctl(&[&["--context", REGION, "region"], arguments].concat());
@@ -73,8 +73,8 @@ fn refused(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
     }
 }
 
-/// A client port in the place of a raft port is the mistake that is made, and of the node that is asked nobody found it
-/// out before the first change of the leader.
+/// Giving the client port instead of the Raft port is a common mistake. If the node that receives the command
+/// did not check its own address too, the mistake would stay hidden until the first leader change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_raft_address_is_refused_and_moved_member_is_reached() -> anyhow::Result<()> {
     let mut cluster = TestCluster::make("addresses", &[REGION], 2, |_| ()).await?;
@@ -111,7 +111,7 @@ async fn wrong_raft_address_is_refused_and_moved_member_is_reached() -> anyhow::
     let message = refused(&cluster, &["add-node", &wrong])?;
     assert!(message.contains("raft listener"), "{message}");
     add_once(&cluster, &newcomer)?;
-    // The same machine by another name, as after a move.
+    // Simulate a move by giving the same machine another host name.
     let port = cluster.port(&newcomer, Endpoint::Raft);
     let elsewhere = format!("{}=localhost:{port}", newcomer.id);
     for _ in 0..2 {
@@ -120,7 +120,7 @@ async fn wrong_raft_address_is_refused_and_moved_member_is_reached() -> anyhow::
     }
     let message = refused(&cluster, &["set-address", &wrong])?;
     assert!(message.contains("raft listener"), "{message}");
-    // It leads from there.
+    // The node can lead from its new address.
     let id = newcomer.id.to_string();
     cluster.kmsctl(&["--context", REGION, "region", "transfer-leader", "--to", &id])?;
     create_key(&mut any_kms(&cluster, REGION)?, false).await?;
@@ -146,7 +146,7 @@ async fn stale_leader_does_not_advise_removing_healthy_nodes() -> anyhow::Result
         })
         .await?;
     }
-    // Both others sleep when it wakes, so that nobody answers what it asks.
+    // Pause both other nodes before the old leader resumes, so that its requests get no response.
     for node in &others {
         cluster.node(node).signal(Signal::SIGSTOP)?;
     }
@@ -160,7 +160,7 @@ async fn stale_leader_does_not_advise_removing_healthy_nodes() -> anyhow::Result
     }
     let refused = refused.expect_err("the node was removed without a quorum");
     let message = refused.message();
-    // It may have heard by then that it leads no more.
+    // The node may already have learned that it is no longer the leader.
     let is_honest = [
         "nothing was changed",
         "no leader is known",
@@ -172,7 +172,7 @@ async fn stale_leader_does_not_advise_removing_healthy_nodes() -> anyhow::Result
         is_honest && !message.contains("remove an unresponsive node"),
         "{refused:?}"
     );
-    // Where a majority confirms the leader, it is done.
+    // The removal succeeds once a quorum confirms the leader.
     cluster.region_ready(REGION).await?;
     remove_once(&cluster, &others[0])?;
     cluster.passed();

@@ -1,4 +1,4 @@
-//! What `scripts/package` makes is installed into empty roots, and a region is made with it there.
+//! Installs the output of `scripts/package` into empty root directories, and sets up a region with each.
 
 use crate::operating::setup::first_region;
 use anyhow::Context;
@@ -22,7 +22,7 @@ fn run(command: &mut Command) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Every command that somebody would type, and the first key.
+/// Sets up a region and its first key with the binaries in `bin`, using the commands that a user would type.
 async fn set_up_region(kind: &str, bin: &Path, scratch: &Path) -> anyhow::Result<()> {
     let programs = Binaries {
         kmsd: bin.join("kmsd"),
@@ -73,7 +73,7 @@ async fn installed_package_and_archive_each_set_up_a_region() -> anyhow::Result<
         .arg(&artifacts[0]))?;
     let unit = std::fs::read_to_string(local.join("lib/systemd/system/kmsd.service"))?;
     assert!(unit.contains("ExecStart=/usr/local/bin/kmsd run"), "{unit}");
-    // Whoever tried the examples has keys there.
+    // Running the examples leaves keys in this folder, so it must not be packaged.
     assert!(
         !local
             .join("share/doc/concord-kms/cluster-configs/single-node/state")
@@ -116,7 +116,7 @@ async fn installed_package_and_archive_each_set_up_a_region() -> anyhow::Result<
     }
     set_up_region("Debian package", &root.join("usr/bin"), scratch.path()).await?;
 
-    // An upgrade and a removal leave what is an operator's.
+    // Upgrading and purging the package preserve the operator's configuration and data.
     let mine = configuration.join("kmsd.toml");
     std::fs::write(&mine, "mine")?;
     std::fs::set_permissions(&data, PermissionsExt::from_mode(0o770))?;

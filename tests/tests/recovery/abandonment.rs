@@ -1,4 +1,5 @@
-//! A replica is in a region that will never return, as its operators believe. They give it up, and its keys go on without it.
+//! Operators abandon the replicas in a region that they believe is permanently lost. The keys continue to
+//! work without those replicas.
 
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
 use anyhow::Context;
@@ -22,7 +23,7 @@ fn abandon(cluster: &Cluster, region: &str, gone: &str) -> anyhow::Result<String
 async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()> {
     let cluster = TestCluster::start("abandoned", &THREE_REGIONS, 1).await?;
     let [here, gone, third] = THREE_REGIONS;
-    // Whether the node has heard of it by now or not.
+    // The command is refused whether or not the node has received a heartbeat from the region yet.
     let refused = abandon(&cluster, here, gone)
         .err()
         .context("a reachable region was abandoned")?;
@@ -45,7 +46,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
     })
     .await?;
 
-    // It rotates, moves, and is deleted, as if there had never been another copy.
+    // Rotation, primary move and deletion work as if the abandoned replica had never existed.
     let request = RotateKeyOnDemandRequest { key_id: kept.clone() };
     kms.rotate_key_on_demand(within(request, CALL)).await?;
     until(
@@ -68,7 +69,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
     kms.schedule_key_deletion(within(request, CALL)).await?;
     let hours = AtomicU64::new(0);
     until("the key to be deleted", SETTLED, || async {
-        // The waiting period begins when the region's clock next ticks: the jump that ends it is one after that.
+        // The waiting period starts at the next pulse, so the clock must keep advancing after the first jump.
         let ahead = hours.fetch_add(1, Ordering::Relaxed) * HOUR_MS + PAST_DELETION_MS;
         for node in cluster.nodes_of(here) {
             let offset = cluster.node(&node).data().join("fault-clock-offset-ms");
@@ -80,7 +81,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
     })
     .await?;
 
-    // The region returns after all. No copy there is used any more, that of the deleted key neither.
+    // The region returns after all. Both of its copies become unusable, including that of the deleted key.
     for node in cluster.nodes_of(gone) {
         cluster.start(&node)?;
     }

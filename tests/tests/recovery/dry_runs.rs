@@ -1,4 +1,5 @@
-//! Round after round a region is lost in the middle of rotations: each key goes where the dry run has said, and the region follows when it returns.
+//! Repeatedly loses a region during rotations. Each key must fail over to the region that the dry run
+//! predicted, and the lost region must follow the new primary when it returns.
 
 use crate::recovery::failover::{HEIR, LOST, RETURNED_WITHIN, THIRD, disaster, primary};
 use crate::support::imports::rotate_now;
@@ -14,10 +15,10 @@ use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Of each kind of key, the survivors that can use it; the first is to take it.
+/// For each test key, the surviving regions that can use it. The first one must become primary.
 const USABLE_IN: [&[&str]; 4] = [&[HEIR, THIRD], &[HEIR], &[THIRD], &[THIRD]];
 
-/// Rotates by chance, and encrypts, whether that has completed or not.
+/// Starts a rotation half of the time, and encrypts without waiting for it to complete.
 async fn use_key(
     cluster: &Cluster,
     region: &str,
@@ -33,7 +34,9 @@ async fn use_key(
     encrypt(&mut any_kms(cluster, region)?, key, key.as_bytes()).await
 }
 
-/// Keys of the region that will be lost, each with other copies: everywhere, in one other region, and one that is not to be primary.
+/// Creates four keys in the region that will be lost: one with replicas in both survivors, one for each
+/// survivor alone, and one whose replica in the successor region is pending deletion and cannot become
+/// primary.
 async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let mut keys = Vec::new();
     for regions in [&[HEIR, THIRD][..], &[HEIR], &[THIRD], &[HEIR, THIRD]] {

@@ -1,5 +1,6 @@
-//! A region is lost with all its nodes: others decide for its keys within seconds, as was foretold, and nobody who encrypts there
-//! notices. It returns, and follows.
+//! Failover after the loss of a whole region. Its keys get new primaries within seconds, as the dry run
+//! predicted, and callers in the surviving regions see no errors. The lost region follows the new primaries
+//! when it returns.
 
 mod break_glass;
 mod cut_off;
@@ -37,13 +38,14 @@ pub(crate) const LOST: &str = "us-east-1";
 pub(crate) const HEIR: &str = "eu-west-1";
 pub(crate) const THIRD: &str = "ap-southeast-1";
 
-/// An account that has its home in the region that is lost.
+/// An account whose home is the lost region.
 const TENANT: &str = "444455556666";
 
-/// Longest time from the command to a primary for every key, with all other tests' load on two processors.
+/// Maximum time from the failover command until every key has a primary. It allows for the load of all other
+/// tests on two processors.
 const PROMOTED_WITHIN: Duration = Duration::from_secs(20);
 
-/// Longest time from the start of the lost region to its following for every key.
+/// Maximum time from restarting the lost region until all of its keys follow their new primaries.
 pub(crate) const RETURNED_WITHIN: Duration = Duration::from_secs(30);
 
 pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
@@ -51,7 +53,8 @@ pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> a
     Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
 }
 
-/// Makes keys in a region, each with a replica in both others, and a ciphertext of each.
+/// Creates keys in the region that will be lost, with replicas in both others. Returns a ciphertext for each
+/// key.
 async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
     let mut workers = JoinSet::new();
     for worker in 0..8 {
@@ -87,7 +90,7 @@ async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTre
     Ok(keys)
 }
 
-/// The region that decides for a key, as a region knows it.
+/// Returns a key's primary region as `region` reports it.
 pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<String> {
     let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
     let set = metadata
@@ -96,7 +99,7 @@ pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyho
     Ok(set.primary_key.context("it has a primary")?.region)
 }
 
-/// Ends [`LOST`], and has [`HEIR`] take its place.
+/// Kills [`LOST`] and fails over to [`HEIR`].
 pub(crate) fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let promote = [
@@ -111,7 +114,7 @@ pub(crate) fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
     disaster(cluster, HEIR, &promote)
 }
 
-/// What a region says of the one access key of [`TENANT`].
+/// Returns the only access key of [`TENANT`] as `region` reports it.
 fn access_key(cluster: &Cluster, region: &str) -> anyhow::Result<Value> {
     let command = [
         "--context",
@@ -128,7 +131,7 @@ fn access_key(cluster: &Cluster, region: &str) -> anyhow::Result<Value> {
     Ok(key.with_context(|| format!("{listed}"))?.clone())
 }
 
-/// Encrypts and decrypts in a region until it is told to stop; counts what fails.
+/// Background callers that encrypt and decrypt until they are stopped, and count failures.
 struct Callers {
     stop: Arc<AtomicBool>,
     failed: Arc<AtomicU64>,
@@ -219,7 +222,8 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
 
     let aws = client(&cluster, THIRD, &cluster.make_administrator(ACCOUNT).await?)?;
 
-    // A dry run writes nothing. It is repeated if background work, such as a pulse, wrote to the log meanwhile.
+    // A dry run writes nothing. It is repeated if background work, such as a pulse, wrote to the log
+    // meanwhile.
     let promote_args = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
     let predicted = until("a dry run that leaves the log unchanged", SETTLED, || async {
         let before = cluster.same_state_hash(HEIR, SETTLED).await?;
@@ -300,7 +304,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     .unwrap_err();
     assert!(again.to_string().contains("nothing is left to do"), "{again}");
 
-    // The new primary does what a primary does.
+    // The new primary can replicate and rotate its keys.
     let mut successor = any_kms(&cluster, HEIR)?;
     replicate(&cluster, HEIR, THIRD, &alone).await?;
     let request = RotateKeyOnDemandRequest { key_id: some.clone() };
@@ -314,10 +318,10 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     .await?;
     let new = encrypt(&mut successor, some, b"y").await?;
 
-    // A key that was never in danger moves as before.
+    // A key that the failover did not affect can still move.
     cluster.kmsctl(&["--context", THIRD, "promote", &elsewhere, HEIR, "--wait=60s"])?;
 
-    // So are accounts and their access keys, whose home was lost.
+    // The lost region's accounts and access keys have also failed over, and can be changed in the successor.
     let id = access_key(&cluster, HEIR)?["AccessKeyId"].clone();
     let id = id.as_str().context("it has an id")?;
     until("the access key to have another home", SETTLED, || async {
@@ -326,7 +330,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     .await?;
     cluster.kmsctl(&["--context", HEIR, "accounts", "disable", TENANT])?;
 
-    // The lost region returns, and follows.
+    // The lost region returns and follows the new primaries.
     for node in cluster.nodes_of(LOST) {
         cluster.start(&node)?;
     }
@@ -407,7 +411,7 @@ async fn concurrent_failovers_agree_when_a_leader_dies_midway() -> anyhow::Resul
                     "--yes",
                     "--although-it-answers",
                 ];
-                // One of them is told that the other was first, or dies with the leader.
+                // One command may fail because the other won the race, or because the leader was killed.
                 if let Err(error) = disaster(cluster, successor, &promote_args) {
                     eprintln!("{error:#}");
                 }

@@ -1,4 +1,5 @@
-//! A region is lost in the middle of something. A link that is cut holds it there: one survivor knows of it, and the heir does not.
+//! Failover while an operation is in progress. Cutting one link stalls the operation, so that one surviving
+//! region knows of it and the other does not.
 
 use crate::operating::logging::gauge;
 use crate::recovery::failover::{HEIR, LOST, THIRD, disaster, kill_and_promote, primary};
@@ -18,10 +19,10 @@ use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 use std::time::Duration;
 
-/// A call waits half of this for a region that does not answer.
+/// A short deadline. A call spends half of it waiting for an unreachable region.
 const BRIEFLY: Duration = Duration::from_secs(2);
 
-/// Three regions, one key, and what was encrypted under it.
+/// Three regions, one key, and the ciphertexts produced with it.
 struct Scenario {
     cluster: TestCluster,
     links: RegionLinks,
@@ -120,7 +121,7 @@ impl Scenario {
         self.encrypt_in(region).await
     }
 
-    /// The exception by which a region refuses to decrypt.
+    /// Returns the exception with which a region refuses to decrypt.
     async fn refusal(&self, region: &str, ciphertext: &[u8]) -> String {
         let refused = decrypt(&mut self.kms(region), ciphertext).await.unwrap_err();
         refused
@@ -135,7 +136,8 @@ impl Scenario {
         self.wait_until_healthy(HEIR).await
     }
 
-    /// What the links have held back arrives now, too.
+    /// Repairs the lost region's links and restarts it. Messages that the links had held back are delivered
+    /// too.
     async fn restart_lost_region(&self) -> anyhow::Result<()> {
         self.links.mend(LOST);
         self.cluster.start_all()?;
@@ -206,7 +208,7 @@ async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Resu
         .kmsctl(&["--context", LOST, "replication", "exclude", HEIR])?;
     let prepared = scenario.newest_material(LOST).await?;
     scenario.encrypts_with(LOST, &prepared).await?;
-    // While it hears the primary's region, and when it does not.
+    // The error is the same whether or not the replica can reach the primary's region.
     assert_eq!(
         scenario.refusal(HEIR, &scenario.ciphertexts[1]).await,
         "KeyUnavailableException"
@@ -223,7 +225,8 @@ async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::Result<()> {
     let mut scenario = Scenario::new("unaware", LOST, &[HEIR, THIRD]).await?;
-    // What names a material that nobody has is invalid everywhere, as long as all can say so.
+    // A ciphertext with an unknown material id is invalid everywhere, provided that all regions can confirm
+    // it.
     let mut damaged = scenario.ciphertexts[0].clone();
     let header = CiphertextHeader::parse(&damaged).unwrap();
     let place = damaged
@@ -322,7 +325,7 @@ async fn failover_during_import_lets_successor_import_and_rotate() -> anyhow::Re
     for region in [HEIR, THIRD] {
         import_material(&mut scenario.kms(region), &mut peer, &key, &second).await?;
     }
-    // Imported material encrypts when every region has it, a lost one, too.
+    // Imported material can become current only when every region has it, including the lost one.
     scenario.restart_lost_region().await?;
     until("all regions to have the material", SETTLED, || async {
         Ok(rotate_now(&mut scenario.kms(HEIR), &key).await?)
@@ -383,7 +386,7 @@ async fn replicate_with_wait_succeeds_when_the_link_returns() -> anyhow::Result<
     ];
     let printed = std::thread::scope(|scope| {
         let waiting = scope.spawn(|| scenario.cluster.kmsctl(&replicate));
-        // The cut outlasts the call.
+        // Keep the link cut for longer than the call's timeout.
         std::thread::sleep(BRIEFLY * 2);
         scenario.links.mend(LOST);
         waiting.join().unwrap()

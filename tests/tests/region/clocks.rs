@@ -1,4 +1,5 @@
-//! One node's clock a year ahead deletes nothing early; all clocks moved together delete what is due.
+//! One clock that is a year ahead causes no early deletion. Advancing all clocks deletes the keys that are
+//! due.
 
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, status};
 use kms_proto::kms::v1::ScheduleKeyDeletionRequest;
@@ -13,7 +14,7 @@ use std::time::Duration;
 const REGION: &str = "us-east-1";
 pub(crate) const DAY_MS: i64 = 86_400_000;
 
-/// The `faults` feature reads this file at each look at the clock.
+/// Sets a node's clock offset. Builds with the `faults` feature read the file on every clock access.
 pub(crate) fn move_clock(cluster: &Cluster, node: &NodeName, offset_ms: i64) -> anyhow::Result<()> {
     Ok(std::fs::write(
         cluster.node(node).data().join("fault-clock-offset-ms"),
@@ -21,7 +22,7 @@ pub(crate) fn move_clock(cluster: &Cluster, node: &NodeName, offset_ms: i64) -> 
     )?)
 }
 
-/// Log time of the region, in milliseconds.
+/// Returns the region's log time in milliseconds.
 async fn log_time_ms(cluster: &Cluster, node: &NodeName) -> anyhow::Result<i64> {
     let at = status(cluster, node).await?.log_time.unwrap_or_default();
     Ok(at.seconds * 1_000 + i64::from(at.nanos / 1_000_000))
@@ -43,7 +44,7 @@ async fn deletion_follows_cluster_time_and_ignores_one_wrong_clock() -> anyhow::
         move_clock(&cluster, wrong, 365 * DAY_MS)?;
         lead(&cluster, wrong).await?;
         let before = log_time_ms(&cluster, &nodes[0]).await?;
-        // Log time must go on, by the right clocks, under a leader whose own clock is wrong.
+        // Log time must keep following the correct clocks, even though the leader's clock is wrong.
         until("log time to advance", SETTLED, || async {
             let now = log_time_ms(&cluster, &nodes[0]).await?;
             anyhow::ensure!(now > before, "it stays at {now}");

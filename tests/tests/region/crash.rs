@@ -1,4 +1,4 @@
-//! Kill -9 of all nodes of all regions at once under load; after a restart nothing acknowledged is missing.
+//! Sends SIGKILL to all nodes of all regions under load. Every acknowledged write must survive the restart.
 
 use crate::support::{any_kms, create_key, enabled, encrypt, replicate, same_state_hash};
 use kms_tests::ledger::{Writers, count, decrypt, verify};
@@ -20,7 +20,7 @@ async fn killing_all_nodes_loses_no_acknowledged_write() -> anyhow::Result<()> {
         for region in THREE_REGIONS {
             writers.push(Writers::start(&cluster, region, 3).await?);
         }
-        // How long the load lasts is not a condition to wait for: the kill may fall anywhere.
+        // A fixed sleep is intended: the kill may happen at any point in the load.
         tokio::time::sleep(Duration::from_millis(1_000)).await;
         cluster.kill_all(&cluster.nodes())?;
         let mut acknowledged = Vec::new();

@@ -1,4 +1,4 @@
-//! A node that stops leaves no caller without an answer.
+//! A node that shuts down responds to every request that it has accepted.
 
 use anyhow::Context;
 use kms_proto::kms::v1::CreateKeyRequest;
@@ -15,16 +15,16 @@ use tokio::task::JoinSet;
 
 const REGION: &str = "us-east-1";
 
-/// Each has a connection of its own to every node, over HTTP/1.1 and over HTTP/2.
+/// Number of callers per HTTP version. Each has its own connection to every node.
 const CALLERS: usize = 4;
 
-/// A caller rests for up to so long after each call, so that its connections are often silent.
+/// Maximum pause after each call, so that connections are often idle.
 const REST_MS_MAX: usize = 20;
 
-/// Calls below which nothing has been shown.
+/// Minimum number of calls for the test to be meaningful.
 const CALLS_MIN: usize = 100;
 
-/// Whether a request that failed may be repeated: it was not sent, or the server has said that it did nothing with it.
+/// Whether a failed request is safe to retry: it was never sent, or the server reported it as unprocessed.
 fn is_unprocessed(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<hyper::Error>();
     let reason = error.and_then(|error| error.source()?.downcast_ref::<h2::Error>());
@@ -35,8 +35,8 @@ fn is_unprocessed(error: &anyhow::Error) -> bool {
     error.is_some_and(hyper::Error::is_canceled) || reason.is_some_and(is_refused)
 }
 
-/// Calls one node after the other until `ended`, and counts. Fails when a request that was sent is not answered, which HTTP
-/// forbids to repeat.
+/// Calls each node in turn until `ended` is set, and counts the successes. Fails if a request was sent but
+/// got no response, because HTTP does not allow retrying such a request.
 async fn call_all(
     caller: usize,
     nodes: &[(Callers, Call)],
@@ -91,7 +91,7 @@ async fn rolling_restart_leaves_no_http_request_unanswered() -> anyhow::Result<(
         }
     }
     for node in std::iter::repeat_n(&nodes, rounds(1, 5)).flatten() {
-        // It waits for the process, which must not hold up the callers.
+        // Stopping blocks until the process exits, and must not stall the callers' tasks.
         tokio::task::block_in_place(|| {
             cluster.stop(node)?;
             cluster.start(node)

@@ -1,5 +1,5 @@
-//! One dead node is not noticed, a dead leader for at most two seconds, two dead nodes are said
-//! clearly and lose nothing.
+//! Callers do not notice a dead follower, and notice a dead leader for at most two seconds. With two of three
+//! nodes dead, calls fail promptly with a clear error and no data is lost.
 
 use crate::support::{any_kms, create_key, describe, encrypt, same_state_hash};
 use kms_proto::kms::v1::{
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 const REGION: &str = "us-east-1";
 const FAILOVER_MAX: Duration = Duration::from_secs(2);
 
-/// Time from now until a write and a read succeed through each of the given nodes.
+/// Measures the time until a write and a read succeed through each of the given nodes.
 async fn time_until_working(
     cluster: &TestCluster,
     nodes: &[NodeName],
@@ -94,14 +94,15 @@ async fn killed_leader_is_replaced_within_two_seconds_without_loss() -> anyhow::
     Ok(())
 }
 
-/// What the caller's own timer may be late by: with a deadline below the node's own, the caller itself ends the call.
+/// Tolerance for the client's timer, which ends the call if its deadline is shorter than the node's.
 const TIMER: Duration = Duration::from_millis(100);
-/// No call is answered later than this, however long its caller would wait. No margin: the caller's clock counts.
+/// The node's own limit on a call, however long the client would wait. It is measured at the client, without
+/// tolerance.
 const LATEST: Duration = Duration::from_secs(5);
 
 type Ended = (&'static str, Duration, Result<(), tonic::Status>);
 
-/// Calls of every sort at once on one node, each with the time until it ended, as the caller sees it.
+/// Sends several kinds of call to one node concurrently. Returns each outcome with its latency at the client.
 async fn call_each_kind(
     kms: &Kms,
     key: &str,
@@ -173,7 +174,8 @@ async fn call_each_kind(
     Ok(ended)
 }
 
-/// Every call on a node that has lost its quorum is refused, clearly and in time.
+/// Checks that a node without a quorum fails every call in time and with the right error. Returns the highest
+/// latency.
 async fn refuses_in_time(kms: &Kms, key: &str, ciphertext: &[u8]) -> anyhow::Result<Duration> {
     let mut slowest = Duration::ZERO;
     for allowed in [
@@ -224,7 +226,7 @@ async fn quorum_loss_fails_calls_in_time_and_loses_no_write() -> anyhow::Result<
             .iter()
             .find(|node| (**node == leader) == leader_survives)
             .unwrap();
-        // Connected before, so that what is measured is the call.
+        // Connect first, so that only the call is measured.
         let mut kms = cluster.kms(survivor)?;
         assert_eq!(decrypt(&mut kms, &ciphertext).await?, b"kept");
         let dead: Vec<_> = nodes.iter().filter(|node| *node != survivor).cloned().collect();
@@ -242,7 +244,7 @@ async fn quorum_loss_fails_calls_in_time_and_loses_no_write() -> anyhow::Result<
         for node in &nodes {
             verify(&cluster, node, &acknowledged).await?;
             assert_eq!(decrypt(&mut cluster.kms(node)?, &ciphertext).await?, b"kept");
-            // The refused description is unknown, not undone.
+            // The failed UpdateKeyDescription has an unknown outcome, so either value is correct.
             let shown = describe(&mut cluster.kms(node)?, &key).await?.description;
             assert!(shown.is_empty() || shown == "lost?", "{shown}");
         }

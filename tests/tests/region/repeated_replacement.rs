@@ -1,5 +1,5 @@
-//! Every first node of a region replaced by a new one, again and again, under load, with a node killed at each step in
-//! turn. The new node comes first and the old one goes then, so that the region always stands the loss of a node.
+//! Repeatedly replaces every node of a region under load, killing a node at a different step each time. The
+//! new node is added before the old one is removed, so the region can always tolerate the loss of one node.
 
 use crate::support::{any_kms, create_key, same_state_hash, status};
 use anyhow::Context;
@@ -19,26 +19,26 @@ use tokio::task::JoinHandle;
 
 const REGION: &str = "us-east-1";
 
-/// The longest time without an acknowledged write: a fail-over, and what a machine with two busy cores adds. A region that
-/// has lost its majority stands still for longer, however fast the machine.
+/// Maximum time without an acknowledged write: one election, plus a margin for two busy cores. A loss of
+/// quorum would stall writes for longer on any machine.
 const STANDSTILL_MAX: Duration = Duration::from_secs(8);
 
-/// A write that takes longer than this is tried on the next node.
+/// A write that takes longer than this is retried on the next node.
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long after the beginning of a step a node is killed in its midst.
+/// Delay between the start of a step and the kill that interrupts it.
 const KILL_DELAY: Duration = Duration::from_millis(150);
 
-/// When a node is killed while another is replaced.
+/// Which node is killed during a replacement, and when.
 #[derive(Debug, Clone, Copy)]
 enum Kill {
-    /// The leader, before anything is done.
+    /// The leader, before the replacement starts.
     LeaderBefore,
     /// The leader, while the new node is added.
     LeaderWhileAdding,
     /// The new node, while it is added.
     NewcomerWhileAdding,
-    /// Another old node, between the two changes.
+    /// Another old node, between the addition and the removal.
     OtherBetween,
     /// The leader, while the old node is removed.
     LeaderWhileRemoving,
@@ -52,7 +52,7 @@ const KILLS: [Kill; 5] = [
     Kill::LeaderBefore,
 ];
 
-/// Writes all the time through whichever node answers, and remembers the longest time between two acknowledged writes.
+/// Writes continuously through each node in turn, and records the longest gap between acknowledged writes.
 struct WriteProbe {
     nodes: watch::Sender<Option<Vec<Kms>>>,
     task: JoinHandle<Duration>,
@@ -66,7 +66,7 @@ impl WriteProbe {
         Ok(Self { nodes, task })
     }
 
-    /// The nodes of the region have changed.
+    /// Updates the list of nodes after a membership change.
     fn follow(&self, cluster: &Cluster) -> anyhow::Result<()> {
         self.nodes.send_replace(Some(clients(cluster)?));
         Ok(())
@@ -108,7 +108,7 @@ async fn write_continuously(nodes: watch::Receiver<Option<Vec<Kms>>>, key_id: St
     }
 }
 
-/// Kills a node in the midst of a step, and tells which.
+/// Starts `step`, and kills `victim` while it runs.
 async fn kill_during<T: Send + 'static>(
     cluster: &Cluster,
     victim: &NodeName,
@@ -117,12 +117,12 @@ async fn kill_during<T: Send + 'static>(
     let doing = tokio::task::spawn_blocking(step);
     tokio::time::sleep(KILL_DELAY).await;
     cluster.kill(victim)?;
-    // Whether it was done, not done, or is not known: it is repeated.
+    // The caller repeats the step whatever its outcome.
     let _ = doing.await?;
     Ok(())
 }
 
-/// What an operator was told is so at once, with no further waiting.
+/// Checks, without retrying, that the new node is a voter that has caught up and serves requests.
 async fn is_full_member(cluster: &Cluster, newcomer: &NodeName, log_before: u64) -> anyhow::Result<()> {
     let own = cluster.status(newcomer).await?;
     let votes = own
@@ -145,7 +145,7 @@ async fn is_full_member(cluster: &Cluster, newcomer: &NodeName, log_before: u64)
         .with_context(|| format!("{newcomer} answers callers"))
 }
 
-/// Puts a new node into the place of `old`, and kills a node at one of the steps.
+/// Replaces `old` with a new node, and kills a node at the step that `kill` selects.
 async fn replace(
     cluster: &mut Cluster,
     probe: &WriteProbe,
@@ -216,7 +216,7 @@ async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Resul
     let mut kills = KILLS.iter().cycle();
     let began = Instant::now();
     let mut replaced = 0;
-    // The first one at once after bootstrap, from the whole log; later ones have nothing but snapshots.
+    // The first generation catches up from the full log. Later generations need snapshots.
     for generation in 0..rounds(2, 5) {
         for old in cluster.nodes_of(REGION) {
             if generation > 0 {

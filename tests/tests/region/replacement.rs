@@ -1,5 +1,5 @@
-//! A node whose disk is gone is replaced under a new id and catches up by snapshot; the old id cannot vote
-//! again; a node started from an old copy of its disk is refused by its peers.
+//! A node that lost its disk is replaced under a new id and catches up from a snapshot. The old id can never
+//! vote again. Peers reject a node that starts from a stale copy of its disk.
 
 use crate::support::raft_client::{RaftCaller, store_id_of};
 use crate::support::{CALL, SETTLED, any_kms, create_key, log_lines, same_state_hash, status};
@@ -25,7 +25,7 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What the peers answer to a node that was removed.
+/// Returns the error that peers send to a removed node.
 fn not_a_member(old: &NodeName) -> String {
     format!(
         "node {} is not a member any more: it was permanently removed",
@@ -33,7 +33,7 @@ fn not_a_member(old: &NodeName) -> String {
     )
 }
 
-/// What the node itself says of it, in its log, to operators and to callers.
+/// Returns the message that a removed node writes to its log and gives to operators and callers.
 fn was_removed(old: &NodeName) -> String {
     format!(
         "node {} was removed from the region, and neither its id nor its disk can be reused",
@@ -41,17 +41,18 @@ fn was_removed(old: &NodeName) -> String {
     )
 }
 
-/// How long the old node must have tried: it has gone through several elections by then.
+/// Seconds that the removed node must run, enough for several election attempts.
 const TRIED_S: u64 = 5;
 
-/// The old id on its old disk knows the region and campaigns; it is refused each time, and nothing comes of it.
+/// Starts the removed node on its old disk. It campaigns, but the peers reject it and the region is
+/// unaffected.
 async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()> {
     let leader = cluster.leader(REGION).await?;
     let before = status(cluster, &leader).await?;
     let refused_before = log_lines(cluster, old, &not_a_member(old))?.len();
     cluster.node(old).start(&cluster.binaries().kmsd, &[])?;
     until(&format!("the peers to refuse {old}"), SETTLED, || async {
-        // What repeats is logged once for each peer.
+        // A repeated error is logged only once per peer.
         let refused = log_lines(cluster, old, &not_a_member(old))?.len() - refused_before;
         let tried_s = status(cluster, old).await?.uptime_s;
         anyhow::ensure!(
@@ -61,7 +62,7 @@ async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result
         Ok(())
     })
     .await?;
-    // What the region goes on to do does not reach it.
+    // New writes must not reach the removed node.
     create_key(&mut any_kms(cluster, REGION)?, false).await?;
     let after = status(cluster, &leader).await?;
     assert_eq!(
@@ -90,8 +91,8 @@ async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result
     assert_not_member_and_kill(cluster, old).await
 }
 
-/// The old id on an emptied disk knows nothing. Its certificate is still good, and neither its vote nor a call in its
-/// name counts; an operator who adds it again is refused.
+/// Starts the removed node on an empty disk. Its certificate is still valid, but peers reject its votes and
+/// reads, and an operator cannot add it again.
 async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()> {
     let leader = cluster.leader(REGION).await?;
     let before = status(cluster, &leader).await?;
@@ -169,7 +170,7 @@ async fn node_without_disk_is_replaced_and_its_id_never_votes_again() -> anyhow:
         let writers = Writers::start(&cluster, REGION, 3).await?;
         tokio::time::sleep(Duration::from_millis(500)).await;
         let victim = cluster.nodes_of(REGION)[0].clone();
-        // Its disk comes back when it is too late: the old id is removed by then.
+        // Keep a copy of the disk, to restore it after the node's id has been removed.
         cluster.kill(&victim)?;
         let old_disk = cluster.folder().join(format!("old-disk-{round}"));
         copy_folder(&cluster.node(&victim).data(), &old_disk)?;
@@ -196,13 +197,13 @@ async fn node_without_disk_is_replaced_and_its_id_never_votes_again() -> anyhow:
     Ok(())
 }
 
-/// Counts that the true disk lives on for after it was copied: what the copy would have to make good.
+/// How far the real disk's boot count advances beyond that of the copy.
 const BOOT_COUNT_LEAD: u32 = 10;
 
-/// How fast the boot count of this test's nodes rises.
+/// Interval at which the nodes increment their boot counts in this test.
 const BOOT_COUNT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The boot counts that a node's log shows, one for each start that opened its disk.
+/// Returns the boot counts in a node's log, one for each start that opened its disk.
 fn boot_counts(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Vec<u64>> {
     let opened = log_lines(cluster, node, "data folder open")?;
     let count = |line: &String| {
@@ -213,7 +214,7 @@ fn boot_counts(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Vec<u64>> {
     opened.iter().map(count).collect()
 }
 
-/// The true disk lives on: writes, and a boot count that its peers remember.
+/// Runs the node on its real disk under load, so that its peers record a higher boot count.
 async fn advance_boot_count(cluster: &Cluster, victim: &NodeName) -> anyhow::Result<Vec<Promise>> {
     cluster.start(victim)?;
     cluster.region_ready(REGION).await?;
@@ -224,9 +225,9 @@ async fn advance_boot_count(cluster: &Cluster, victim: &NodeName) -> anyhow::Res
     Ok(acknowledged)
 }
 
-/// Starts a node that has to end by itself without having served, and tells how often its log has `word` then.
+/// Starts a node that must exit without serving. Returns the number of its log lines that contain `word`.
 async fn start_and_expect_exit(cluster: &Cluster, node: &NodeName, word: &str) -> anyhow::Result<usize> {
-    // It may be gone before the system has shown it.
+    // The process may exit before `start` has seen it.
     let _ = cluster.start(node);
     let deadline = Instant::now() + SETTLED;
     while cluster.node(node).running().is_some() {
@@ -257,10 +258,10 @@ async fn node_on_stale_disk_copy_is_rejected_by_its_peers() -> anyhow::Result<()
         let kept = cluster.folder().join(format!("true-disk-{round}"));
         std::fs::rename(&data, &kept)?;
         copy_folder(&copy, &data)?;
-        // Left running, it is found out and ends.
+        // The peers detect the stale copy, and the node exits.
         let logged = start_and_expect_exit(&cluster, &victim, "old copy").await?;
         assert!(logged > 0, "its log does not say why it exited");
-        // Started as often as its count would need to pass the true disk's, it never comes up.
+        // Restarting it often enough to overtake the real disk's boot count does not help.
         let mut refusals = log_lines(&cluster, &victim, "rejoin as a new node")?.len();
         for _ in 0..BOOT_COUNT_LEAD + 3 {
             let now = start_and_expect_exit(&cluster, &victim, "rejoin as a new node").await?;
@@ -270,7 +271,7 @@ async fn node_on_stale_disk_copy_is_rejected_by_its_peers() -> anyhow::Result<()
         for node in cluster.nodes_of(REGION).iter().filter(|node| **node != victim) {
             verify(&cluster, node, &acknowledged).await?;
         }
-        // The true disk is put back, and is welcome.
+        // The peers accept the real disk again.
         std::fs::remove_dir_all(&data)?;
         std::fs::rename(&kept, &data)?;
         cluster.start(&victim)?;

@@ -1,4 +1,4 @@
-//! Certificates that are revoked, renewed, or not what they should be, and callers who are told why.
+//! Revoked, renewed and invalid certificates, and the errors that they cause.
 
 use kms_tests::certificates::{CertificateFiles, Subject, VALID_FOR};
 use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
@@ -12,10 +12,10 @@ use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 
-/// For what takes a second or two on a quiet machine.
+/// A generous timeout for steps that take a second or two on an idle machine.
 const SOON: Duration = Duration::from_secs(30);
 
-/// Gives the account's administrator another certificate.
+/// Replaces the administrator's certificate with one for this URI.
 fn reissue(cluster: &Cluster, uri: &str) -> anyhow::Result<CertificateFiles> {
     let subject = Subject {
         dns: "localhost",
@@ -28,7 +28,8 @@ fn reissue(cluster: &Cluster, uri: &str) -> anyhow::Result<CertificateFiles> {
         .issue(&folder, "administrator", &subject)
 }
 
-/// `kmsctl keys list` must end with this exit code and say this; never that something may have changed.
+/// Checks that `kmsctl keys list` fails with this exit code and message, and does not warn that a change may
+/// have been applied.
 fn must_fail(cluster: &Cluster, arguments: &[&str], code: i32, words: &str) -> anyhow::Result<()> {
     let arguments = [&["keys", "list"][..], arguments].concat();
     let printed = match cluster.kmsctl(&arguments) {
@@ -85,7 +86,7 @@ async fn wrong_certificate_or_port_gives_a_specific_error() -> anyhow::Result<()
     Ok(())
 }
 
-/// What `kmsd check-config --files` says of a node, and whether it found a problem.
+/// Runs `kmsd check-config --files` for a node. Returns whether it succeeded, and its output.
 fn check_files(cluster: &Cluster, node: &NodeName) -> anyhow::Result<(bool, String)> {
     let output = Command::new(&cluster.binaries().kmsd)
         .args(["check-config", "--files", "--config"])
@@ -119,8 +120,8 @@ async fn invalid_files_fail_check_config_and_are_not_reloaded() -> anyhow::Resul
     let logged = |words: &str| -> anyhow::Result<usize> {
         Ok(std::fs::read_to_string(files.log())?.matches(words).count())
     };
-    // Another node's is refused and said once, though looked at again with the next change of another listener's, which is
-    // looked at after it.
+    // Another node's certificate is rejected and logged only once. Changing the replication certificate,
+    // which is checked after the Raft one, proves that a second reload has examined it again.
     let foreign = "the certificate names spiffe://test/region/us-east-1/node/2";
     issue("raft", &format!("{REGION}-raft"), 2, VALID_FOR)?;
     for (changed, words) in [(None, foreign), (Some("replication"), "certificates reloaded")] {
@@ -136,7 +137,7 @@ async fn invalid_files_fail_check_config_and_are_not_reloaded() -> anyhow::Resul
     }
     anyhow::ensure!(logged(foreign)? == 1, "it is logged {} times", logged(foreign)?);
 
-    // All that is wrong is found at once.
+    // One run reports all problems.
     cluster.stop(&node)?;
     issue("admin", "admin", 1, Duration::ZERO)?;
     std::fs::remove_file(cluster.listener_files(&node, "client").key)?;

@@ -1,5 +1,4 @@
-//! Whoever has no right certificate is refused on every listener, and whoever has it is admitted on the
-//! one that it is for.
+//! Every listener admits the certificates that it is meant for, and rejects all others.
 
 use crate::support::raft_client::{RaftCaller, store_id_of};
 use crate::support::{SETTLED, status};
@@ -25,14 +24,14 @@ use tonic::transport::Channel;
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
 
-/// An identity somebody might try, and on which listeners it is right.
+/// A client identity, and the listener that must admit it, if any.
 struct Attempt {
     who: &'static str,
     files: Option<CertificateFiles>,
     right_on: Option<Endpoint>,
 }
 
-/// A listener of a node, and whom one finds there.
+/// A node's listener, with the CA and name that verify its server certificate.
 pub(crate) struct Listener {
     pub(crate) endpoint: Endpoint,
     pub(crate) server_ca: PathBuf,
@@ -170,7 +169,7 @@ fn attempts(cluster: &Cluster) -> anyhow::Result<Vec<Attempt>> {
     ])
 }
 
-/// Whether the service behind a listener answers a call, rather than refusing the caller.
+/// Whether a listener serves a call instead of rejecting the caller.
 async fn admitted(cluster: &Cluster, endpoint: Endpoint, channel: Channel) -> bool {
     let deadline = Duration::from_secs(3);
     let outcome = match endpoint {
@@ -182,7 +181,8 @@ async fn admitted(cluster: &Cluster, endpoint: Endpoint, channel: Channel) -> bo
             .region_status(within(RegionStatusRequest {}, deadline))
             .await
             .map(|_| ()),
-        // Identify is answered to any node of the region that says who it is: here to node 2.
+        // Any node of the region may call Identify if its header matches its certificate. This header is node
+        // 2's.
         Endpoint::Raft => {
             let raft_caller = RaftCaller {
                 cluster,
@@ -207,9 +207,9 @@ async fn admitted(cluster: &Cluster, endpoint: Endpoint, channel: Channel) -> bo
     let timed_out = |status: &tonic::Status| status.message().contains("Timeout expired");
     match outcome.map_err(|status| (status.code(), timed_out(&status))) {
         Ok(()) => true,
-        // A paired region is told that its message is senseless; a stranger is not told even that.
+        // Only a paired region gets far enough for its empty shipment to be rejected as invalid.
         Err((Code::FailedPrecondition, _)) if endpoint == Endpoint::Replication => true,
-        // The connection was refused, or closed under the call, or the caller was refused.
+        // The connection was refused or closed during the call, or the caller was rejected.
         Err((
             Code::Unavailable
             | Code::Unknown
@@ -251,7 +251,7 @@ async fn each_listener_admits_only_its_own_kind_of_certificate() -> anyhow::Resu
         }
     }
     assert_eq!(right, 4, "each listener admits exactly one identity");
-    // The same certificate of the same region, which is not paired any more.
+    // The same certificate is rejected once its region is unpaired.
     cluster.kmsctl(&["--context", REGION, "region", "unpair", OTHER, "--yes"])?;
     let files = cluster.listener_files(&NodeName::new(OTHER, 1), "replication");
     let all = listeners(&cluster, &node);
@@ -278,7 +278,7 @@ async fn removed_node_is_refused_despite_a_valid_certificate() -> anyhow::Result
         .into_iter()
         .find(|node| *node != leader)
         .unwrap();
-    // From here on the test speaks in the node's name: a later life of its disk, of which the peers know nothing bad.
+    // From here on, the test calls as that node, with a higher boot count so that the peers accept it.
     let own = status(&cluster, &removed).await?;
     cluster.kill(&removed)?;
     let raft_caller = RaftCaller {

@@ -1,5 +1,5 @@
-//! A request that is not the one that was signed is
-//! refused by its own error, and hostile HTTP is cut off while others are served.
+//! A request that does not match its signature is rejected with a specific error. Hostile HTTP connections
+//! are closed while other callers are served.
 
 use kms_tests::cluster::Cluster;
 use kms_tests::interop::python;
@@ -13,7 +13,7 @@ use std::time::Duration;
 pub(crate) const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 const GUARANTEE: &str = "hostile HTTP";
 
-/// The slowest is waiting for a silent connection's end.
+/// The slowest check waits for the server to close an idle connection.
 const DONE_WITHIN: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,8 +33,8 @@ async fn bad_signatures_and_hostile_http_do_not_affect_other_callers() -> anyhow
     Ok(())
 }
 
-/// Runs a Python program of `tests/interop` with the cluster's profiles; gives what it wrote. `None` where no Python is
-/// named.
+/// Runs a Python program in `tests/interop` with the cluster's profiles, and returns its standard output.
+/// Returns `None` if no Python is configured.
 pub(crate) async fn run(
     cluster: &Cluster,
     program: &str,
@@ -48,7 +48,7 @@ pub(crate) async fn run(
         .join("interop")
         .join(program);
     let mut command = programs::command(python);
-    // No compiled files beside the sources.
+    // Do not write bytecode files into the source tree.
     command.arg("-B").arg(path).args(arguments);
     programs::with_profiles(&mut command, cluster);
     let done = programs::run(program, &mut command, within).await?;

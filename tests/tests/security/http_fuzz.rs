@@ -1,5 +1,5 @@
-//! Inputs derived from the service model, and broken ones, over HTTP: no
-//! 5xx, no panic, no hang, no memory growth.
+//! Valid and corrupted HTTP requests, generated from the service model, cause no 5xx response, panic, hang or
+//! memory growth.
 
 use crate::security::hostile_http::{REGIONS, run};
 use anyhow::Context;
@@ -9,11 +9,11 @@ use std::time::Duration;
 
 const GUARANTEE: &str = "HTTP fuzzing";
 
-/// How long it runs.
+/// Fuzzing time in the short and the long form.
 const SHORT: Duration = Duration::from_secs(20);
 const LONG: Duration = Duration::from_secs(600);
 
-/// What may come on top: starting, and the last answers.
+/// Extra time for startup and the last responses.
 const LATER: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,7 +31,7 @@ async fn fuzzed_http_causes_no_5xx_hang_panic_or_memory_growth() -> anyhow::Resu
         skipped(GUARANTEE, "no Python is named");
         return Ok(());
     };
-    // How memory went, and the counts.
+    // Report each process's memory use and the final counts.
     for line in printed.lines().filter(|line| line.starts_with("process ")) {
         figure(GUARANTEE, line);
     }

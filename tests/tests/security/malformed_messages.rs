@@ -1,5 +1,5 @@
-//! An unknown, undecodable or oversized message is refused on every listener, without memory growth, even
-//! from those whom the listener is for.
+//! Every listener rejects unknown, undecodable and oversized messages without memory growth, even from an
+//! authenticated client.
 
 use crate::security::client_certificates::{Listener, listeners};
 use crate::support::CALL;
@@ -20,14 +20,14 @@ use tonic_prost::ProstCodec;
 
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
-/// Far more than all strange messages together may leave behind, far less than they hold.
+/// Allowed memory growth: far above normal variation, and far below the total size of the messages.
 const GROWTH_KIB_MAX: u64 = 64 * 1_024;
-/// Bytes of a strange message of usual size: together with the repetitions more than 300 MiB a listener.
+/// Size of an ordinary test message. All repetitions together exceed 300 MiB per listener.
 const USUAL_BYTES: usize = 64 << 10;
 const REPETITIONS: usize = 5_000;
 const SIZES: [usize; 3] = [8 << 20, 64 << 20, 256 << 20];
 
-/// The service of a listener, one of its methods, and who may call it.
+/// Returns a listener's service name, one of its methods, and a certificate that may call it.
 fn service(cluster: &Cluster, endpoint: Endpoint) -> (&'static str, &'static str, CertificateFiles) {
     match endpoint {
         Endpoint::Client => (
@@ -54,7 +54,8 @@ fn service(cluster: &Cluster, endpoint: Endpoint) -> (&'static str, &'static str
     }
 }
 
-/// What is sent. Each method's first field is text or a message: a number in it does not decode.
+/// The kinds of bad message. Each method's first field is a string or a message, so a number there does not
+/// decode.
 enum Malformed {
     UnknownMethod,
     Undecodable,
@@ -142,7 +143,7 @@ async fn malformed_messages_are_refused_without_memory_growth() -> anyhow::Resul
             "{service}: {undecodable:?}"
         );
         for bytes in SIZES {
-            // The node may close the connection while the rest is still being sent: a new one for each.
+            // The node may close the connection in the middle of the message, so each size uses a new one.
             let open = channel(&cluster, &node, &listener, &files)?;
             refused(&open, service, method, &Malformed::Oversized(bytes)).await?;
         }

@@ -1,10 +1,11 @@
-//! No plaintext of callers and no key material in any file, log or metric of any node. Canaries are
-//! planted and everything is searched, with the nodes' logs at their most talkative.
+//! No caller's plaintext and no key material appears in any node's files, logs or metrics. The test sends
+//! known secrets (canaries) through nodes that log at debug level, and then searches for them.
 //!
-//! Materials, wrapping, storage, HPKE and signing keys cannot be searched for from here: they never leave the nodes in
-//! plain, and the vectors of the crypto and storage crates show that they are written wrapped. What can be known from
-//! outside is: what callers give to be encrypted, signed, authenticated or imported, data keys, data key pairs, shared
-//! secrets and random bytes, the regions' root keys, and the private keys of all certificates.
+//! Generated key material and the wrapping, storage, HPKE and signing keys never leave the nodes in
+//! plaintext, so this test cannot search for them. The test vectors of the crypto and storage crates show
+//! that they are stored wrapped. The canaries are everything that is known outside the nodes: input to
+//! encrypt, sign, MAC and import calls, data keys, data key pairs, shared secrets, random bytes, root keys
+//! and TLS private keys.
 
 mod key_types;
 
@@ -23,12 +24,13 @@ use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
-/// Root key file after the development mark: "CKMSROOT", version, provider, root key id, key, SHA-256 of all before.
+/// Layout of a root key file after the development marker: "CKMSROOT", version, provider, root key id, key,
+/// and the SHA-256 of all preceding fields.
 const ROOT_ID_AT: usize = 10;
 const ROOT_KEY_AT: usize = 26;
 const ROOT_FILE_BYTES: usize = 90;
 const KEY_BYTES: usize = 32;
-/// In the PKCS#8 of a P-256 key, what stands before its 32 secret bytes: version 1, OCTET STRING of 32.
+/// The bytes that precede the 32-byte scalar in a PKCS#8 P-256 key: version 1, and an OCTET STRING header.
 const BEFORE_SCALAR: [u8; 5] = [0x02, 0x01, 0x01, 0x04, 0x20];
 const TLS_KEY: &str = "a TLS private key";
 
@@ -36,8 +38,8 @@ fn contains(haystack: &[u8], needle: &[u8]) -> bool {
     haystack.windows(needle.len()).any(|window| window == needle)
 }
 
-/// The 32 secret bytes of a root key file, certainly: its checksum is right, and the key has the id that the region
-/// shows.
+/// Returns the 32 secret bytes of a root key file. To be sure of the layout, it verifies the file's checksum
+/// and compares the key id with the one that the region reports.
 fn root_key(cluster: &Cluster, region: &str) -> anyhow::Result<[u8; KEY_BYTES]> {
     let file = std::fs::read(cluster.folder().join(region).join("root.key"))?;
     let mark = file.len() - ROOT_FILE_BYTES;
@@ -60,7 +62,7 @@ fn root_key(cluster: &Cluster, region: &str) -> anyhow::Result<[u8; KEY_BYTES]> 
     Ok(*covered[ROOT_KEY_AT..].first_chunk().expect("a key has 32 bytes"))
 }
 
-/// The private keys of all certificates of the cluster: authorities, callers and nodes.
+/// Returns the private keys of all of the cluster's CAs, callers and nodes.
 fn tls_keys(cluster: &Cluster) -> anyhow::Result<Vec<[u8; KEY_BYTES]>> {
     let mut files = Vec::new();
     files_below(cluster.folder(), &mut files)?;
@@ -195,11 +197,11 @@ async fn no_secret_is_in_any_file_log_or_metric() -> anyhow::Result<()> {
     let searched = collect_node_output(&cluster)?;
     let bytes: usize = searched.iter().map(|(_, bytes)| bytes.len()).sum();
     for (place, content) in &searched {
-        // A node's TLS keys lie in its tls folder, where they belong; nothing else may.
+        // TLS private keys are allowed in a node's `tls` folder. No other secret is.
         let belongs = place.contains("/tls/").then_some(TLS_KEY);
         assert_eq!(canaries.found_in(content, belongs), None, "in {place}");
     }
-    // The search itself must be able to find: each form of each kind, and a key in the very file that holds it.
+    // Check the search itself: it must find every encoding of every canary, and the root key in its own file.
     canaries.assert_each_can_be_found();
     let root_file = std::fs::read(cluster.folder().join(REGION).join("root.key"))?;
     assert!(canaries.found_in(&root_file, None).is_some());
@@ -215,7 +217,8 @@ async fn no_secret_is_in_any_file_log_or_metric() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Leaves in a node's folder a backup, what is said of it when it is whole and when it was changed, and a node that begins anew from it.
+/// Adds to a node's folder a backup, a corrupt copy, a restored data folder, and the output of verifying and
+/// restoring both files.
 fn back_up(cluster: &Cluster) -> anyhow::Result<()> {
     let node = cluster.node(&cluster.nodes_of(REGION)[0]);
     let [file, damaged, restore_config] =
@@ -246,7 +249,7 @@ fn back_up(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What every node shows and leaves behind; ends the nodes.
+/// Stops the nodes, and returns their metrics and the contents of all their files.
 fn collect_node_output(cluster: &Cluster) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
     let mut searched = metrics_of(cluster)?;
     for node in cluster.nodes() {

@@ -1,4 +1,5 @@
-//! One flipped bit in any file of a node: it is found and named, or without effect. No key and no plaintext is ever another one.
+//! A flipped bit in any of a node's files is either reported or harmless. It never changes a key or a
+//! plaintext.
 
 use crate::support::SETTLED;
 use anyhow::Context;
@@ -14,10 +15,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const REGION: &str = "us-east-1";
-/// A node serves within this time, or has said why not.
+/// Within this time a node must serve requests or report why it cannot.
 const DECIDED_WITHIN: Duration = Duration::from_secs(30);
 
-/// What is spoiled, below the region's folder, and a word of what the node says if it does not serve then.
+/// The files to corrupt, relative to the region's folder, each with a word that the error must contain.
 const KINDS: [(&str, &str); 8] = [
     ("node-1/data/log.redb", "log.redb"),
     ("node-1/data/image/db", "image"),
@@ -29,7 +30,7 @@ const KINDS: [(&str, &str); 8] = [
     ("node-1/tls/client-key.pem", "client"),
 ];
 
-/// All files but the space that a node keeps aside and its log for people.
+/// Reads all files below `folder`, except the reserved space, the text log, and the pid and lock files.
 fn files_of(folder: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder)? {
@@ -46,7 +47,7 @@ fn files_of(folder: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     Ok(files)
 }
 
-/// How a start with a flipped bit went.
+/// The outcome of starting a node with a flipped bit.
 enum Outcome {
     Served,
     Refused(String),

@@ -1,7 +1,7 @@
-//! Nodes on file systems without space, and disks that fail.
+//! Nodes on full or failing disks.
 //!
-//! Each node's data folder is a file system of a set size, which the test fills to the last block, and again whenever a block
-//! becomes free.
+//! Each node's data folder is a file system of a fixed size. The test fills it to the last block, and refills
+//! it whenever a block is freed.
 
 mod revocations;
 
@@ -26,16 +26,16 @@ use tokio::task::JoinSet;
 const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "full disks";
 
-/// Room for the reserve, the file system's own notes, log, image and snapshots.
+/// Enough for the reserved space, file system metadata, log, image and snapshots.
 const DISK_MIB: u64 = 224;
 
-/// How soon everything must go on when there is space.
+/// Maximum time for changes to resume after space is freed.
 const RECOVERED_WITHIN: Duration = Duration::from_secs(10);
 
-/// How long the load may take to use up what a full disk's node has left for changes.
+/// Maximum time for the load to exhaust the space that a node has left for changes.
 const REFUSED_WITHIN: Duration = Duration::from_secs(120);
 
-/// Callers that repeat one call each until they are stopped. The first call that fails fails the test.
+/// Background callers that each repeat one call until they are stopped. Any failed call fails the test.
 struct Callers {
     stop: Arc<AtomicBool>,
     tasks: JoinSet<anyhow::Result<u64>>,
@@ -62,7 +62,7 @@ impl Callers {
         Self { stop, tasks }
     }
 
-    /// How many calls there were.
+    /// Stops the callers and returns the number of calls.
     async fn end(mut self) -> anyhow::Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         let mut calls = 0;
@@ -78,7 +78,8 @@ fn clients(cluster: &Cluster) -> anyhow::Result<Vec<Kms>> {
     nodes.iter().map(|node| cluster.kms(node)).collect()
 }
 
-/// Writes 32 KiB to the log, which has more room of its own the more often the disk has been full.
+/// Writes 32 KiB to the log. The change is large because the log file gains internal free space each time
+/// that the disk fills.
 async fn change(kms: &mut Kms, key_id: &str) -> Result<(), tonic::Status> {
     let request = UpdateKeyDescriptionRequest {
         key_id: key_id.to_owned(),
@@ -87,7 +88,7 @@ async fn change(kms: &mut Kms, key_id: &str) -> Result<(), tonic::Status> {
     kms.update_key_description(within(request, CALL)).await.map(drop)
 }
 
-/// Changes a key until the node says that it is the disk that refuses.
+/// Changes a key until the node reports a full disk, and returns that error message.
 async fn refused_by_disk(mut kms: Kms, key_id: &str) -> anyhow::Result<String> {
     let since = Instant::now();
     loop {
@@ -120,7 +121,7 @@ async fn full_disks_allow_decrypt_and_disable_and_recover_automatically() -> any
         return Ok(());
     }
     let cluster = TestCluster::make("full-disk", &[REGION], 3, |plan| {
-        // Snapshots fall due on full disks, too.
+        // Make snapshots fall due while the disks are full.
         plan.snapshot_every_entries = Some(500);
     })
     .await?;
@@ -173,7 +174,7 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         let named = folders.filter(|folder| message.contains(&folder.display().to_string()));
         anyhow::ensure!(named.count() >= 2, "it does not name the disks: {message}");
         disable(&mut clients[round % 3].clone(), &doomed).await?;
-        // The load goes on while snapshots, images and Pulses fall due.
+        // Keep the load running while snapshots, image writes and pulses fall due.
         tokio::time::sleep(Duration::from_secs(5)).await;
         drop(fillers);
         let since = Instant::now();
@@ -201,7 +202,7 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Names in a folder, but for those that are always there while it is filled.
+/// Lists a folder, omitting `lost+found` and the filler's file.
 fn files_in(folder: &Path) -> anyhow::Result<Vec<String>> {
     let names = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let names: Vec<String> = names.collect::<std::io::Result<_>>()?;
@@ -211,7 +212,7 @@ fn files_in(folder: &Path) -> anyhow::Result<Vec<String>> {
 
 async fn is_full(folder: &Path) -> anyhow::Result<()> {
     until("the disk to be full", REFUSED_WITHIN, || async {
-        // A file system keeps some blocks to itself: it is full when nobody gets any more.
+        // A file system reserves some blocks, so treat it as full when the free count stops changing.
         let free = || anyhow::Ok(nix::sys::statvfs::statvfs(folder)?.blocks_free());
         let before = free()?;
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -243,12 +244,12 @@ async fn backup_and_restore_fail_cleanly_on_a_full_disk() -> anyhow::Result<()> 
     Ok(())
 }
 
-/// By hand and by the region itself. Answers a ciphertext from before the backups.
+/// Checks manual and scheduled backups on a full disk. Returns a ciphertext that predates the backups.
 async fn back_up_to_full_disk(cluster: &TestCluster, folder: &Path) -> anyhow::Result<Vec<u8>> {
     let mut kms = any_kms(cluster, REGION)?;
     let key_id = create_key(&mut kms, false).await?;
     let ciphertext = encrypt(&mut kms, &key_id, b"kept").await?;
-    // More than a file system keeps to itself when it is full.
+    // Make the backup larger than the space that a full file system still has in reserve.
     for _ in 0..16 {
         let large = create_key(&mut kms, false).await?;
         change(&mut kms, &large).await?;
@@ -296,7 +297,7 @@ async fn restore_to_full_disk(
     let (config, data) = (files.config().display().to_string(), files.data());
     let device = BlockDevice::make_of(DISK_MIB, files.folder.join("disk.ext4"), data.clone())?;
     let outcome = async {
-        // Beside what is restored there may be nothing in the folder but this one.
+        // A restore requires a data folder that is empty apart from `lost+found`.
         let filler = Filler::start(&data.join("lost+found"))?;
         is_full(&data).await?;
         let refused = kmsd(cluster, &["restore", "--config", &config, "--from", &backup]);
@@ -317,7 +318,7 @@ async fn restore_to_full_disk(
     outcome
 }
 
-/// The region goes on, whoever leads it, also when the node has used up what it keeps aside.
+/// The region keeps accepting changes even if the node with the full disk leads it and exhausts its reserve.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_full_disk_of_three_does_not_stop_the_region() -> anyhow::Result<()> {
     if !available() {
@@ -348,7 +349,7 @@ async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
     let changers = Callers::start(others, |mut kms| async move {
         let key_id = create_key(&mut kms, false).await?;
         for _ in 0..50 {
-            // A change of leader leaves some without an outcome.
+            // A leader change leaves some calls with an unknown outcome, so retry them.
             until("a change", Duration::from_secs(10), || async {
                 Ok(change(&mut kms.clone(), &key_id).await?)
             })
@@ -378,7 +379,7 @@ async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The layer below storage fails as a thin volume does whose pool is full. What the disk holds is not known then.
+/// Simulates a thin volume whose pool is full. After a failed sync, the contents of the disk are unknown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_exits_on_failed_sync_and_rejoins_after_restart() -> anyhow::Result<()> {
     let cluster = TestCluster::start("failing-sync", &[REGION], 3).await?;
@@ -390,7 +391,7 @@ async fn node_exits_on_failed_sync_and_rejoins_after_restart() -> anyhow::Result
         std::fs::write(&fault, "")?;
         until("the node to exit", Duration::from_secs(10), || async {
             anyhow::ensure!(files.running().is_none(), "it is still running");
-            // What it had open is closed a little later.
+            // The lock is released shortly after the process disappears.
             Ok(File::open(files.data().join("lock"))?.try_lock()?)
         })
         .await?;

@@ -1,5 +1,5 @@
-//! Sled's folder deleted or filled with rubbish, on one node or on all, is rebuilt and said so, with the
-//! same state hash.
+//! If sled's folder is deleted or corrupted, on one node or on all, each node logs that and rebuilds the
+//! image with the same state hash.
 
 use crate::support::{SETTLED, log_lines, same_state_hash, status};
 use kms_tests::cluster::Cluster;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const REGION: &str = "us-east-1";
-/// What the node logs when it rebuilds the image.
+/// A fragment of the line that a node logs when it rebuilds its image.
 const REBUILD_LOG_TEXT: &str = "rebuil";
 
 fn image_folder(cluster: &Cluster, node: &NodeName) -> PathBuf {
@@ -37,11 +37,11 @@ fn fill_with_rubbish(folder: &std::path::Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Pairs of looks at the state: a Pulse may fall between them, which comes every ten seconds or so, and what nodes still
-/// had to say of the last uses of keys.
+/// Attempts to compare the state before and after a rebuild. A pulse (about every ten seconds) or a flush of
+/// last uses can change the state in between.
 const ATTEMPTS: usize = 6;
 
-/// What all nodes of the region hold: index and state hash.
+/// Returns the log index and state hash that all nodes of the region agree on.
 async fn current_state(cluster: &Cluster) -> anyhow::Result<(u64, String)> {
     let (index, hash) = same_state_hash(cluster, REGION).await?;
     let nodes = cluster.nodes_of(REGION);
@@ -50,7 +50,7 @@ async fn current_state(cluster: &Cluster) -> anyhow::Result<(u64, String)> {
     Ok((index, hash))
 }
 
-/// Spoils the images of the victims, and sees them rebuilt to the very state that was there before.
+/// Corrupts the victims' images, and checks that they are rebuilt to exactly the previous state.
 async fn rebuilt(
     cluster: &Cluster,
     victims: &[NodeName],
@@ -62,8 +62,8 @@ async fn rebuilt(
         corrupt_and_restart(cluster, victims, &corrupt).await?;
         let after = until("a stable state", SETTLED, || current_state(cluster)).await?;
         assert!(after.0 >= before.0);
-        // Nobody asks for anything meanwhile, and a new leader's empty entry changes no row, so that the state is the
-        // same as soon as neither a Pulse nor a last use falls between the looks.
+        // There are no requests, and a new leader's empty entry changes no row. The hashes therefore match
+        // unless a pulse or a flush of last uses happened in between.
         if after.1 == before.1 {
             for node in victims {
                 verify(cluster, node, acknowledged).await?;
@@ -110,7 +110,7 @@ async fn lost_or_corrupt_image_is_rebuilt_from_snapshot_and_log() -> anyhow::Res
     let delete = |folder: &std::path::Path| Ok(std::fs::remove_dir_all(folder)?);
     rebuilt(&cluster, &nodes[..1], &acknowledged, delete).await?;
     rebuilt(&cluster, &nodes[1..2], &acknowledged, fill_with_rubbish).await?;
-    // Also with the log purged: then the snapshot carries most of it.
+    // Repeat after purging the log, so that most of the state comes from the snapshot.
     cluster.kmsctl(&["--context", REGION, "region", "snapshot"])?;
     rebuilt(&cluster, &nodes, &acknowledged, delete).await?;
     rebuilt(&cluster, &nodes, &acknowledged, fill_with_rubbish).await?;

@@ -1,4 +1,4 @@
-//! Faults below the state machine, planted into real nodes: the oracles that are to find them do.
+//! Injects faults below the state machine into real nodes, to prove that the tests' oracles detect them.
 
 use crate::storage::power_cut::cut_power;
 use kms_tests::block_device::available;

@@ -1,7 +1,7 @@
-//! Emulated power cuts under write load lose no acknowledged write, and every node opens again.
+//! Emulated power cuts under write load lose no acknowledged write, and every node restarts.
 //!
-//! All nodes are frozen at one moment, the block device under each is copied as it is, and the nodes are started on
-//! the copies. What only the page cache held is gone.
+//! The test pauses all nodes, copies the block device under each, and restarts the nodes on the copies. Data
+//! that was only in the page cache is lost.
 
 use crate::support::same_state_hash;
 use anyhow::Context;
@@ -27,7 +27,7 @@ async fn power_cut_of_all_nodes_loses_no_acknowledged_write() -> anyhow::Result<
     Ok(())
 }
 
-/// Brings a cluster up on devices of its own, and cuts their power.
+/// Starts a cluster on dedicated block devices, and repeatedly cuts their power.
 pub(crate) async fn cut_power(cluster: &TestCluster) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(REGION);
     let mut devices = Vec::new();
@@ -44,7 +44,7 @@ pub(crate) async fn cut_power(cluster: &TestCluster) -> anyhow::Result<()> {
 async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(REGION);
     cluster.bring_up().await?;
-    // Whatever a cut loses is of the load then, and found by its ledger.
+    // Sync the setup, so that a cut can lose only the load's writes, which the ledger checks.
     for node in &nodes {
         nix::unistd::syncfs(std::fs::File::open(cluster.node(node).data())?)?;
     }
@@ -58,7 +58,7 @@ async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]
             .iter()
             .map(BlockDevice::freeze_copy)
             .collect::<anyhow::Result<_>>()?;
-        // Nothing was answered after the freeze, so what the writers hold is what they were promised before it.
+        // Paused nodes acknowledge nothing, so every write in the ledger predates the copies.
         cluster.kill_all(&nodes)?;
         let acknowledged = writers.stop().await?;
         for (device, copy) in devices.iter_mut().zip(&copies) {

@@ -1,4 +1,4 @@
-//! One call each of the operations of key types, as short as their tests want them, and what a refused one tells.
+//! Short wrappers for the cryptographic operations, and helpers that compare their errors.
 
 use crate::support::CALL;
 use anyhow::Context;
@@ -11,14 +11,14 @@ use tonic::{Code, Status};
 
 const RSA_KEY_WITHIN: Duration = Duration::from_secs(90);
 
-/// What a refused call tells its caller.
+/// The exception name and message of a failed call.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     exception: String,
     message: String,
 }
 
-/// The refusal that is expected.
+/// Builds the value to compare with the result of [`refusal`].
 pub(crate) fn expected_refusal(exception: &str, message: impl Into<String>) -> Refusal {
     Refusal {
         exception: exception.to_owned(),
@@ -26,7 +26,7 @@ pub(crate) fn expected_refusal(exception: &str, message: impl Into<String>) -> R
     }
 }
 
-/// The refusal of a call that must be refused.
+/// Returns the error of a call. Panics if the call succeeded.
 #[track_caller]
 pub(crate) fn refusal<T>(response: Result<T, Status>) -> Refusal {
     match response {
@@ -35,19 +35,19 @@ pub(crate) fn refusal<T>(response: Result<T, Status>) -> Refusal {
     }
 }
 
-/// The exception of a call that must be refused.
+/// Returns the exception name of a call. Panics if the call succeeded.
 #[track_caller]
 pub(crate) fn refused_with<T>(response: Result<T, Status>) -> String {
     refusal(response).exception
 }
 
-/// A message in the form that Sign and Verify are given it.
+/// A message and its type, as Sign and Verify take them.
 pub(crate) struct Presented {
     pub(crate) message_type: &'static str,
     pub(crate) bytes: Vec<u8>,
 }
 
-/// A request for a key made here.
+/// Builds a request for a key with generated material.
 pub(crate) fn key_of(spec: &str, usage: &str) -> CreateKeyRequest {
     CreateKeyRequest {
         key_spec: Some(spec.to_owned()),
@@ -56,7 +56,7 @@ pub(crate) fn key_of(spec: &str, usage: &str) -> CreateKeyRequest {
     }
 }
 
-/// A request for a key whose material is to be imported.
+/// Builds a request for a key with imported material.
 pub(crate) fn external(spec: &str, usage: &str) -> CreateKeyRequest {
     CreateKeyRequest {
         origin: Some("EXTERNAL".to_owned()),
@@ -70,8 +70,8 @@ pub(crate) async fn create(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::
     response.key_metadata.context("CreateKey returned no metadata")
 }
 
-/// Repeats a call that makes an RSA key while there is no time for it, in which case nothing was done: the search for
-/// primes is random, and on a slow machine it may take longer than a call.
+/// Retries a call that generates an RSA key while it times out or is throttled. Such a call has no effect.
+/// The prime search is random, and on a slow machine it can exceed the call's deadline.
 pub(crate) async fn retry_slow_rsa<T>(mut call: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
     let deadline = Instant::now() + RSA_KEY_WITHIN;
     loop {
@@ -222,7 +222,6 @@ pub(crate) async fn decapsulate(kms: &mut Kms, key_id: &str, ciphertext: &[u8]) 
     Ok(response.into_inner().shared_secret)
 }
 
-/// Random bytes of a test's own.
 pub(crate) fn random_bytes(length: usize) -> Vec<u8> {
     (0..length).map(|_| rand::random::<u8>()).collect()
 }

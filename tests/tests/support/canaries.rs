@@ -1,14 +1,13 @@
-//! Secrets that must not be found anywhere, in every form in which they might have been written, and the search for
-//! them.
+//! Searches data for known secrets (canaries), in every encoding in which they might have been written.
 
 use std::collections::BTreeMap;
 
-/// Bytes by which a canary is recognised before it is compared; none is shorter.
+/// Length of the prefix by which canaries are indexed. No canary may be shorter.
 const HEAD_BYTES: usize = 8;
-/// Whatever part of a key is written, half of it is found.
+/// Each half of a key is also a canary, to detect a partial leak.
 const HALF_BYTES: usize = 16;
 
-/// Secrets, each in the forms it might be written in.
+/// A set of secrets, each in several encodings.
 #[derive(Default)]
 pub(crate) struct Canaries {
     forms: Vec<Form>,
@@ -23,7 +22,7 @@ struct Form {
 }
 
 impl Canaries {
-    /// Adds a secret: raw, in hexadecimal, as Rust prints bytes, and in base64 wherever a group may begin.
+    /// Adds a secret as raw bytes, hexadecimal, decimal lists, and base64 at each of the three alignments.
     pub(crate) fn add(&mut self, kind: &'static str, secret: &[u8]) {
         let hex: String = secret.iter().map(|b| format!("{b:02x}")).collect();
         let spaced: Vec<String> = secret.iter().map(ToString::to_string).collect();
@@ -41,7 +40,7 @@ impl Canaries {
         }
     }
 
-    /// Adds a key: the whole and each half, because a part of a key is as bad.
+    /// Adds a key and each of its halves, because a partial leak is also a leak.
     pub(crate) fn add_key(&mut self, kind: &'static str, key: &[u8; 32]) {
         self.add(kind, key);
         self.add(kind, &key[..HALF_BYTES]);
@@ -56,7 +55,7 @@ impl Canaries {
         self.forms.push(Form { kind, form, bytes });
     }
 
-    /// The first canary in these bytes, but for those of the kind that belongs there.
+    /// Describes the first canary in `bytes`, ignoring those of `except_kind`.
     pub(crate) fn found_in(&self, bytes: &[u8], except_kind: Option<&str>) -> Option<String> {
         for (at, head) in bytes.windows(HEAD_BYTES).enumerate() {
             let hinted = self
@@ -77,7 +76,7 @@ impl Canaries {
         None
     }
 
-    /// How many forms of each kind there are.
+    /// Counts the encodings of each kind of secret.
     pub(crate) fn kinds(&self) -> BTreeMap<&'static str, usize> {
         let mut kinds = BTreeMap::new();
         for form in &self.forms {
@@ -86,19 +85,19 @@ impl Canaries {
         kinds
     }
 
-    /// Hides each form among other bytes, and fails unless the search finds it there.
+    /// Embeds each encoding in other bytes, and asserts that the search finds it.
     pub(crate) fn assert_each_can_be_found(&self) {
         for form in &self.forms {
             let hidden = [&[0x5a; 1_001], form.bytes.as_slice(), b"and more"].concat();
             let found = self.found_in(&hidden, None);
             let found = found.unwrap_or_else(|| panic!("{}, {} is not found", form.kind, form.form));
-            // Another form may begin with the same bytes.
+            // Compare only the offset, because another encoding may start with the same bytes.
             assert!(found.ends_with(", at 1001"), "{found}");
         }
     }
 }
 
-/// Whole groups only: the last ones depend on what follows.
+/// Encodes only complete three-byte groups, because a partial group depends on the bytes that follow it.
 fn base64(bytes: &[u8]) -> Vec<u8> {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let group = |g: &[u8]| {
@@ -108,7 +107,7 @@ fn base64(bytes: &[u8]) -> Vec<u8> {
     bytes.chunks_exact(3).flat_map(group).collect()
 }
 
-/// The bytes of a PEM file's first block.
+/// Decodes the first block of a PEM file.
 pub(crate) fn pem_bytes(pem: &str) -> Vec<u8> {
     let value = |c: u8| match c {
         b'A'..=b'Z' => c - b'A',
@@ -141,7 +140,7 @@ fn every_encoding_of_a_secret_is_found_at_any_offset() {
     canaries.add("a plaintext", b"canary-plaintext-0");
     canaries.assert_each_can_be_found();
     assert_eq!(canaries.found_in(&[7; 5_000], None), None);
-    // Half a key, alone; and a key that was encoded together with what stood before it.
+    // Half a key is found, and so is a key that was base64-encoded together with preceding bytes.
     assert!(canaries.found_in(&[b"x", &key[16..]].concat(), None).is_some());
     for before in 0..3 {
         let together = [vec![1; before], key.to_vec(), vec![2; 3]].concat();

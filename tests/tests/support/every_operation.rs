@@ -1,4 +1,4 @@
-//! Every operation that one region can do, once, with the effect it must have.
+//! A smoke test of every single-region operation.
 
 use crate::api::limits::{key, tag};
 use crate::support::{CALL, create_key, describe, encrypt};
@@ -7,7 +7,7 @@ use kms_tests::client::Kms;
 use kms_tests::ledger::{decrypt, within};
 use std::collections::BTreeMap;
 
-/// Every operation that needs one region only, once, with the effect it must have.
+/// Calls each single-region operation once and checks its effect.
 pub(crate) async fn every_operation_once(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let other = create_key(kms, false).await?;

@@ -1,4 +1,5 @@
-//! Importing key material as a caller does: ask for parameters, wrap by another implementation, import.
+//! Imports key material as a client does: gets the parameters, wraps the material with an independent
+//! implementation, and calls ImportKeyMaterial.
 
 use crate::support::CALL;
 use crate::support::calls::retry_slow_rsa;
@@ -15,15 +16,15 @@ pub(crate) const WRAPPING_ALGORITHMS: [&str; 4] = [
     "RSA_AES_KEY_WRAP_SHA_1",
     "RSA_AES_KEY_WRAP_SHA_256",
 ];
-/// Takes material of every spec and length.
+/// A wrapping algorithm that supports material of every spec and length.
 pub(crate) const USUAL_ALGORITHM: &str = "RSA_AES_KEY_WRAP_SHA_256";
-/// Made soonest.
+/// The wrapping key that is fastest to generate.
 pub(crate) const USUAL_WRAPPING_KEY: &str = "RSA_2048";
 pub(crate) const NEW: &str = "NEW_KEY_MATERIAL";
 pub(crate) const EXISTING: &str = "EXISTING_KEY_MATERIAL";
 pub(crate) const NEVER_EXPIRES: &str = "KEY_MATERIAL_DOES_NOT_EXPIRE";
 
-/// What GetParametersForImport answered, and for which algorithm.
+/// A GetParametersForImport response, with its wrapping algorithm.
 pub(crate) struct Parameters {
     pub(crate) key_id: String,
     pub(crate) token: Vec<u8>,
@@ -59,7 +60,7 @@ pub(crate) async fn usual_parameters(kms: &mut Kms, key_id: &str) -> anyhow::Res
 }
 
 impl Parameters {
-    /// A request that imports this material, which never expires.
+    /// Wraps `material` and builds a request that imports it without expiry.
     pub(crate) async fn request(
         &self,
         peer: &mut Peer,
@@ -69,7 +70,7 @@ impl Parameters {
         Ok(self.request_of(wrapped))
     }
 
-    /// A request that imports what these bytes unwrap to.
+    /// Builds a request that imports material that is already wrapped.
     pub(crate) fn request_of(&self, wrapped: Vec<u8>) -> ImportKeyMaterialRequest {
         ImportKeyMaterialRequest {
             key_id: self.key_id.clone(),
@@ -89,7 +90,7 @@ pub(crate) async fn import(
     Ok(response.into_inner())
 }
 
-/// Asks for parameters and gives a request that imports this material.
+/// Gets new parameters and builds a request that imports `material`.
 pub(crate) async fn import_request(
     kms: &mut Kms,
     peer: &mut Peer,
@@ -100,7 +101,7 @@ pub(crate) async fn import_request(
     parameters.request(peer, material).await
 }
 
-/// Imports material that never expires, and gives its id.
+/// Imports material without expiry, and returns its id.
 pub(crate) async fn import_material(
     kms: &mut Kms,
     peer: &mut Peer,
@@ -126,7 +127,7 @@ pub(crate) async fn import_as(
     Ok(import(kms, request).await)
 }
 
-/// Deletes a material, the current one unless another is named.
+/// Deletes the given material, or the current one if `material_id` is `None`.
 pub(crate) async fn delete_material(
     kms: &mut Kms,
     key_id: &str,
@@ -140,7 +141,7 @@ pub(crate) async fn delete_material(
     Ok(response.into_inner())
 }
 
-/// All materials of a key, oldest first.
+/// Lists all materials of a key, oldest first.
 pub(crate) async fn materials(kms: &mut Kms, key_id: &str) -> Result<Vec<RotationsListEntry>, Status> {
     let request = ListKeyRotationsRequest {
         key_id: key_id.to_owned(),

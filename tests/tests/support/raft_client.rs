@@ -1,4 +1,4 @@
-//! Speaking to a raft listener in the name of a node, with its certificate.
+//! Calls a Raft listener as one of the cluster's nodes, with that node's certificate.
 
 use anyhow::Context;
 use kms_proto::admin::v1::RegionStatusResponse;
@@ -9,7 +9,7 @@ use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::names::NodeName;
 use tonic::transport::Channel;
 
-/// A life of a node's disk that the test claims to be.
+/// The node, store id and boot count that the test presents to peers.
 pub(crate) struct RaftCaller<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) node: &'a NodeName,
@@ -19,7 +19,7 @@ pub(crate) struct RaftCaller<'a> {
 }
 
 impl RaftCaller<'_> {
-    /// The header of a call to a peer.
+    /// Builds the header of a call to a peer.
     pub(crate) fn header(&self, to: &NodeName) -> CallHeader {
         CallHeader {
             cluster_id: self.cluster.plan().cluster.clone(),
@@ -32,7 +32,7 @@ impl RaftCaller<'_> {
         }
     }
 
-    /// A client of a peer's raft listener.
+    /// Returns a client of a peer's Raft listener.
     pub(crate) fn raft(&self, to: &NodeName) -> anyhow::Result<RaftInternalClient<Channel>> {
         let files = self.cluster.listener_files(self.node, "raft");
         let server_ca = self.cluster.region_ca(&to.region, "raft");
@@ -49,7 +49,7 @@ impl RaftCaller<'_> {
     }
 }
 
-/// The bytes of the store id that a node shows in hexadecimal.
+/// Decodes the hexadecimal store id in a node's status.
 pub(crate) fn store_id_of(status: &RegionStatusResponse) -> anyhow::Result<Vec<u8>> {
     let text = &status.store_id;
     let digits = |i| text.get(i..i + 2).context("a store id is hexadecimal");

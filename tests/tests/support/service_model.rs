@@ -1,5 +1,5 @@
-//! What the AWS KMS service model says of key specs, usages and algorithms, written down a second time: a table that is
-//! compared with itself shows nothing.
+//! The key specs, usages and algorithms of the AWS KMS service model. These tables deliberately duplicate the
+//! product's, so that the tests do not compare a table with itself.
 
 pub(crate) const RSA: &[&str] = &["RSA_2048", "RSA_3072", "RSA_4096"];
 pub(crate) const NIST_CURVES: &[&str] = &["ECC_NIST_P256", "ECC_NIST_P384", "ECC_NIST_P521"];
@@ -38,7 +38,7 @@ pub(crate) const SPECS: &[(&str, &[&str])] = &[
     ("ML_KEM_1024", &[ENCAPSULATE]),
 ];
 
-/// What data key pairs can be.
+/// The specs that GenerateDataKeyPair supports.
 pub(crate) const DATA_KEY_PAIRS: &[&str] = &[
     "RSA_2048",
     "RSA_3072",
@@ -53,7 +53,7 @@ pub(crate) const DATA_KEY_PAIRS: &[&str] = &[
     "ML_KEM_1024",
 ];
 
-/// An algorithm, and the specs whose keys have it.
+/// An algorithm and the key specs that support it.
 pub(crate) struct Algorithm {
     pub(crate) name: &'static str,
     pub(crate) specs: &'static [&'static str],
@@ -103,7 +103,7 @@ pub(crate) const ENCAPSULATION: &[Algorithm] = &[Algorithm {
     specs: ML_KEM,
 }];
 
-/// A signing algorithm: the specs whose keys have it, the types of message it takes, and the length of its digest.
+/// A signing algorithm with its key specs, message types and digest length.
 pub(crate) struct SigningAlgorithm {
     pub(crate) name: &'static str,
     pub(crate) specs: &'static [&'static str],
@@ -169,7 +169,7 @@ pub(crate) fn signing_algorithms(spec: &str) -> impl Iterator<Item = &'static Si
         .filter(move |algorithm| algorithm.specs.contains(&spec))
 }
 
-/// The first algorithm of a list that a spec's keys have.
+/// Returns the first of `algorithms` that `spec` supports.
 pub(crate) fn first_of(algorithms: &'static [Algorithm], spec: &str) -> Option<&'static str> {
     let of_spec = algorithms
         .iter()
@@ -177,7 +177,7 @@ pub(crate) fn first_of(algorithms: &'static [Algorithm], spec: &str) -> Option<&
     of_spec.map(|algorithm| algorithm.name)
 }
 
-/// Material of these specs is imported; that of the post-quantum ones is not.
+/// Whether keys of this spec can be imported. Post-quantum keys cannot.
 pub(crate) fn can_be_imported(spec: &str) -> bool {
     !ML_DSA.contains(&spec) && !ML_KEM.contains(&spec)
 }

@@ -1,4 +1,4 @@
-//! When material and tokens expire. The nodes' clocks are moved by the `faults` feature.
+//! Expiry of imported material and import tokens. The tests move the nodes' clocks with the `faults` feature.
 
 use super::{Fixture, REGION, state_of};
 use crate::region::clocks::{DAY_MS, move_clock};
@@ -67,7 +67,7 @@ pub(super) async fn valid_to_and_the_expiration_model_must_agree(
     let shown = key.valid_to.context("ValidTo is missing")?;
     let whole_ms = valid_to.nanos / 1_000_000 * 1_000_000;
     assert_eq!((shown.seconds, shown.nanos), (valid_to.seconds, whole_ms));
-    // Importing again changes it.
+    // Reimporting the material replaces its expiration model.
     import_material(&mut kms, &mut fixture.peer, &id, &material).await?;
     let key = describe(&mut kms, &id).await?;
     assert_eq!(
@@ -77,7 +77,7 @@ pub(super) async fn valid_to_and_the_expiration_model_must_agree(
     Ok(())
 }
 
-/// A key whose material expires, and how it was used.
+/// A key with expiring material, and a copy of that material.
 struct Expiring {
     key: KeyMetadata,
     material: Vec<u8>,
@@ -103,7 +103,7 @@ impl Expiring {
     }
 }
 
-/// Pulses tell the log that time has passed, and come once a second: nobody waits for one.
+/// Log time advances only with a pulse, once a second. Expiry must take effect without waiting for one.
 pub(super) async fn material_is_unusable_as_soon_as_it_expires(fixture: &mut Fixture) -> anyhow::Result<()> {
     let expiring = Expiring::within(fixture, 3 * SECOND, SYMMETRIC, ENCRYPT).await?;
     let mut kms = fixture.kms()?;
@@ -164,7 +164,7 @@ pub(super) async fn expired_material_and_tokens_are_refused(fixture: &mut Fixtur
     token_expires_after_a_day(fixture).await
 }
 
-/// It goes by the region's time, and so do the others.
+/// All nodes evaluate expiry in cluster time, including the node whose own clock is past the expiry.
 async fn one_fast_clock_expires_nothing(
     fixture: &Fixture,
     id: &str,
@@ -181,7 +181,7 @@ async fn one_fast_clock_expires_nothing(
     Ok(())
 }
 
-/// Ends when every node knows that the region's time has moved.
+/// Moves every clock, and waits until each node sees that cluster time has followed.
 async fn move_all_clocks(fixture: &Fixture, offset_ms: i64) -> anyhow::Result<()> {
     let nodes = fixture.cluster.nodes_of(REGION);
     for node in &nodes {
@@ -222,7 +222,7 @@ async fn token_expires_after_a_day(fixture: &mut Fixture) -> anyhow::Result<()> 
     let expired = expected_refusal("ExpiredImportTokenException", "The import token has expired.");
     let response = import(&mut kms, request.clone()).await;
     assert_eq!(refusal(response), expired);
-    // Once its row is gone, too: it is the token that says when it ends.
+    // The error stays the same after the token's row is deleted, because the token itself holds its expiry.
     until("log time to pass the token's expiry", SETTLED, || async {
         let leader = fixture.cluster.leader(REGION).await?;
         let log_time = fixture

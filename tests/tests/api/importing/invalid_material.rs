@@ -1,4 +1,4 @@
-//! Material that is no acceptable key of the KMS key's spec.
+//! Material that is not a valid key of the KMS key's spec.
 
 use super::{Fixture, state_of};
 use crate::support::calls::{create, external, random_bytes, refusal};
@@ -15,7 +15,8 @@ const ECC: &[&str] = &[
     "ECC_NIST_EDWARDS25519",
 ];
 
-/// A key that awaits its material, and parameters that serve for all that is refused: only an import uses them up.
+/// A key in PendingImport, with import parameters. Only a successful import consumes the parameters, so all
+/// rejected attempts share them.
 struct PendingKey {
     id: String,
     parameters: Parameters,
@@ -44,7 +45,7 @@ impl PendingKey {
         Ok(())
     }
 
-    /// What is right is still taken afterwards, so that it was not the token that was refused.
+    /// Imports valid material with the same token, which proves that the token did not cause the rejections.
     async fn accepts(self, kms: &mut Kms, peer: &mut Peer, material: &[u8]) -> anyhow::Result<()> {
         let request = self.parameters.request(peer, material).await?;
         import(kms, request).await?;
@@ -53,7 +54,7 @@ impl PendingKey {
     }
 }
 
-/// Exactly 32 bytes of AES; for HMAC from as many bytes as the hash function gives to 128.
+/// AES material must be 32 bytes. HMAC material must be between the digest length and 128 bytes.
 pub(super) async fn material_of_a_wrong_length_is_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;

@@ -1,4 +1,4 @@
-//! Deleting material and importing it again; several materials of one symmetric key.
+//! Deleting and reimporting material, and rotating a symmetric key between imported materials.
 
 use super::{Fixture, state_of};
 use crate::support::calls::{Presented, mac};
@@ -18,7 +18,7 @@ use kms_tests::ledger::within;
 const INCORRECT: &str = "IncorrectKeyMaterialException";
 const INVALID_STATE: &str = "KMSInvalidStateException";
 
-/// The materials of a key, each by its id, what it is for, and whether its bytes are there.
+/// Returns the id, material state and import state of each of a key's materials.
 pub(super) async fn material_states(
     kms: &mut Kms,
     key_id: &str,
@@ -34,7 +34,7 @@ pub(super) async fn material_states(
     Ok(materials(kms, key_id).await?.into_iter().map(entry).collect())
 }
 
-/// What [`material_states`] is to give.
+/// Builds an expected result of [`material_states`].
 pub(super) fn expected_states(materials: &[(&str, &str, &str)]) -> Vec<(String, String, String)> {
     let own = |(id, state, import): &(&str, &str, &str)| {
         ((*id).to_owned(), (*state).to_owned(), (*import).to_owned())
@@ -137,7 +137,7 @@ pub(super) async fn deleted_material_is_restored_only_by_the_same_bytes(
     Ok(())
 }
 
-/// Asymmetric and HMAC keys: the same rules, without names of materials and without new ones.
+/// Asymmetric and HMAC keys follow the same rules, but have no material ids and accept no new material.
 pub(super) async fn asymmetric_and_hmac_material_cannot_be_replaced(
     fixture: &mut Fixture,
 ) -> anyhow::Result<()> {
@@ -170,7 +170,7 @@ pub(super) async fn asymmetric_and_hmac_material_cannot_be_replaced(
         import_material(&mut kms, peer, &id, &material).await?;
         assert_eq!(state_of(&mut kms, &id).await?, "Enabled", "{spec}");
         let after = use_once(&mut kms, spec, &id).await?;
-        // A MAC shows by itself that the key is the same; ECDSA is randomized.
+        // Equal MACs prove that the key is unchanged. ECDSA signatures are randomized and cannot be compared.
         assert!(spec != "HMAC_256" || before == after, "{spec}: the key changed");
     }
     Ok(())

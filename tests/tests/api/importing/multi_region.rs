@@ -1,4 +1,5 @@
-//! Imported multi-Region keys: bytes never travel, each region imports the same ones, and a rotation waits for all.
+//! Imported multi-Region keys. Material is never replicated: the owner imports the same bytes in each region,
+//! and a rotation waits until every region has them.
 
 use super::materials::{expected_states, material_states};
 use super::{Fixture, OTHER, REGION, state_of};
@@ -17,7 +18,7 @@ use kms_tests::wait::until;
 
 const INVALID_STATE: &str = "KMSInvalidStateException";
 
-/// An imported multi-Region key whose replica awaits its material.
+/// Creates an imported multi-Region key with a replica in PendingImport. Returns the key and its material id.
 async fn replicated(
     fixture: &mut Fixture,
     spec: &str,
@@ -99,7 +100,7 @@ pub(super) async fn each_region_imports_the_same_bytes(fixture: &mut Fixture) ->
         "UnsupportedOperationException",
         "only the primary accepts new material"
     );
-    // The replica knows the primary's material, so that the default is to import it again.
+    // The replica knows the primary's material id, so the import type defaults to existing material.
     assert_eq!(
         import_material(&mut there, peer, id, &material).await?,
         material_id

@@ -1,4 +1,4 @@
-//! What an import token is good for.
+//! The scope and lifetime of import tokens.
 
 use super::{Fixture, OTHER, REGION, state_of};
 use crate::support::calls::{create, expected_refusal, external, refusal, refused_with};

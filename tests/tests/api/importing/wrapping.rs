@@ -1,4 +1,4 @@
-//! How material is wrapped.
+//! Wrapping algorithms and wrapping keys for imported material.
 
 use super::{Fixture, state_of};
 use crate::support::calls::{
@@ -11,7 +11,7 @@ use crate::support::imports::{
 };
 use crate::support::service_model::{AGREE, ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
 
-/// Length of SubjectPublicKeyInfo in DER of an RSA key with e = 65537.
+/// Returns the DER length of the SubjectPublicKeyInfo of an RSA key with e = 65537.
 fn public_key_bytes(wrapping_key: &str) -> usize {
     match wrapping_key {
         "RSA_2048" => 294,
@@ -20,7 +20,8 @@ fn public_key_bytes(wrapping_key: &str) -> usize {
     }
 }
 
-/// One key is given the same bytes under each: that it knows them again shows that they arrived whole.
+/// Reimports the same bytes with each option. An unchanged material id proves that they were unwrapped
+/// intact.
 pub(super) async fn symmetric_material_imports_with_every_wrapping_option(
     fixture: &mut Fixture,
 ) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Shared secrets: ECDH both ways, and ML-KEM from there to here.
+//! Shared secrets: ECDH in both directions, and ML-KEM from the reference to the cluster.
 
 use super::{Accepted, Sides};
 use crate::support::calls::{decapsulate, derive};
@@ -35,7 +35,7 @@ pub(super) async fn decapsulates_here(sides: &mut Sides) -> anyhow::Result<Accep
         let secret = decapsulate(sides.here(), &key.id, &generated.ciphertext).await?;
         assert_eq!(secret, generated.secret, "{spec}");
         accepted.here += 1;
-        // FIPS 203 rejects implicitly: other bytes, and no error.
+        // FIPS 203 uses implicit rejection: an altered ciphertext gives a different secret, not an error.
         generated.ciphertext[0] ^= 1;
         let rejected = decapsulate(sides.here(), &key.id, &generated.ciphertext).await?;
         assert_eq!(rejected.len(), generated.secret.len(), "{spec}");

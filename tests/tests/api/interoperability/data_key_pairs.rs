@@ -1,4 +1,5 @@
-//! Data key pairs of every spec: their private keys load there and work there with the public keys that came along.
+//! The reference can load the private key of every data key pair spec, and use it with the returned public
+//! key.
 
 use super::{Accepted, ClusterKey, Sides};
 use crate::support::CALL;
@@ -21,7 +22,7 @@ pub(super) async fn work_there(sides: &mut Sides) -> anyhow::Result<Accepted> {
     let under = create(sides.here(), key_of(SYMMETRIC, ENCRYPT)).await?.key_id;
     for spec in DATA_KEY_PAIRS {
         let mut pairs = vec![with_plaintext(sides, &under, spec).await?];
-        // Longer RSA keys take long to make, and are made the same way.
+        // Skip the larger RSA sizes, which are slow to generate and use the same code.
         if !matches!(*spec, "RSA_3072" | "RSA_4096") {
             pairs.push(without_plaintext(sides, &under, spec).await?);
         }
@@ -91,7 +92,8 @@ async fn without_plaintext(sides: &mut Sides, under: &str, spec: &str) -> anyhow
     })
 }
 
-/// Signs, decrypts, agrees or decapsulates there by the private key, against the public one.
+/// Has the reference sign, decrypt, agree or decapsulate with the private key, and checks the result against
+/// the public key.
 async fn works_there(sides: &mut Sides, spec: &str, pair: &Pair) -> anyhow::Result<()> {
     const MESSAGE: &[u8] = b"attack at dawn";
     for algorithm in signing_algorithms(spec) {

@@ -4,7 +4,7 @@ use super::{Accepted, ClusterKey, Sides};
 use crate::support::calls::{decrypt_with, encrypt_with, expected_refusal, random_bytes, refusal};
 use crate::support::service_model::{ENCRYPT, ENCRYPTION, RSA, SYMMETRIC};
 
-/// What fits under every key with every algorithm.
+/// The longest plaintext that fits every RSA key size and algorithm.
 const PLAINTEXT_BYTES: usize = 190;
 
 pub(super) async fn is_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> {

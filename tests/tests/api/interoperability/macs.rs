@@ -1,4 +1,4 @@
-//! Message authentication codes: HMAC keys never leave, so those that both sides know were made there.
+//! MACs. HMAC keys cannot be exported, so the reference generates the keys and the cluster imports them.
 
 use super::{Accepted, Sides};
 use crate::support::calls::{expected_refusal, mac, random_bytes, refusal, verify_mac};

@@ -7,9 +7,9 @@ use anyhow::Context;
 use kms_tests::interop::Peer;
 use sha2::{Digest, Sha256, Sha384, Sha512};
 
-/// Longer than one block of every hash function, shorter than a message may be.
+/// Longer than a block of any hash function, and within the message size limit.
 const MESSAGE_BYTES: usize = 1_000;
-/// A salt that RFC 8017 allows and the service does not make: it has that of the digest's length alone.
+/// A PSS salt length that RFC 8017 allows but KMS rejects. KMS requires the digest length.
 const OTHER_SALT_BYTES: u32 = 20;
 
 pub(super) async fn are_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> {
@@ -54,7 +54,7 @@ async fn are_accepted_of(
     Ok(())
 }
 
-/// The message as it is given to Sign and Verify.
+/// Converts a message to the form that Sign and Verify take for `message_type`.
 async fn present(
     there: &mut Peer,
     key: &ClusterKey,

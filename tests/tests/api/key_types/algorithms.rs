@@ -1,4 +1,4 @@
-//! Which key uses which algorithm, on which type of message.
+//! The algorithms and message types that each key spec supports.
 
 use super::Keys;
 use super::attempts::{MESSAGE, presented};
@@ -42,7 +42,7 @@ pub(super) async fn every_pair_of_spec_and_signing_algorithm_signs_or_is_refused
     Ok(())
 }
 
-/// Key agreement and encapsulation have one algorithm each, which every key of their usages has.
+/// Key agreement and encapsulation are omitted: each has one algorithm, which all keys of that usage support.
 pub(super) async fn every_pair_of_spec_and_other_algorithm_works_or_is_refused(
     keys: &Keys,
 ) -> anyhow::Result<()> {
@@ -66,7 +66,8 @@ pub(super) async fn every_pair_of_spec_and_other_algorithm_works_or_is_refused(
             let refused = incompatible(name, spec);
             assert_eq!(refusal(encrypted), refused, "Encrypt");
             let decrypted = decrypt_with(&mut kms, id, name, &[7; 256]).await;
-            // A ciphertext that is none of a symmetric key is what an RSA key's is without its algorithm.
+            // With the symmetric algorithm, the ciphertext is parsed first. Bytes that are not a symmetric
+            // ciphertext, such as an RSA ciphertext sent without its algorithm, are reported as invalid.
             let unreadable = expected_refusal("InvalidCiphertextException", "");
             let expected = if name == SYMMETRIC { &unreadable } else { &refused };
             assert_eq!(refusal(decrypted), *expected, "Decrypt");
@@ -119,7 +120,7 @@ pub(super) async fn every_pair_of_algorithm_and_message_type_signs_or_is_refused
         for spec in algorithm.specs {
             let subject = keys.with_spec(spec, SIGN)?;
             for message_type in MESSAGE_TYPES {
-                // 64 bytes are a representative for EXTERNAL_MU, and a message for RAW.
+                // 64 bytes are valid both as an EXTERNAL_MU representative and as a RAW message.
                 let length = algorithm
                     .digest_bytes
                     .filter(|_| *message_type == "DIGEST")

@@ -1,4 +1,4 @@
-//! One call of each cryptographic operation, with whatever it needs, under any key.
+//! Calls any cryptographic operation on any key, with suitable inputs.
 
 use crate::support::CALL;
 use crate::support::calls::{Presented, encapsulate, encrypt_with, mac, public_key, sign};
@@ -10,14 +10,14 @@ use kms_tests::client::Kms;
 use kms_tests::ledger::within;
 use tonic::Status;
 
-/// The only algorithms of their kinds.
+/// Key agreement and encapsulation have one algorithm each.
 const ECDH: &str = "ECDH";
 const ML_KEM_ALGORITHM: &str = "ML_KEM";
 const DATA_KEY: &str = "AES_256";
-/// Made at once.
+/// A spec that is fast to generate.
 const DATA_KEY_PAIR: &str = "ECC_NIST_P256";
 
-/// One spec for each usage, the ones that are made soonest.
+/// One spec for each usage, chosen for fast key generation.
 pub(crate) const REPRESENTATIVES: [(&str, &str); 5] = [
     (SYMMETRIC, ENCRYPT),
     ("ECC_NIST_P256", SIGN),
@@ -26,7 +26,7 @@ pub(crate) const REPRESENTATIVES: [(&str, &str); 5] = [
     ("ML_KEM_512", ENCAPSULATE),
 ];
 
-/// A way to use a key. ReEncrypt has two keys, so it stands twice.
+/// A way to use a key. ReEncrypt appears twice, because it has a source key and a destination key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Attempt {
     Encrypt,
@@ -96,7 +96,7 @@ impl Attempt {
         }
     }
 
-    /// Whether only symmetric keys can do it.
+    /// Whether the operation generates data keys, which requires a symmetric key.
     pub(super) const fn makes_data_keys(self) -> bool {
         matches!(
             self,
@@ -108,20 +108,21 @@ impl Attempt {
     }
 }
 
-/// A key, and an input for each operation: what the key made where it can, and bytes of the right form where not.
+/// A key with an input for each operation. An input comes from the key if the key supports the operation.
+/// Otherwise it is arbitrary bytes of a plausible length.
 pub(crate) struct Subject {
     pub(crate) key: KeyMetadata,
     pub(super) ciphertext: Vec<u8>,
     pub(super) signature: Vec<u8>,
     pub(super) mac: Vec<u8>,
-    /// The key's own: whether it is another party's makes no difference to ECDH.
+    /// The key's own public key, which ECDH accepts like that of any other party.
     pub(super) public_key: Vec<u8>,
     pub(super) encapsulated: Vec<u8>,
 }
 
 pub(super) const MESSAGE: &[u8] = b"attack at dawn";
 
-/// A message for each signing algorithm: the whole where it may be, a digest where it must be.
+/// Returns a message for a signing algorithm: a digest if the algorithm requires one, and otherwise RAW.
 pub(super) fn presented(algorithm: &str) -> Presented {
     if algorithm == "ED25519_PH_SHA_512" {
         return Presented {
@@ -136,7 +137,7 @@ pub(super) fn presented(algorithm: &str) -> Presented {
 }
 
 impl Subject {
-    /// Uses the key for whatever it can do.
+    /// Uses the key once to produce a valid input for the operations that it supports.
     pub(crate) async fn of(kms: &mut Kms, key: KeyMetadata) -> Result<Self, Status> {
         let mut subject = Self::unused(key);
         let id = subject.key.key_id.clone();
@@ -158,7 +159,7 @@ impl Subject {
         Ok(subject)
     }
 
-    /// A key that has not been used, with inputs that it did not make.
+    /// Fills every input with arbitrary bytes, without using the key.
     pub(super) fn unused(key: KeyMetadata) -> Self {
         let made_up = |bytes: usize| vec![7; bytes];
         Self {

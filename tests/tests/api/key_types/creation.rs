@@ -1,4 +1,4 @@
-//! Which keys can be made.
+//! The specs, usages and origins that CreateKey accepts.
 
 use super::Keys;
 use crate::support::CALL;
@@ -23,7 +23,7 @@ async fn try_to_create(
     kms.create_key(within(request, CALL)).await
 }
 
-/// Those that are allowed have been made already: [`Keys`].
+/// [`Keys`] has already created the valid combinations.
 pub(super) async fn every_spec_and_usage_is_created_or_refused(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let (mut created, mut refused) = (0, 0);
@@ -128,7 +128,7 @@ pub(super) async fn unsupported_origins_and_specs_are_refused(keys: &Keys) -> an
     sm2_is_refused(keys).await
 }
 
-/// SM2 exists in the service's China Regions alone.
+/// AWS supports SM2 only in its China Regions.
 async fn sm2_is_refused(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for usage in USAGES {

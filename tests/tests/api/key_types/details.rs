@@ -1,4 +1,4 @@
-//! What clients rely on in errors, each detail by its name.
+//! Details of errors and responses that clients rely on.
 
 use super::Keys;
 use super::attempts::{MESSAGE, presented};
@@ -102,7 +102,8 @@ pub(super) async fn decrypt_with_wrong_key_gives_incorrect_key(keys: &Keys) -> a
     let response = kms.re_encrypt(within(request, CALL)).await;
     assert_eq!(refusal(response), incorrect(), "ReEncrypt");
 
-    // RSA ciphertexts name no key: the caller must, and a wrong one is seen only by what does not open.
+    // An RSA ciphertext does not identify its key. The caller must supply it, and a wrong key only causes
+    // decryption to fail.
     let rsa = keys.with_spec("RSA_2048", ENCRYPT)?;
     let algorithm = rsa.encryption_algorithm();
     let other = create(&mut kms, key_of("RSA_2048", ENCRYPT)).await?.key_id;
@@ -148,7 +149,7 @@ pub(super) async fn verify_succeeds_or_returns_an_error(keys: &Keys) -> anyhow::
             assert_eq!(refusal(response), invalid(), "{spec}, {name}: another message");
         }
     }
-    // Of another key of the same spec, and of another algorithm of the same key.
+    // Verification also fails with another key of the same spec, and with another algorithm of the same key.
     let rsa = keys.with_spec("RSA_2048", SIGN)?;
     let other = create(&mut kms, key_of("RSA_2048", SIGN)).await?.key_id;
     let message = presented("RSASSA_PSS_SHA_256");
@@ -228,7 +229,7 @@ pub(super) async fn decrypt_returns_the_material_id(keys: &Keys) -> anyhow::Resu
     Ok(())
 }
 
-/// RFC 8017, 7.1.1: as long as the modulus, less two digests and two octets.
+/// RFC 8017, section 7.1.1: the limit is the modulus length minus two digests and two bytes.
 pub(super) async fn long_oaep_plaintext_error_names_the_limit(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for (spec, modulus_bytes) in RSA.iter().zip([256, 384, 512]) {

@@ -7,7 +7,7 @@ use crate::support::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::KeyMetadata;
 use std::collections::BTreeSet;
 
-/// The service model's operations with a `DryRun` that exist here.
+/// The supported operations that have a `DryRun` parameter in the service model.
 const OPERATIONS: [&str; 14] = [
     "Decapsulate",
     "Decrypt",
@@ -71,7 +71,7 @@ pub(super) async fn dry_run_validates_every_operation_without_effect(keys: &Keys
     dry_run_fails_like_the_real_call(keys).await
 }
 
-/// A dry run of what does not verify or open is no success.
+/// A dry run fails if verification or decryption would fail.
 async fn dry_run_fails_like_the_real_call(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;

@@ -14,7 +14,7 @@ use prost_types::Timestamp;
 use std::time::{Duration, SystemTime};
 
 const REQUEST_ID: &str = "the-last-use";
-/// Nodes make uses known every 30 s.
+/// Nodes flush their recorded uses every 30 s.
 const KNOWN_WITHIN: Duration = Duration::from_secs(60);
 
 async fn last_usage(kms: &mut Kms, key_id: &str) -> anyhow::Result<GetKeyLastUsageResponse> {
@@ -29,7 +29,7 @@ async fn last_operation(kms: &mut Kms, key_id: &str) -> anyhow::Result<Option<St
     Ok(usage.context("KeyLastUsage is missing")?.operation)
 }
 
-/// Uses a key on one node, which tells of it at once, and gives the key.
+/// Uses a new key on one node, checks that this node reports the use immediately, and returns the key's id.
 pub(super) async fn serving_node_reports_a_use_immediately(keys: &Keys) -> anyhow::Result<String> {
     let mut kms = keys.kms()?;
     let key = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?;
@@ -94,7 +94,7 @@ pub(super) async fn every_tracked_operation_is_recorded(keys: &Keys) -> anyhow::
     other_calls_are_not_recorded(&mut kms, keys, helper).await
 }
 
-/// Refused calls, dry runs, and operations that do no cryptography.
+/// Refused calls, dry runs and non-cryptographic operations do not count as uses.
 async fn other_calls_are_not_recorded(kms: &mut Kms, keys: &Keys, symmetric: &Subject) -> anyhow::Result<()> {
     attempt(kms, Attempt::Encrypt, symmetric, symmetric, None).await?;
     let wrong = Subject::unused(symmetric.key.clone());

@@ -1,4 +1,4 @@
-//! Multi-Region keys of every spec: what one region makes, another accepts.
+//! For multi-Region keys of every spec, each region accepts the other region's output.
 
 use super::attempts::{MESSAGE, Subject, presented};
 use super::{Keys, OTHER};

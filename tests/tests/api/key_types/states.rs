@@ -1,5 +1,5 @@
-//! What keys answer that are not Enabled. The whole table of states is compared in the domain crate; here each
-//! cryptographic operation meets it over the wire.
+//! Errors for keys that are not Enabled. The domain crate tests the full state table. These tests check each
+//! cryptographic operation through the API.
 
 use super::Keys;
 use super::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
@@ -27,7 +27,7 @@ pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) ->
         };
         kms.schedule_key_deletion(within(schedule, CALL)).await?;
         refuses(keys, &subject, "KMSInvalidStateException", "is pending deletion.").await?;
-        // Keys of the last spec cannot be imported.
+        // ML-KEM keys cannot be imported.
         if usage != ENCAPSULATE {
             let key = create(&mut kms, external(spec, usage)).await?;
             let subject = Subject::unused(key);
@@ -37,7 +37,7 @@ pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) ->
     Ok(())
 }
 
-/// Every operation that the key's usage allows is refused so.
+/// Checks that every operation of the key's usage fails with this exception and message.
 async fn refuses(keys: &Keys, subject: &Subject, exception: &str, text: &str) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;

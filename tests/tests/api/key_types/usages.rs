@@ -1,4 +1,4 @@
-//! Which operation takes keys of which usage.
+//! The key usages that each operation accepts.
 
 use super::Keys;
 use super::attempts::{Attempt, attempt};
@@ -85,7 +85,7 @@ pub(super) async fn public_keys_and_rotation_depend_on_the_spec(keys: &Keys) -> 
     Ok(())
 }
 
-/// What each operation of rotation answers.
+/// Calls each rotation operation and returns its error.
 async fn rotation(keys: &Keys, arn: &str) -> anyhow::Result<[(&'static str, Refusal); 4]> {
     let mut kms = keys.kms()?;
     let key_id = arn.to_owned();

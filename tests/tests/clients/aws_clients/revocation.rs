@@ -1,4 +1,5 @@
-//! What is taken away is gone at every node when the call returns. The long form goes on for an hour, while nodes are killed.
+//! A revocation is in effect on every node when the call returns. The long form runs for an hour and kills
+//! nodes meanwhile.
 
 use super::REGIONS;
 use super::workplace::{Runtime, Workplace};

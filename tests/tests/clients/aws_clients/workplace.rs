@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Command;
 
-/// The slowest is the AWS CLI: each of its commands takes about a second to start.
+/// Sized for the AWS CLI, which takes about a second to start each command.
 const DONE_WITHIN: Duration = Duration::from_secs(300);
 
-/// What a program runs on.
+/// The interpreter of a client program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Runtime {
     /// The Python that has the packages of `tests/interop/requirements.txt`.
@@ -26,7 +26,7 @@ pub(super) enum Runtime {
 }
 
 impl Runtime {
-    /// Why a program of this runtime is not run.
+    /// Returns the reason to report when this runtime is unavailable and its programs are skipped.
     pub(super) fn absent(self) -> &'static str {
         match self {
             Self::Python => "CONCORD_PYTHON names no Python",
@@ -41,7 +41,7 @@ pub(super) struct Workplace<'a> {
 }
 
 impl<'a> Workplace<'a> {
-    /// Makes the folder, inside the cluster's.
+    /// Creates the working folder inside the cluster's folder.
     pub(super) fn new(cluster: &'a Cluster) -> anyhow::Result<Self> {
         let state = cluster.folder().canonicalize()?;
         let folder = state.join("clients");
@@ -59,7 +59,8 @@ impl<'a> Workplace<'a> {
         Ok(Self { cluster, folder })
     }
 
-    /// A program of `tests/interop`, with the cluster's profiles; none where its runtime is absent.
+    /// Builds a command for a program in `tests/interop`, with the cluster's profiles. Returns `None` if the
+    /// runtime is unavailable.
     pub(super) fn program(&self, runtime: Runtime, name: &str) -> Option<Command> {
         let program = match runtime {
             Runtime::Python => interop().join(name),
@@ -68,19 +69,20 @@ impl<'a> Workplace<'a> {
         self.script(runtime, &program)
     }
 
-    /// A file as a program, with the cluster's profiles; none where its runtime is absent.
+    /// Builds a command that runs `file` with the cluster's profiles. Returns `None` if the runtime is
+    /// unavailable.
     pub(super) fn script(&self, runtime: Runtime, file: &Path) -> Option<Command> {
         let mut command = match runtime {
             Runtime::Python => {
                 let mut command = self.command(python()?);
-                // No compiled files beside the sources.
+                // Do not write bytecode files into the source tree.
                 command.arg("-B");
                 command
             }
             Runtime::Node => {
                 node_modules()?;
                 let mut command = self.command("node");
-                // It works on Node 20, and warns that a later one will be needed some day.
+                // The SDK works on Node 20, but warns that future versions will not.
                 command.env("AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED", "true");
                 command
             }
@@ -90,10 +92,10 @@ impl<'a> Workplace<'a> {
         Some(command)
     }
 
-    /// A shell script, with the AWS CLI and the cluster's programs in its path.
+    /// Builds a command that runs a shell script with the AWS CLI and the cluster's binaries on its `PATH`.
     ///
     /// # Errors
-    /// Where no Python is named, for the AWS CLI is beside it.
+    /// Fails if no Python is configured, because the AWS CLI is installed beside it.
     pub(super) fn shell(&self, text: &str) -> anyhow::Result<Command> {
         let python = python().context(Runtime::Python.absent())?;
         let beside = |program: &Path| program.parent().unwrap_or(program).to_owned();
@@ -112,43 +114,41 @@ impl<'a> Workplace<'a> {
         Ok(command)
     }
 
-    /// A program that is named by its path.
+    /// Builds a command that runs `program` with the working folder as its current directory and home.
     pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = programs::command(program);
         command.current_dir(&self.folder).env("HOME", &self.folder);
         command
     }
 
-    /// Names the cluster's profiles to a command.
+    /// Points a command at the cluster's AWS profiles.
     pub(super) fn with_profiles(&self, command: &mut Command) {
         programs::with_profiles(command, self.cluster);
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     ///
     /// # Errors
-    /// With what it wrote, when it fails; when it does not end in time.
+    /// Fails if the command times out or exits with an error. The error includes the command's output.
     pub(super) async fn run(&self, what: &str, command: &mut Command) -> anyhow::Result<Done> {
         programs::run(what, command, DONE_WITHIN).await
     }
 
-    /// The folder that programs run in.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The cluster that they use.
     pub(super) fn cluster(&self) -> &Cluster {
         self.cluster
     }
 
-    /// Where a region's first node listens for AWS clients.
+    /// Returns the HTTP port of a region's first node.
     pub(super) fn http_port(&self, region: &str) -> anyhow::Result<u16> {
         let first = self.http_ports(region).next();
         first.with_context(|| format!("{region} has no node"))
     }
 
-    /// Those of all of a region's nodes.
+    /// Returns the HTTP ports of all of a region's nodes.
     pub(super) fn http_ports(&self, region: &str) -> impl Iterator<Item = u16> {
         let nodes = self.cluster.nodes_of(region).into_iter();
         nodes.map(|node| self.cluster.port(&node, Endpoint::Http))

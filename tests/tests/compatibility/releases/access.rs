@@ -1,4 +1,5 @@
-//! Access control in a released store: IAM resources, the decisions that follow from them, and operators' settings.
+//! Access control in a released store: IAM resources, the decisions that follow from them, and operators'
+//! settings.
 
 use super::aws_client::AwsClient;
 use super::expected::{array, assert_contains, assert_same_entries, keyed_by, object, text};
@@ -90,7 +91,7 @@ pub(super) async fn check_decisions(client: &AwsClient, rights: &Value) -> anyho
     Ok(())
 }
 
-/// The credentials of a caller that a decision names: an access key, or a new session.
+/// Returns the credentials of a decision's caller: an access key, or a new session.
 async fn credentials_of(client: &AwsClient, rights: &Value, who: &str) -> anyhow::Result<Credentials> {
     let access_key = |name: &str| {
         let key = &rights["callers"][name];

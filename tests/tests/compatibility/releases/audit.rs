@@ -6,7 +6,8 @@ use kms_tests::cluster::Cluster;
 use serde_json::Value;
 use std::path::Path;
 
-/// Checks that a search finds the release's records unchanged, and that this version continues the trail's chain.
+/// Checks that a search finds the release's records unchanged, and that this version continues the hash
+/// chain.
 pub(super) fn check_trail(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
     let audit = |arguments: &[&str]| cluster.kmsctl(&[&["--context", region, "audit"], arguments].concat());
     let lines = audit(&["search", "--event", "Decrypt", "--lines"])?;

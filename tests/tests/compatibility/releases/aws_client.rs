@@ -1,4 +1,4 @@
-//! A minimal client of KMS and STS that signs requests at the time of a released store instead of the real time.
+//! A minimal KMS and STS client that signs requests at the time of a released store instead of the real time.
 
 use anyhow::Context;
 use aws_credential_types::Credentials;

@@ -1,4 +1,5 @@
-//! The keys of a released store: their metadata, and the ciphertexts, signatures and MACs that the release produced.
+//! The keys of a released store: their metadata, and the ciphertexts, signatures and MACs that the release
+//! produced.
 
 use super::expected::{array, assert_contains, bytes, object, same, text};
 use super::{EAST, WEST};
@@ -17,7 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The message that every store's signatures and MACs cover.
 const MESSAGE: &[u8] = b"kept";
 
-/// Checks that a region has exactly the expected keys, and that everything the release produced with them still works.
+/// Checks that a region has exactly the expected keys, and that everything the release produced with them
+/// still works.
 pub(super) async fn check_region(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
     let keys = object(&expected[if region == EAST { "east" } else { "west" }])?;
     let request = within(ListKeysRequest::default(), CALL);

@@ -77,8 +77,9 @@ impl Access {
         self.all_administer(cluster).await
     }
 
-    /// How a region at the release's level refuses a user without permissions. A level without users would treat the
-    /// access key as an administrator's, so such a region must not know the key at all.
+    /// Returns the error that a region at the release's level gives a user without permissions. A level
+    /// without users would treat the access key as an administrator's, so such a region must not receive the
+    /// key at all.
     fn refusal_at_released_level(&self) -> &'static str {
         if self.release_has_users {
             DENIED
@@ -87,7 +88,8 @@ impl Access {
         }
     }
 
-    /// Changes permissions while the other region runs the release. Returns the access key of a user without any.
+    /// Changes permissions while the other region runs the release. Returns the access key of a user without
+    /// permissions.
     pub(super) async fn beside_an_old_region(&self, cluster: &TestCluster) -> anyhow::Result<AwsCredentials> {
         self.all_administer(cluster).await?;
         let newer = new_user(cluster, EAST, "newer")?;
@@ -115,12 +117,12 @@ impl Access {
         Ok(newer)
     }
 
-    /// The other region has the new program, and takes its level now.
+    /// Raises the feature level of the other region, now upgraded, and checks the permissions there.
     pub(super) async fn in_both(&self, cluster: &TestCluster, newer: &AwsCredentials) -> anyhow::Result<()> {
         expect(cluster, WEST, newer, self.refusal_at_released_level()).await?;
         cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
         until("the other region to receive the users", SETTLED, || async {
-            // Not for a moment is it otherwise.
+            // These two results must hold at every moment, so a failure panics instead of being retried.
             expect(cluster, WEST, &self.stays, ALLOWED).await.unwrap();
             expect(cluster, WEST, newer, ALLOWED).await.unwrap_err();
             expect(cluster, WEST, newer, DENIED).await?;

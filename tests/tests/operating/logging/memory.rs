@@ -1,4 +1,5 @@
-//! All memory of a node is locked: it is given back all the same, and a limit that would be reached is found at the start.
+//! A node locks all of its memory. It still releases unused memory, and it detects at startup a lock limit
+//! that it could reach under load.
 
 use super::{REGION, one_node};
 use crate::support::{SETTLED, any_kms, create_key, encrypt};
@@ -11,10 +12,10 @@ use std::process::Command;
 
 const GUARANTEE: &str = "locked memory";
 
-/// Connections of a burst.
+/// Number of connections in a burst.
 const CONNECTIONS: usize = 600;
 
-/// An amount of memory in `/proc/PID/status`, in MiB.
+/// Returns a field of `/proc/PID/status` in MiB.
 fn memory_mib(cluster: &Cluster, node: &NodeName, what: &str) -> anyhow::Result<u64> {
     let pid = cluster.node(node).running().context("the node runs")?;
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
@@ -63,7 +64,8 @@ async fn locked_memory_is_released_after_a_burst() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Says what a production node says whose locked memory is limited to 4 GiB: less than the machine has and a node reserves.
+/// Starts a production node with locked memory limited to 4 GiB, and returns its standard error. The limit is
+/// below both the machine's memory and the address space that a node reserves.
 fn start_with_limit(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
     let files = cluster.node(node);
     let config = std::fs::read_to_string(files.config())?;
@@ -73,7 +75,7 @@ fn start_with_limit(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String
         config.replace("mode = \"development\"", "mode = \"production\""),
     )?;
     let limit = format!("--memlock={0}:{0}", 4_u64 << 30);
-    // Root is bound by the limit only where it has given up the right to exceed it.
+    // The limit applies to root only without CAP_IPC_LOCK.
     let mut command = match nix::unistd::Uid::effective().is_root() {
         true => {
             let mut command = Command::new("setpriv");

@@ -1,9 +1,9 @@
-//! Two regions, which have no majority without each other: two operators decide.
+//! Break-glass failover between two regions. Neither has a majority alone, so two operators must approve.
 
 use super::*;
 use crate::region::clocks::move_clock;
 
-/// Has all further commands of operators come from this one.
+/// Switches the `kmsctl` configuration to this operator's certificate.
 fn become_operator(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
     let config = std::fs::read_to_string(cluster.kmsctl_config())?;
     let present = config
@@ -18,7 +18,7 @@ fn become_operator(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
     Ok(std::fs::write(cluster.kmsctl_config(), config)?)
 }
 
-/// Makes a second operator, for [`two_operators`].
+/// Issues a certificate for the second operator that [`two_operators`] needs.
 pub(crate) fn add_operator(cluster: &Cluster) -> anyhow::Result<()> {
     let subject = kms_tests::certificates::Subject {
         dns: "localhost",
@@ -30,7 +30,7 @@ pub(crate) fn add_operator(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a command with --break-glass, which takes two operators.
+/// Runs a command with `--break-glass`: one operator requests it and another approves it.
 pub(crate) fn two_operators(cluster: &Cluster, region: &str, command: &[&str]) -> anyhow::Result<Value> {
     let run = |glass: &[&str]| -> anyhow::Result<Value> {
         let all = [
@@ -51,7 +51,7 @@ pub(crate) fn two_operators(cluster: &Cluster, region: &str, command: &[&str]) -
     run(&["--break-glass", approval])
 }
 
-/// Names the other of two regions lost, as two operators.
+/// Declares `lost` lost with the approval of two operators.
 fn break_glass(cluster: &Cluster, here: &str, lost: &str) -> anyhow::Result<Value> {
     let promote = ["disaster", "promote", "--lost", lost, "--although-it-answers"];
     two_operators(cluster, here, &promote)
@@ -64,7 +64,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     add_operator(&cluster)?;
 
-    // One key of each region, with a replica in the other.
+    // Each region is the primary of one key and has a replica of the other.
     let mut keys = Vec::new();
     for (home, other) in [(LOST, HEIR), (HEIR, LOST)] {
         let key = create_key(&mut any_kms(&cluster, home)?, true).await?;
@@ -86,7 +86,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
         refused.contains("not a majority") && refused.contains("--break-glass"),
         "{refused}"
     );
-    // Each side takes the other's key, and rotates both.
+    // Split brain: each region takes over the other's key and rotates both keys.
     let mut ciphertexts = Vec::new();
     for (here, there) in [(HEIR, LOST), (LOST, HEIR)] {
         break_glass(&cluster, here, there)?;
@@ -140,7 +140,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
             .await?;
         }
     }
-    // One of them is gone for good: the other one can forget it, and have new regions instead.
+    // If one region is permanently lost, the other can dismiss and unpair it, to make way for new regions.
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     break_glass(&cluster, HEIR, LOST)?;
     let dismiss = [
@@ -168,7 +168,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
             assert!(late.to_string().contains("older than 15 minutes"), "{late}");
         }
     }
-    // That it does not answer any more is known after some seconds.
+    // It takes a few seconds to detect that the region is unreachable.
     let left = until("the lost region to be dismissed", SETTLED, || async {
         cluster.kmsctl(&[&dismiss[..], &[approval]].concat())
     })

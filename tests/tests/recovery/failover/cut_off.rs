@@ -1,8 +1,8 @@
-//! A region that is cut off, and alive, while the others name it lost.
+//! A region that is partitioned but still running while the others declare it lost.
 
 use super::*;
 
-/// Since when a region has not heard another one, in ms.
+/// Returns the milliseconds since `here` last received a heartbeat from `there`.
 fn silence(cluster: &Cluster, here: &str, there: &str) -> anyhow::Result<Option<u64>> {
     let response = cluster.kmsctl(&["--output", "json", "--context", here, "region", "peers"])?;
     let response: Value = serde_json::from_str(&response)?;
@@ -12,7 +12,7 @@ fn silence(cluster: &Cluster, here: &str, there: &str) -> anyhow::Result<Option<
     Ok(pair["Greeting"]["LastHeardMs"].as_u64())
 }
 
-/// Has a primary rotate every so many days. The same once more is a repetition.
+/// Sets the rotation period. The request id derives from the arguments, so an identical call is a retry.
 async fn rotate_every(kms: &mut Kms, key_id: &str, days: i32) -> Result<(), Status> {
     let request = EnableKeyRotationRequest {
         key_id: key_id.to_owned(),
@@ -40,14 +40,14 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
     let mut here = any_kms(&cluster, LOST)?;
     for round in 0..rounds(2, 50) {
         let key = create_key(&mut here, true).await?;
-        // What was waited for in vain is not waited for again at once.
+        // After a peer has timed out, calls that need it fail fast for a while. Retry until they succeed.
         for region in [HEIR, THIRD] {
             until("ReplicateKey to succeed", SETTLED, || {
                 replicate(&cluster, LOST, region, &key)
             })
             .await?;
         }
-        // Changes go on while the links are cut, each answered or not.
+        // Cut the links during a series of changes, and record which changes were acknowledged.
         let mut done = 0;
         let mut refused = Vec::new();
         for days in 100..130 {
@@ -140,14 +140,14 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
             Ok(())
         })
         .await?;
-        // The keys of earlier rounds were given back, and are lost again.
+        // The keys of earlier rounds have failed back, so they failed over again in this round.
         adopt_rolled_back_change(&cluster, &key, undone, round + 1).await?;
     }
     cluster.passed();
     Ok(())
 }
 
-/// What a region had changed while it was cut off is shown there, and in force again after its key was given back.
+/// Checks that the partitioned region lists its rolled-back change, and can adopt it after failback.
 async fn adopt_rolled_back_change(
     cluster: &Cluster,
     key: &str,

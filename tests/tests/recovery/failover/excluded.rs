@@ -1,4 +1,4 @@
-//! Rotations without a replica that is dead.
+//! Rotation while an unreachable replica is excluded.
 
 use super::*;
 
@@ -89,7 +89,7 @@ async fn rotation_completes_without_excluded_replica_which_catches_up() -> anyho
         };
         until("the replica to catch up", SETTLED, decrypted).await?;
     }
-    // Rotations wait for it again.
+    // Once the replica has caught up, its exclusion ends and the other replica can be excluded.
     until("the exclusion to end", SETTLED, || async {
         cluster.kmsctl(&["--context", LOST, "replication", "exclude", HEIR, &named])
     })

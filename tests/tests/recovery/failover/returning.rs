@@ -9,7 +9,8 @@ use kms_tests::aws_profiles::AwsCredentials;
 /// An outage after which the peer retries only every few seconds.
 const OUTAGE: Duration = Duration::from_secs(8);
 
-/// Calls without pause until the region judges the access key, and returns whether it was recognized.
+/// Calls repeatedly until the region authenticates or rejects the access key. Returns whether it was
+/// recognized.
 async fn first_verdict(cluster: &TestCluster, caller: &AwsCredentials) -> anyhow::Result<bool> {
     let config = client(cluster, HEIR, caller)?.config().to_builder();
     let kms = aws_sdk_kms::Client::from_conf(config.retry_config(RetryConfig::disabled()).build());

@@ -1,4 +1,4 @@
-//! What callers of asymmetric, HMAC and imported keys entrust to the service, and what it hands out to them.
+//! Canaries for the secret inputs and outputs of asymmetric, HMAC and imported keys.
 
 use super::{BEFORE_SCALAR, KEY_BYTES, OTHER, REGION};
 use crate::support::calls::{
@@ -21,7 +21,7 @@ use kms_tests::wait::until;
 const ROUNDS: usize = 10;
 const IMPORTED: &str = "imported key material";
 
-/// A text that is found nowhere else.
+/// Returns a unique string.
 fn canary(of: &str) -> Vec<u8> {
     format!("canary-{of}-{}", uuid::Uuid::new_v4()).into_bytes()
 }
@@ -147,8 +147,8 @@ async fn data_key_pair(kms: &mut Kms, spec: &str, canaries: &mut Canaries) -> an
     Ok(())
 }
 
-/// 32 bytes of a private key that are secret in whatever form it is written: the scalar of P-256; of others the end,
-/// where RSA has its coefficient, ML-KEM its rejection seed, and HMAC and symmetric keys themselves.
+/// Returns 32 bytes of a private key that are secret in any encoding. For P-256 this is the scalar. Otherwise
+/// it is the last 32 bytes: RSA's coefficient, ML-KEM's rejection seed, or part of an HMAC or AES key.
 fn secret_part(private: &[u8]) -> anyhow::Result<[u8; KEY_BYTES]> {
     let scalar = private
         .windows(BEFORE_SCALAR.len())
@@ -158,7 +158,7 @@ fn secret_part(private: &[u8]) -> anyhow::Result<[u8; KEY_BYTES]> {
     part.copied().context("a private key has 32 bytes")
 }
 
-/// Imported in two regions, deleted, imported again; and what was refused.
+/// Imports, deletes and reimports material in two regions. Rejected material becomes a canary too.
 async fn imported_material(
     cluster: &Cluster,
     peer: &mut Peer,
@@ -208,14 +208,14 @@ async fn refused_material(
     canaries: &mut Canaries,
 ) -> anyhow::Result<()> {
     let parameters = usual_parameters(kms, key_id).await?;
-    // No spec takes 27 bytes, nor what is followed by 129.
+    // No spec accepts 27 bytes, or valid material followed by 129 extra bytes.
     let longer = [material, &random_bytes(129)].concat();
     for wrong in [random_bytes(27), longer] {
         canaries.add("refused key material", &wrong);
         let request = parameters.request(peer, &wrong).await?;
         assert!(import(kms, request).await.is_err());
     }
-    // Not wrapped at all.
+    // Material that is not wrapped.
     let request = parameters.request_of(material.to_vec());
     assert!(import(kms, request).await.is_err());
     Ok(())
