@@ -172,7 +172,7 @@ impl Drop for Filler {
         self.stop.store(true, Ordering::Relaxed);
         let ended = self.thread.take().map(std::thread::JoinHandle::join);
         if !matches!(ended, Some(Ok(()))) || std::fs::remove_file(&self.path).is_err() {
-            tracing::error!("{} is still there", self.path.display());
+            tracing::error!("cannot remove the filler file {}", self.path.display());
         }
     }
 }

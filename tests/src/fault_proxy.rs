@@ -403,14 +403,14 @@ mod tests {
     async fn says(socket: &mut TcpStream, expected: &[u8]) {
         let mut said = vec![0; expected.len()];
         let read = timeout(SOON, socket.read_exact(&mut said)).await;
-        read.expect("it arrives in time").unwrap();
+        read.expect("the data should arrive in time").unwrap();
         assert_eq!(said, expected);
     }
 
     async fn is_silent(socket: &mut TcpStream) {
         let mut byte = [0];
         let read = timeout(SILENCE, socket.read(&mut byte)).await;
-        assert!(read.is_err(), "something arrived: {read:?}");
+        assert!(read.is_err(), "unexpected data arrived: {read:?}");
     }
 
     #[tokio::test]
@@ -442,7 +442,7 @@ mod tests {
         link.mend();
         let ended = timeout(SOON, called.read(&mut [0]))
             .await
-            .expect("it hears in time");
+            .expect("the close should arrive in time");
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     }
 
@@ -454,13 +454,17 @@ mod tests {
         lost.write_all(b"lost").await.unwrap();
         is_silent(&mut lost).await;
         link.mend();
-        let ended = timeout(SOON, lost.read(&mut [0])).await.expect("it ends in time");
+        let ended = timeout(SOON, lost.read(&mut [0]))
+            .await
+            .expect("the connection should close in time");
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
         let mut socket = call(&link).await;
         socket.write_all(b"again").await.unwrap();
         says(&mut socket, b"again").await;
         drop(socket);
-        let closed = until_true("connections to end", SOON, || async { link.connections() == 0 });
+        let closed = until_true("the connections to close", SOON, || async {
+            link.connections() == 0
+        });
         closed.await.unwrap();
     }
 
@@ -499,8 +503,8 @@ mod tests {
         // How much of the answer still comes is not certain: a reset overtakes it.
         let ended = timeout(SOON, first.read_to_end(&mut said)).await;
         assert!(
-            ended.expect("it breaks in time").is_err(),
-            "it ended in good order"
+            ended.expect("the connection should be reset in time").is_err(),
+            "the connection was closed, not reset"
         );
         assert!(said.len() <= 4, "{said:?}");
         assert_eq!(link.passed_bytes(Way::There), 4);
@@ -509,8 +513,8 @@ mod tests {
         link.break_connections();
         let ended = timeout(SOON, second.read(&mut [0])).await;
         assert!(
-            ended.expect("it breaks in time").is_err(),
-            "it ended in good order"
+            ended.expect("the connection should be reset in time").is_err(),
+            "the connection was closed, not reset"
         );
     }
 }

@@ -79,8 +79,8 @@ impl Peer {
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("cannot start {}", python.display()))?;
-        let requests = process.stdin.take().context("its input is piped")?;
-        let answers = process.stdout.take().context("its output is piped")?;
+        let requests = process.stdin.take().context("stdin of peer.py is not piped")?;
+        let answers = process.stdout.take().context("stdout of peer.py is not piped")?;
         Ok(Some(Self {
             _process: process,
             requests,
@@ -308,8 +308,8 @@ impl Peer {
         self.requests.write_all(&line).await?;
         let answer = tokio::time::timeout(ANSWER_WITHIN, self.answers.next_line())
             .await
-            .context("peer.py did not answer")??;
-        let answer = answer.context("peer.py has ended")?;
+            .context("peer.py did not respond in time")??;
+        let answer = answer.context("peer.py has exited")?;
         Ok(Answer(serde_json::from_str(&answer)?))
     }
 }
@@ -356,7 +356,7 @@ impl Answer {
 
     fn bytes(&self, name: &str) -> anyhow::Result<Vec<u8>> {
         let text = self.0.get(name).and_then(Value::as_str);
-        let text = text.with_context(|| format!("peer.py did not answer {name}"))?;
+        let text = text.with_context(|| format!("the response of peer.py has no member {name}"))?;
         Ok(STANDARD.decode(text)?)
     }
 }

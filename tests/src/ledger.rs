@@ -54,8 +54,10 @@ impl Writers {
             let mut clients = clients_of(cluster, region)?;
             let turn = i % clients.len();
             clients.rotate_left(turn);
-            let first = clients.first_mut().context("a region has nodes")?;
-            let key_id = create_key(first).await.context("a writer's own key")?;
+            let first = clients.first_mut().context("the region has no nodes")?;
+            let key_id = create_key(first)
+                .await
+                .context("cannot create the writer's key")?;
             let promise = Promise {
                 key_id,
                 ..Promise::default()
@@ -92,7 +94,10 @@ async fn create_key(kms: &mut Kms) -> anyhow::Result<String> {
         .create_key(within(CreateKeyRequest::default(), CALL_WITHIN))
         .await?
         .into_inner();
-    Ok(answer.key_metadata.context("CreateKey answers metadata")?.key_id)
+    Ok(answer
+        .key_metadata
+        .context("CreateKey returned no metadata")?
+        .key_id)
 }
 
 async fn write(
@@ -106,7 +111,7 @@ async fn write(
             let refused = exception(&status);
             anyhow::ensure!(
                 refused.is_empty() || refused.contains("Timeout") || refused.contains("Internal"),
-                "a writer was refused: {refused}: {}",
+                "a writer's request was rejected: {refused}: {}",
                 status.message()
             );
             clients.rotate_left(1);
@@ -156,7 +161,7 @@ pub async fn verify(cluster: &Cluster, node: &NodeName, promises: &[Promise]) ->
         let shown: u64 = description(&mut kms, &promise.key_id).await?.parse().unwrap_or(0);
         anyhow::ensure!(
             (promise.acknowledged..=promise.attempted).contains(&shown),
-            "{node}: key {} shows {shown}, but {} was acknowledged and {} the last attempted",
+            "{node}: key {} has description {shown}; expected {} (last acknowledged) to {} (last attempted)",
             promise.key_id,
             promise.acknowledged,
             promise.attempted
@@ -164,15 +169,15 @@ pub async fn verify(cluster: &Cluster, node: &NodeName, promises: &[Promise]) ->
         for key in &promise.created {
             description(&mut kms, key)
                 .await
-                .with_context(|| format!("{node}: key {key} was acknowledged"))?;
+                .with_context(|| format!("{node}: cannot read key {key}, whose creation was acknowledged"))?;
         }
         for (ciphertext, plaintext) in &promise.ciphertexts {
             let opened = decrypt(&mut kms, ciphertext)
                 .await
-                .with_context(|| format!("{node}: an answered ciphertext"))?;
+                .with_context(|| format!("{node}: cannot decrypt a ciphertext that Encrypt returned"))?;
             anyhow::ensure!(
                 opened == *plaintext,
-                "{node}: a ciphertext opened to something else"
+                "{node}: a ciphertext decrypted to the wrong plaintext"
             );
         }
     }
@@ -203,7 +208,7 @@ async fn description(kms: &mut Kms, key_id: &str) -> anyhow::Result<String> {
     let answer = kms.describe_key(within(request, CALL_WITHIN)).await?.into_inner();
     Ok(answer
         .key_metadata
-        .context("DescribeKey answers metadata")?
+        .context("DescribeKey returned no metadata")?
         .description)
 }
 

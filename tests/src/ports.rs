@@ -44,13 +44,14 @@ impl PortBlock {
     /// # Errors
     /// When it is taken.
     pub fn take_that_of_releases() -> anyhow::Result<Self> {
-        Self::take_at(RELEASES)?.with_context(|| format!("the loopback ports from {RELEASES} on are taken"))
+        Self::take_at(RELEASES)?
+            .with_context(|| format!("the block of loopback ports at {RELEASES} is in use"))
     }
 
     fn take_at(base: u16) -> anyhow::Result<Option<Self>> {
         let folder = std::env::temp_dir().join("concord-test-ports");
         std::fs::create_dir_all(&folder)?;
-        let file = File::create(folder.join(base.to_string())).context("the lock file of a port block")?;
+        let file = File::create(folder.join(base.to_string())).context("cannot create a port lock file")?;
         let Ok(lock) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else {
             return Ok(None);
         };

@@ -47,13 +47,13 @@ pub async fn run(what: &str, command: &mut Command, within: Duration) -> anyhow:
     let started = Instant::now();
     let done = tokio::time::timeout(within, command.output())
         .await
-        .with_context(|| format!("{what} did not end"))?
-        .with_context(|| format!("{what} cannot be run"))?;
+        .with_context(|| format!("{what} did not exit within {within:?}"))?
+        .with_context(|| format!("cannot run {what}"))?;
     let output = String::from_utf8_lossy(&done.stdout).into_owned();
     let errors = String::from_utf8_lossy(&done.stderr).into_owned();
     anyhow::ensure!(
         done.status.success(),
-        "{what}: {}, after\n{output}{errors}",
+        "{what} failed ({}) with this output:\n{output}{errors}",
         done.status
     );
     let took = started.elapsed();

@@ -32,7 +32,7 @@ impl RegionLinks {
         for from in cluster.regions() {
             for to in cluster.regions().iter().filter(|to| *to != from) {
                 let link = link(cluster, from, to).await;
-                let link = link.with_context(|| format!("the link from {from} to {to}"))?;
+                let link = link.with_context(|| format!("cannot set up the link from {from} to {to}"))?;
                 links.insert((from.clone(), to.clone()), link);
             }
         }

@@ -24,7 +24,7 @@ pub async fn wait_for_leader(cluster: &Cluster, region: &str) -> anyhow::Result<
 pub async fn leader_other_than(cluster: &Cluster, node: &NodeName) -> anyhow::Result<NodeName> {
     until("another leader", SETTLED_WITHIN, || async {
         let leader = cluster.leader(&node.region).await?;
-        anyhow::ensure!(leader != *node, "{node} leads still");
+        anyhow::ensure!(leader != *node, "{node} is still the leader");
         Ok(leader)
     })
     .await
@@ -37,9 +37,11 @@ pub async fn leader_other_than(cluster: &Cluster, node: &NodeName) -> anyhow::Re
 pub async fn start_newcomer(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
     let newcomer = cluster.plan_node(region)?;
     cluster.start(&newcomer)?;
-    until(&format!("{newcomer} to answer operators"), SETTLED_WITHIN, || {
-        cluster.status(&newcomer)
-    })
+    until(
+        &format!("{newcomer} to serve the admin API"),
+        SETTLED_WITHIN,
+        || cluster.status(&newcomer),
+    )
     .await?;
     Ok(newcomer)
 }
@@ -107,7 +109,7 @@ pub async fn wipe_and_replace(cluster: &mut Cluster, victim: &NodeName) -> anyho
         .any(|member| member.node_id == newcomer.id && member.voter);
     anyhow::ensure!(
         votes && members.len() == cluster.nodes_of(&region).len(),
-        "{newcomer} was added, but knows only {members:?}"
+        "{newcomer} was added, but reports the members {members:?}"
     );
     Ok(newcomer)
 }
@@ -129,7 +131,7 @@ pub async fn purge_logs(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
                 .into_inner();
             anyhow::ensure!(
                 made.purged_index > 0,
-                "the log was not purged, so a snapshot would prove nothing"
+                "the log was not purged, so a new node would not need a snapshot"
             );
             Ok(())
         })

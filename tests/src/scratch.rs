@@ -38,7 +38,7 @@ impl Scratch {
 }
 
 impl Drop for Scratch {
-    #[expect(clippy::print_stderr, reason = "a failing test says where its logs are")]
+    #[expect(clippy::print_stderr, reason = "a failing test prints where its logs are")]
     fn drop(&mut self) {
         if !self.passed {
             eprintln!("the cluster's files and logs are kept in {}", self.path.display());
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn a_folder_goes_only_when_its_test_has_passed() {
-        let failed = Scratch::new("failed").expect("a folder is made");
+        let failed = Scratch::new("failed").expect("the folder should be created");
         let kept = failed.path().to_owned();
         drop(failed);
         assert!(kept.is_dir());

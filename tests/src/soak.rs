@@ -94,7 +94,7 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
     let links = RegionLinks::between(cluster).await?;
     let load = Load::new(cluster).await?;
     let began = Instant::now();
-    writeln!(out, "at rest, before the first call: {}", shown(&sizes(cluster)?))?;
+    writeln!(out, "idle, before the first request: {}", shown(&sizes(cluster)?))?;
     // Caches and threads that serve every load are no growth: the start is after one like the others.
     let mut soak = Soak {
         cluster,
@@ -106,7 +106,7 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
     soak.burst(plan.burst, plan.keys).await?;
     tokio::time::sleep(plan.rest / 2).await;
     let start = sizes(cluster)?;
-    writeln!(out, "start, after a first load and a rest: {}", shown(&start))?;
+    writeln!(out, "baseline, after a warm-up burst: {}", shown(&start))?;
     let mut findings = Vec::new();
     let mut number = 0;
     while number == 0 || began.elapsed() < plan.lasts {
@@ -116,7 +116,7 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
         let most = std::mem::take(&mut soak.most);
         writeln!(
             out,
-            "{:>5} s  burst {number}: {done}\n         at most {}\n         after {:.1} s of rest {}",
+            "{:>5} s  burst {number}: {done}\n         peak: {}\n         after {:.1} s idle: {}",
             began.elapsed().as_secs(),
             shown(&most),
             rested.as_secs_f64(),
@@ -132,10 +132,10 @@ fn judge(start: &Sizes, after: &Sizes, most: &Sizes) -> impl Iterator<Item = Str
     let grown = after.iter().filter_map(|(node, size)| {
         let (started, now) = (start.get(node)?.memory, size.memory);
         let (from, to) = (mebibytes(started), mebibytes(now));
-        has_grown(started, now).then(|| format!("the memory of {node} went from {from} to {to} MiB"))
+        has_grown(started, now).then(|| format!("the memory of {node} grew from {from} to {to} MiB"))
     });
     let full = most.iter().filter(|(_, size)| size.disk > DISK_BYTES_MAX);
-    grown.chain(full.map(|(node, size)| format!("{node} took {} MiB of disk", mebibytes(size.disk))))
+    grown.chain(full.map(|(node, size)| format!("{node} used {} MiB of disk", mebibytes(size.disk))))
 }
 
 /// A soak under way.
@@ -186,7 +186,7 @@ impl Soak<'_> {
             }
             deleted = until("the burst's keys to be deleted", DELETED_WITHIN, || async {
                 let left = self.keys().await?;
-                anyhow::ensure!(left <= most, "{left} keys, not {most}");
+                anyhow::ensure!(left <= most, "key count is {left}, expected at most {most}");
                 Ok(())
             })
             .await;
@@ -241,7 +241,7 @@ fn sizes(cluster: &Cluster) -> anyhow::Result<Sizes> {
             let size = Size {
                 memory: memory(cluster, &node)?.resident_bytes,
                 disk: folder_bytes(&cluster.node(&node).data())
-                    .with_context(|| format!("the data folder of {node}"))?,
+                    .with_context(|| format!("cannot measure the data folder of {node}"))?,
             };
             Ok((node, size))
         })
@@ -274,11 +274,11 @@ mod tests {
 
     #[test]
     fn a_folder_takes_what_all_files_below_it_take() {
-        let mut scratch = Scratch::new("soak").expect("a folder is made");
+        let mut scratch = Scratch::new("soak").expect("the folder should be created");
         let below = scratch.path().join("below");
-        std::fs::create_dir(&below).expect("a folder is made");
-        std::fs::write(below.join("file"), vec![1; 100_000]).expect("a file is written");
-        std::fs::write(scratch.path().join("file"), vec![1; 50_000]).expect("a file is written");
+        std::fs::create_dir(&below).expect("the folder should be created");
+        std::fs::write(below.join("file"), vec![1; 100_000]).expect("the file should be written");
+        std::fs::write(scratch.path().join("file"), vec![1; 50_000]).expect("the file should be written");
         let bytes = folder_bytes(scratch.path()).expect("the folder can be read");
         assert!((150_000..300_000).contains(&bytes), "{bytes}");
         scratch.passed();

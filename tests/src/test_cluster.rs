@@ -89,9 +89,11 @@ impl TestCluster {
     /// When the ports of that cluster stay taken, or files cannot be read or written.
     pub async fn of_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
         let turn = turn(regions.len() as u64).await?;
-        let ports = until("another test of releases to end", RELEASES_WITHIN, || async {
-            PortBlock::take_that_of_releases()
-        })
+        let ports = until(
+            "another release test to free its ports",
+            RELEASES_WITHIN,
+            || async { PortBlock::take_that_of_releases() },
+        )
         .await?;
         let scratch = Scratch::new("releases")?;
         copy_folder(store, scratch.path())?;
@@ -155,7 +157,7 @@ impl Drop for TestCluster {
     fn drop(&mut self) {
         let nodes = self.cluster.nodes();
         if let Err(error) = self.cluster.kill_all(&nodes) {
-            tracing::error!(%error, "a node of a test could not be ended");
+            tracing::error!(%error, "cannot kill a node of the test cluster");
         }
     }
 }

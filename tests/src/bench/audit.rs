@@ -78,10 +78,10 @@ pub async fn cost(cluster: &Cluster, node: &NodeName, form: &Form) -> anyhow::Re
         syncs.push(delay / sync.sync_us.value_at_quantile(0.5).max(1) as f64);
     }
     Ok(vec![
-        Figure::plain("Encrypt at saturation, on record", median(&rates), "1/s")
-            .by("without records", median(&ratios))
+        Figure::plain("Encrypt at saturation, audited", median(&rates), "1/s")
+            .by("without audit records", median(&ratios))
             .ratio_must_be(Threshold::AtLeast(0.85)),
-        Figure::plain("what its record adds to the median answer", median(&delays), "us")
+        Figure::plain("median latency added by the audit record", median(&delays), "us")
             .by("fdatasync", median(&syncs))
             .ratio_must_be(Threshold::Below(2.0)),
     ])
@@ -119,22 +119,27 @@ pub async fn long_trail(cluster: &Cluster, node: &NodeName, records: u64) -> any
     let (of_key, hour) = timed(&["--on", &key_id(records), "--since", "1h"])?;
     anyhow::ensure!(
         of_user == records / USERS && of_key > 0,
-        "{of_user} and {of_key} records were found"
+        "the search found {of_user} records for the user (expected {}) and {of_key} for the key",
+        records / USERS
     );
     let after = memory(cluster, node)?.resident_bytes;
     let disk = folder_bytes(&cluster.node(node).data().join("audit"))?;
     Ok(vec![
         Figure::plain(
-            format!("the last hour of one key: {of_key} of {records} records"),
+            format!("search one key, last hour: {of_key} of {records} records"),
             hour * 1e3,
             "ms",
         )
         .must_be(Threshold::Below(100.0)),
-        Figure::plain(format!("a month of one user: {of_user} records"), month, "s")
-            .must_be(Threshold::Below(5.0)),
-        Figure::plain("memory of their node afterwards", mib(after), "MiB")
-            .by("without them", mib(after) / mib(before)),
-        Figure::plain("their files", mib(disk), "MiB"),
+        Figure::plain(
+            format!("search one user, one month: {of_user} records"),
+            month,
+            "s",
+        )
+        .must_be(Threshold::Below(5.0)),
+        Figure::plain("node memory after the searches", mib(after), "MiB")
+            .by("before adding the records", mib(after) / mib(before)),
+        Figure::plain("size of the audit trail", mib(disk), "MiB"),
     ])
 }
 
@@ -171,10 +176,16 @@ async fn write_month(
     for record in 1..=records {
         now.store(begin_ms + MONTH_MS * record / records, Ordering::Relaxed);
         let (user, key) = (format!("user-{}", record % USERS), key_id(record));
-        let identity = event.user_identity.as_mut().context("a call has a caller")?;
+        let identity = event
+            .user_identity
+            .as_mut()
+            .context("the template record has no userIdentity")?;
         identity.arn = Some(format!("arn:aws:iam::{ACCOUNT}:user/{user}").into());
         identity.user_name = Some(user.into());
-        let resource = event.resources.first_mut().context("Encrypt has a key")?;
+        let resource = event
+            .resources
+            .first_mut()
+            .context("the template record has no resource")?;
         resource.arn = format!("arn:aws:kms:{}:{ACCOUNT}:key/{key}", node.region).into();
         event.event_id = Uuid::from_u128(rand::random()).to_string().into();
         event.request_id = Some(Uuid::from_u128(rand::random()).to_string().into());
@@ -189,7 +200,7 @@ async fn write_month(
         let plain = files
             .filter(|file| file.path().extension().is_some_and(|kind| kind == "jsonl"))
             .count();
-        anyhow::ensure!(plain <= 5, "{plain} are not");
+        anyhow::ensure!(plain <= 5, "uncompressed files: {plain}");
         Ok(())
     })
     .await

@@ -49,7 +49,7 @@ async fn back_up(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Backup> {
         }
     };
     let took = began.elapsed();
-    anyhow::ensure!(status.success(), "no backup was made");
+    anyhow::ensure!(status.success(), "kmsctl backup create failed: {status}");
     let bytes = file.metadata()?.len();
     Ok(Backup {
         took,
@@ -107,17 +107,17 @@ pub async fn backed_up(
     Ok(vec![
         Figure::plain(format!("backup of {keys} keys"), alone.took.as_secs_f64(), "s"),
         Figure::plain(
-            format!("backup of {keys} keys, its file"),
+            format!("backup of {keys} keys, file size"),
             mib(alone.bytes),
             "MiB",
         ),
-        Figure::plain("memory that its node took for it", mib(grown), "MiB"),
+        Figure::plain("additional node memory during the backup", mib(grown), "MiB"),
         Figure::plain(
-            "99th percentile of Encrypt beside a backup",
+            "99th percentile of Encrypt during a backup",
             median(&slowest),
             "ms",
         )
-        .by("without it", median(&ratios))
+        .by("without a backup", median(&ratios))
         .ratio_must_be(Threshold::Below(2.0)),
     ])
 }

@@ -81,7 +81,7 @@ pub fn redb_appends(folder: &Path, group: u64, duration: Duration) -> anyhow::Re
         Ok(write.commit()?)
     });
     let kept = database.begin_read()?.open_table(TABLE)?.len()?;
-    anyhow::ensure!(kept > 0, "redb kept nothing");
+    anyhow::ensure!(kept > 0, "redb stored no records");
     drop(database);
     std::fs::remove_file(&path)?;
     measured

@@ -56,7 +56,12 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
     let stranger = cluster.make_administrator_at_home(EMPTY_ACCOUNT).await?;
     let create = Call::new(&target, &node.region, &stranger, "CreateKey", "{}");
     let made: Value = serde_json::from_slice(&part.callers.call(0, &create.sign()?).await?.1)?;
-    let plain = part.encrypt(&stranger, made["KeyMetadata"]["Arn"].as_str().context("a key")?);
+    let plain = part.encrypt(
+        &stranger,
+        made["KeyMetadata"]["Arn"]
+            .as_str()
+            .context("CreateKey returned no ARN")?,
+    );
 
     let guarded = part.key(Some(key_policy())).await?;
     let (application, volumes) = (part.user("application").await?, part.user("volumes").await?);
@@ -98,7 +103,7 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
     let none_fits = part.encrypt_with(&volumes, &full, &largest_context());
     figures.push(
         part.slow(
-            format!("a decision: {grants} grants, the largest context"),
+            format!("authorization: {grants} grants, largest context"),
             &none_fits,
             &quick,
         )
@@ -109,7 +114,7 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
         let call = part.encrypt_with(&volumes, &key, &largest_context());
         figures.push(
             part.slow(
-                format!("a decision: 32 KB of {what}, that context"),
+                format!("authorization: 32 KB of {what}, largest context"),
                 &call,
                 &quick,
             )
@@ -159,7 +164,7 @@ fn costly_policy(condition: &Value) -> String {
 
 fn cost_figure(name: String, costs: &[f64], ratios: &[f64], ratio_max: f64) -> Figure {
     Figure::plain(name, median(costs) * 1e6, "us")
-        .by("without them", median(ratios))
+        .by("no policies or grants", median(ratios))
         .ratio_must_be(Threshold::Below(ratio_max))
 }
 
@@ -210,7 +215,7 @@ impl Part<'_> {
             made["AccessKey"][member]
                 .as_str()
                 .map(str::to_owned)
-                .context("an access key")
+                .context("CreateAccessKey returned no credentials")
         };
         Ok(AwsCredentials {
             access_key_id: text("AccessKeyId")?,
@@ -252,7 +257,11 @@ impl Part<'_> {
                 ..Default::default()
             })
             .await?;
-        Ok(made.into_inner().key_metadata.context("a key")?.arn)
+        Ok(made
+            .into_inner()
+            .key_metadata
+            .context("CreateKey returned no ARN")?
+            .arn)
     }
 
     fn worked(&self) -> anyhow::Result<f64> {
@@ -357,8 +366,8 @@ impl Part<'_> {
         }
         let [forbidden, missing] = times_us.map(|times| median(&times));
         Ok(
-            Figure::plain("a stranger is refused that key, median", forbidden, "us")
-                .by("a missing one", forbidden / missing)
+            Figure::plain("AccessDenied for another account's key, median", forbidden, "us")
+                .by("a nonexistent key", forbidden / missing)
                 .ratio_must_be(Threshold::Below(1.02)),
         )
     }

@@ -21,7 +21,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// When a call fails, or something stays untold.
 pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Result<Vec<Figure>> {
     let nodes = cluster.nodes();
-    let (sender, receivers) = nodes.split_first().context("a cluster has nodes")?;
+    let (sender, receivers) = nodes.split_first().context("the cluster has no nodes")?;
     let connections = Connections::open(cluster, &cluster.address(sender, Endpoint::Client))?;
     let regions: Arc<[String]> = receivers.iter().map(|node| node.region.clone()).collect();
     let keys = each_of(count, |number| {
@@ -62,7 +62,10 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
         async move { Ok(kms.enable_key_rotation(request).await.map(drop)?) }
     })
     .await?;
-    anyhow::ensure!(untold(cluster, sender).await? == count * 2, "not all keys wait");
+    anyhow::ensure!(
+        untold(cluster, sender).await? == count * 2,
+        "the outboxes do not hold every changed key"
+    );
     tokio::time::sleep(rest).await;
     let before = memory(cluster, sender)?.resident_bytes;
     let (began, worked) = (Instant::now(), processor_seconds(cluster, &nodes[..1])?);
@@ -72,16 +75,16 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
     let worked = processor_seconds(cluster, &nodes[..1])? - worked;
     Ok(vec![
         Figure::plain(
-            format!("{count} changed keys reach two regions, from their start"),
+            format!("catch-up of two regions on {count} changed keys"),
             count as f64 / took,
             "keys/s",
         ),
-        Figure::plain("most memory of the sender meanwhile", mib(most), "MiB")
+        Figure::plain("peak memory of the sender", mib(most), "MiB")
             .by("before", mib(most) / mib(before))
             .ratio_must_be(Threshold::Below(1.2)),
-        Figure::plain("processors that the sender kept busy", worked / took, ""),
+        Figure::plain("processors used by the sender", worked / took, ""),
         Figure::plain(
-            "processors that both receivers kept busy",
+            "processors used by both receivers",
             processor_seconds(cluster, receivers)? / took,
             "",
         ),
@@ -108,7 +111,10 @@ async fn drained(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
         most = most.max(memory(cluster, sender)?.resident_bytes);
         match untold(cluster, sender).await? {
             0 => return Ok(most),
-            left => anyhow::ensure!(began.elapsed() < DRAINED_WITHIN, "{left} records are left"),
+            left => anyhow::ensure!(
+                began.elapsed() < DRAINED_WITHIN,
+                "timed out with an outbox depth of {left}"
+            ),
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
     }

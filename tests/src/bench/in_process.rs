@@ -158,8 +158,12 @@ impl DecryptingKey {
         }
         let mut ciphertexts = Vec::new();
         for _ in 0..CIPHERTEXTS {
-            let (name, material) = opened.choose(&mut rand::rng()).context("there is a material")?;
-            let symmetric = material.as_symmetric().context("it is symmetric")?;
+            let (name, material) = opened
+                .choose(&mut rand::rng())
+                .context("the key has no material")?;
+            let symmetric = material
+                .as_symmetric()
+                .context("the key material is not symmetric")?;
             let plaintext = [0x5a; PLAINTEXT_BYTES];
             ciphertexts.push(symmetric::encrypt(
                 symmetric,
@@ -200,12 +204,17 @@ impl DecryptingKey {
         let row = self
             .state
             .material(&key, &header.material_id)
-            .context("the material is there")?;
-        let wrapped = row.wrapped.as_ref().context("its bytes are there")?;
+            .context("the key material was not found")?;
+        let wrapped = row
+            .wrapped
+            .as_ref()
+            .context("the key material has no wrapped bytes")?;
         let material = self
             .wrapping_key
             .unwrap_material(&place(&self.region, name), &wrapped.bytes)?;
-        let symmetric = material.as_symmetric().context("it is symmetric")?;
+        let symmetric = material
+            .as_symmetric()
+            .context("the key material is not symmetric")?;
         symmetric::decrypt(symmetric, &name, context, ciphertext)?;
         Ok(())
     }

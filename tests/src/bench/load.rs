@@ -78,7 +78,7 @@ impl Measured {
     /// The first failure.
     pub fn without_failures(self) -> anyhow::Result<Self> {
         match &self.first_failure {
-            Some(failure) => anyhow::bail!("{} calls failed: {failure}", self.failed),
+            Some(failure) => anyhow::bail!("failed requests: {}; first error: {failure}", self.failed),
             None => Ok(self),
         }
     }
@@ -128,7 +128,7 @@ where
     }
     let mut all = Measured::new()?;
     while let Some(own) = tasks.join_next().await {
-        all.add(&own.context("a caller ended before its time")??)?;
+        all.add(&own.context("a caller panicked")??)?;
     }
     all.took = began.elapsed();
     Ok(all)
@@ -165,7 +165,7 @@ where
     F: Future<Output = Result<(), String>> + Send + 'static,
     C: Fn(u64) -> F,
 {
-    anyhow::ensure!(per_second > 0.0, "an open loop has a rate");
+    anyhow::ensure!(per_second > 0.0, "the rate of an open loop must be positive");
     let began = Instant::now();
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut tasks = JoinSet::new();
@@ -214,7 +214,7 @@ mod tests {
         let waited_us = measured.latency_us.value_at_quantile(0.8);
         assert!(
             waited_us >= 95_000,
-            "the first quarter waited at least 100 ms, not {waited_us} us"
+            "the first quarter should wait at least 100 ms, but waited {waited_us} us"
         );
         Ok(())
     }

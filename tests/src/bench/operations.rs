@@ -93,7 +93,10 @@ impl Material {
 
 async fn make_key(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::Result<String> {
     let made = kms.create_key(request).await?.into_inner();
-    Ok(made.key_metadata.context("CreateKey answers metadata")?.key_id)
+    Ok(made
+        .key_metadata
+        .context("CreateKey returned no metadata")?
+        .key_id)
 }
 
 fn signs(spec: &str) -> CreateKeyRequest {

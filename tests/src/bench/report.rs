@@ -162,7 +162,7 @@ impl Report {
         writeln!(
             text,
             "\n{:<44} {:>10} {:<9} {:>8} {:>8} {:>8}  {:>6} {:<30} THRESHOLD",
-            "FIGURE", "VALUE", "UNIT", "P50 US", "P99 US", "P99.9 US", "RATIO", "TO"
+            "MEASUREMENT", "VALUE", "UNIT", "P50 US", "P99 US", "P99.9 US", "RATIO", "BASELINE"
         )?;
         for figure in &self.figures {
             let latency = |of: fn(&Latency) -> u64| {
@@ -193,7 +193,11 @@ impl Report {
             writeln!(text, "{}", line.trim_end())?;
             if figure.failed > 0 {
                 let said = figure.first_failure.as_deref().unwrap_or_default();
-                writeln!(text, "    {} calls failed, the first with: {said}", figure.failed)?;
+                writeln!(
+                    text,
+                    "    failed requests: {}; first error: {said}",
+                    figure.failed
+                )?;
             }
         }
         Ok(text)

@@ -127,7 +127,7 @@ pub async fn run(cluster: &Cluster, form: &Form, out: &mut (impl Write + Send)) 
         return report(form, bench.aws_clients(form, out).await?);
     }
     if form.sizes_only {
-        writeln!(out, "making {} keys and restarting a node", form.keys)?;
+        writeln!(out, "creating {} keys and restarting a node", form.keys)?;
         return report(form, sizes(cluster, &bench, form.keys).await?);
     }
     bench.turns(form, out).await?;
@@ -142,20 +142,20 @@ pub async fn run(cluster: &Cluster, form: &Form, out: &mut (impl Write + Send)) 
         load: form.load,
         rest: form.rest / 2,
     };
-    writeln!(out, "making RSA-4096 keys beside Encrypt")?;
+    writeln!(out, "measuring Encrypt during RSA-4096 key generation")?;
     figures.extend(encrypt_beside_generation(&bench.leader, &bench.material, storms).await?);
     if form.only.is_some() {
         return report(form, figures);
     }
-    writeln!(out, "measuring what AWS clients see")?;
+    writeln!(out, "measuring the HTTP API")?;
     figures.extend(bench.aws_clients(form, out).await?);
     figures.extend(disk.figures());
     figures.extend(tokio::task::block_in_place(|| decrypt_by_materials(form.load))?);
     let leader = until("a leader", LEADER_WITHIN, || cluster.leader(here)).await?;
-    writeln!(out, "making {} keys and restarting a node", form.keys)?;
+    writeln!(out, "creating {} keys and restarting a node", form.keys)?;
     let keys = fill(cluster, &leader, &bench.leader, &bench.material, form.keys).await?;
     figures.extend(restarted(cluster, &leader, keys).await?);
-    writeln!(out, "timing changes on their way to {there}")?;
+    writeln!(out, "measuring replication latency to {there}")?;
     let round_trip = bench.round_trip(form).await?;
     figures.extend(peer(cluster, here, there, form, &disk, &round_trip).await?);
     report(form, figures)
@@ -180,7 +180,7 @@ fn idle_memory(cluster: &Cluster, region: &str) -> anyhow::Result<Vec<Figure>> {
     let nodes = cluster.nodes_of(region);
     let all: anyhow::Result<Vec<Memory>> = nodes.iter().map(|node| memory(cluster, node)).collect();
     let all = all?;
-    let most = all.iter().max().context("a region has nodes")?;
+    let most = all.iter().max().context("the region has no nodes")?;
     let locked = all.iter().map(|m| m.locked_bytes).min().unwrap_or(0);
     let below = Threshold::Below(120.0);
     Ok(vec![
@@ -239,7 +239,7 @@ impl<'a> Bench<'a> {
             .nodes_of(&leader.region)
             .into_iter()
             .find(|node| *node != leader)
-            .context("a region has followers")?;
+            .context("the region has no followers")?;
         let address = |node: &NodeName| cluster.address(node, Endpoint::Client);
         let process = EchoProcess::start(cluster, &leader, Protocol::Grpc).await?;
         let material = Material::make(&mut cluster.kms(&leader)?).await?;
@@ -297,7 +297,7 @@ impl<'a> Bench<'a> {
             let leads = self.cluster.leader(&self.leader_name.region).await?;
             anyhow::ensure!(
                 leads == self.leader_name,
-                "the leader changed from {} to {leads} under load: the figures would mean nothing",
+                "the leader changed from {} to {leads} under load, so the results are invalid",
                 self.leader_name
             );
         }
@@ -330,7 +330,7 @@ impl<'a> Bench<'a> {
     }
 
     fn rates(&self, disk: &Disk) -> anyhow::Result<Vec<Figure>> {
-        let echoes = self.echoes.as_ref().context("the echo was measured")?;
+        let echoes = self.echoes.as_ref().context("the echo server was not measured")?;
         let mut figures = vec![Figure::rate("echo 1 KiB", echoes)];
         for ((operation, on_leader), (measured, ratios)) in TURNS
             .into_iter()
@@ -370,7 +370,7 @@ impl<'a> Bench<'a> {
         let (measured, _) = self
             .loads
             .get(&(Operation::Encrypt, true))
-            .context("Encrypt was measured")?;
+            .context("Encrypt was not measured")?;
         let rate = (measured.per_second() / 2.0).max(1.0);
         let measured = self
             .leader
@@ -378,7 +378,7 @@ impl<'a> Bench<'a> {
             .await?;
         let ratio = measured.per_second() / rate;
         let name = "Encrypt 1 KiB, open loop at half that rate";
-        Ok(Figure::rate(name, &measured).by("rate asked for", ratio))
+        Ok(Figure::rate(name, &measured).by("target rate", ratio))
     }
 
     /// One caller of the echo: what a round trip costs here.
@@ -409,12 +409,12 @@ async fn sizes(cluster: &Cluster, bench: &Bench<'_>, keys: u64) -> anyhow::Resul
     };
     let mut figures = vec![
         Figure::plain(
-            format!("most memory while {keys} keys were made"),
+            format!("peak memory while creating {keys} keys"),
             mib(most_memory),
             "MiB",
         ),
         Figure::plain(
-            format!("most disk while {keys} keys were made"),
+            format!("peak disk use while creating {keys} keys"),
             mib(most_disk),
             "MiB",
         ),
@@ -437,7 +437,7 @@ async fn restarted(cluster: &Cluster, leader: &NodeName, keys: u64) -> anyhow::R
         .nodes_of(region)
         .into_iter()
         .find(|node| node != leader)
-        .context("a region has followers")?;
+        .context("the region has no followers")?;
     let took = restart(cluster, &follower).await?;
     let resident = memory(cluster, &follower)?.resident_bytes;
     let below = Threshold::Below(10.0);

@@ -39,7 +39,7 @@ pub fn memory(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Memory> {
     let pid = cluster
         .node(node)
         .running()
-        .with_context(|| format!("{node} does not run"))?;
+        .with_context(|| format!("{node} is not running"))?;
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let value = |name: &str| -> anyhow::Result<u64> {
         let line = status
@@ -71,9 +71,11 @@ pub fn processor_seconds(cluster: &Cluster, nodes: &[NodeName]) -> anyhow::Resul
         let pid = cluster
             .node(node)
             .running()
-            .with_context(|| format!("{node} does not run"))?;
+            .with_context(|| format!("{node} is not running"))?;
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let (_, fields) = stat.rsplit_once(')').context("a process has a name")?;
+        let (_, fields) = stat
+            .rsplit_once(')')
+            .context("cannot parse the node's /proc/PID/stat")?;
         // utime and stime.
         for field in fields.split_whitespace().skip(11).take(2) {
             hundredths += field.parse::<f64>()?;
@@ -125,7 +127,7 @@ pub async fn fill(
             .await?;
         anyhow::ensure!(
             made.succeeded > 0,
-            "no key could be made: {:?}",
+            "cannot create more keys: {:?}",
             made.first_failure
         );
     }
@@ -139,7 +141,7 @@ pub async fn restart(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Durat
     tokio::task::block_in_place(|| cluster.stop(node))?;
     let began = Instant::now();
     cluster.start(node)?;
-    until(&format!("{node} to answer"), RESTART_WITHIN, || {
+    until(&format!("{node} to serve requests"), RESTART_WITHIN, || {
         cluster.answers(node)
     })
     .await?;
@@ -156,7 +158,10 @@ pub async fn replicated_key(here: &mut Kms, there: &Kms, region: &str) -> anyhow
         ..Default::default()
     };
     let made = here.create_key(request).await?.into_inner();
-    let key_id = made.key_metadata.context("CreateKey answers metadata")?.key_id;
+    let key_id = made
+        .key_metadata
+        .context("CreateKey returned no metadata")?
+        .key_id;
     let request = ReplicateKeyRequest {
         key_id: key_id.clone(),
         replica_region: region.to_owned(),
@@ -172,7 +177,7 @@ pub async fn replicated_key(here: &mut Kms, there: &Kms, region: &str) -> anyhow
             };
             let shown = there.describe_key(request).await?.into_inner();
             let state = shown.key_metadata.unwrap_or_default().key_state;
-            anyhow::ensure!(state == "Enabled", "it is {state}");
+            anyhow::ensure!(state == "Enabled", "the replica is {state}");
             Ok(())
         }
     })
@@ -220,11 +225,11 @@ pub async fn visible_in_peer(
 /// Nodes go on writing images and snapshots of new keys for a while.
 pub(super) async fn at_rest(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(region);
-    until("the nodes to rest", Duration::from_secs(600), || async {
+    until("the nodes to become idle", Duration::from_secs(600), || async {
         let before = processor_seconds(cluster, &nodes)?;
         tokio::time::sleep(Duration::from_secs(2)).await;
         let worked = processor_seconds(cluster, &nodes)? - before;
-        anyhow::ensure!(worked < 0.3, "they have worked for {worked} s");
+        anyhow::ensure!(worked < 0.3, "they used {worked} s of processor time in 2 s");
         Ok(())
     })
     .await

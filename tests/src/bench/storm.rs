@@ -49,13 +49,13 @@ pub async fn encrypt_beside_generation(
         tokio::time::sleep(turns.rest).await;
     }
     let figure = beside.map(|measured| {
-        Figure::rate("Encrypt 1 KiB while RSA-4096 keys are made", &measured)
-            .by("without", median(&ratios))
+        Figure::rate("Encrypt 1 KiB during RSA-4096 key generation", &measured)
+            .by("without key generation", median(&ratios))
             // Key generation may use half of the processors.
             .ratio_must_be(Threshold::AtLeast(0.5))
     });
     let keys = f64::from(made.load(Ordering::Relaxed));
-    let made = Figure::plain("RSA-4096 keys made meanwhile", keys, "keys");
+    let made = Figure::plain("RSA-4096 keys generated meanwhile", keys, "keys");
     Ok(figure.into_iter().chain([made]).collect())
 }
 

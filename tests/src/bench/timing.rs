@@ -36,8 +36,8 @@ struct Damage {
 /// When a key cannot be made, or something damaged opens.
 pub fn compare(rounds: u32) -> anyhow::Result<String> {
     let mut table = format!(
-        "{:<22} {:<22} {:<22} {:>10} {:>10} {:>7}  (found above {T_FOUND})\n",
-        "SUBJECT", "DAMAGE", "DAMAGE", "MEAN NS", "MEAN NS", "|T|"
+        "{:<22} {:<22} {:<22} {:>10} {:>10} {:>7}  (significant above {T_FOUND})\n",
+        "SUBJECT", "CORRUPTED", "CORRUPTED", "MEAN NS", "MEAN NS", "|T|"
     );
     symmetric_ciphertexts(rounds, &mut table)?;
     rsa_ciphertexts(rounds, &mut table)?;
@@ -47,7 +47,9 @@ pub fn compare(rounds: u32) -> anyhow::Result<String> {
 
 fn symmetric_ciphertexts(rounds: u32, table: &mut String) -> anyhow::Result<()> {
     let material = KeyMaterial::generate(KeySpec::SymmetricDefault, &mut rand::rng())?;
-    let key = material.as_symmetric().context("it is symmetric")?;
+    let key = material
+        .as_symmetric()
+        .context("the key material is not symmetric")?;
     let name = MaterialName {
         account: "111122223333".parse()?,
         key_id: KeyId::uuid([7; 16]),
@@ -62,7 +64,7 @@ fn symmetric_ciphertexts(rounds: u32, table: &mut String) -> anyhow::Result<()> 
         Damage::to("commitment, last byte", 114, seal)?,
         Damage::to("body", 115 + 2_000, seal)?,
         Damage::to("tag", length - 1, seal)?,
-        Damage::to("tag, for comparison", length - 1, seal)?,
+        Damage::to("tag (control)", length - 1, seal)?,
     ];
     let refuse = |input: &[u8]| symmetric::decrypt(key, &name, &context, input).is_err();
     report("symmetric, 4 KiB", &damages, rounds, refuse, table)
@@ -77,7 +79,7 @@ fn rsa_ciphertexts(rounds: u32, table: &mut String) -> anyhow::Result<()> {
     let damages = vec![
         Damage::to("first bits", 1, seal)?,
         Damage::to("last byte", length - 1, seal)?,
-        Damage::to("last byte, comparison", length - 1, seal)?,
+        Damage::to("last byte (control)", length - 1, seal)?,
         Damage::of("OAEP of another digest", || {
             Ok(seal_with(EncryptionAlgorithm::RsaesOaepSha1)?)
         })?,
@@ -94,7 +96,7 @@ fn macs(rounds: u32, table: &mut String) -> anyhow::Result<()> {
     let damages = vec![
         Damage::to("first byte", 0, same)?,
         Damage::to("last byte", 31, same)?,
-        Damage::to("last byte, comparison", 31, same)?,
+        Damage::to("last byte (control)", 31, same)?,
     ];
     let refuse = |input: &[u8]| mac::verify(&material, MacAlgorithm::HmacSha256, &message, input).is_err();
     report("HMAC_256", &damages, rounds, refuse, table)
@@ -141,7 +143,7 @@ fn report(
                 damages[j].name,
                 first.mean,
                 second.mean,
-                if t > T_FOUND { "  FOUND" } else { "" }
+                if t > T_FOUND { "  SIGNIFICANT" } else { "" }
             )?;
         }
     }
@@ -154,14 +156,16 @@ fn time(damages: &[Damage], rounds: u32, refuse: impl Fn(&[u8]) -> bool) -> anyh
     let mut times = vec![Vec::new(); damages.len()];
     let total = usize::try_from(rounds)? * damages.len();
     for _ in 0..total {
-        let kind = *kinds.choose(&mut rand::rng()).context("there is a kind")?;
+        let kind = *kinds
+            .choose(&mut rand::rng())
+            .context("no corruption is defined")?;
         // A copy of its own, so that no kind's bytes are warmer than another's.
         let input = damages[kind].inputs.choose(&mut rand::rng()).cloned();
-        let input = input.context("there is a message")?;
+        let input = input.context("the corruption has no inputs")?;
         let began = Instant::now();
         let refused = refuse(black_box(&input));
         let took = began.elapsed();
-        anyhow::ensure!(refused, "{} damaged and opened", damages[kind].name);
+        anyhow::ensure!(refused, "a corrupted input was accepted: {}", damages[kind].name);
         times[kind].push(took.as_secs_f64() * 1e9);
     }
     Ok(times)

@@ -112,7 +112,7 @@ fn main() -> anyhow::Result<ExitCode> {
                 code = bench(&arguments) => code,
                 told = told_to_end() => {
                     told?;
-                    anyhow::bail!("broken off")
+                    anyhow::bail!("interrupted")
                 }
             }
         }),
@@ -142,7 +142,7 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
     }
     let folder = cluster.folder().to_owned();
-    writeln!(out, "regions of {nodes} nodes, in {}", folder.display())?;
+    writeln!(out, "nodes per region: {nodes}; files in {}", folder.display())?;
     let measured = async {
         cluster.bring_up_region(REGIONS[0]).await?;
         let leader = wait_for_leader(&cluster, REGIONS[0]).await?;
@@ -162,18 +162,18 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         report(&form, figures)
     }
     .await
-    .with_context(|| format!("the bench was broken off; its logs are in {}", folder.display()));
+    .with_context(|| format!("the benchmark was aborted; its logs are in {}", folder.display()));
     let report = measured?;
     write!(out, "{}", report.text()?)?;
     save(&arguments.json, &serde_json::to_vec_pretty(&report)?)?;
-    writeln!(out, "figures: {}", arguments.json.display())?;
+    writeln!(out, "results: {}", arguments.json.display())?;
     let broken = report.broken();
     for figure in &broken {
         writeln!(
             out,
-            "{} did not work: {}",
+            "{} failed: {}",
             figure.name,
-            figure.first_failure.as_deref().unwrap_or("no call was answered")
+            figure.first_failure.as_deref().unwrap_or("no request succeeded")
         )?;
     }
     if !broken.is_empty() {
@@ -183,7 +183,7 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     cluster.passed();
     let missed = report.figures.iter().filter(|f| f.met == Some(false)).count();
     if missed > 0 {
-        writeln!(out, "{missed} thresholds were missed")?;
+        writeln!(out, "thresholds missed: {missed}")?;
         return Ok(ExitCode::from(2));
     }
     Ok(ExitCode::SUCCESS)

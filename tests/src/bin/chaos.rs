@@ -52,7 +52,7 @@ fn main() -> anyhow::Result<ExitCode> {
             verdict = chaos(&arguments) => verdict,
             told = told_to_end() => {
                 told?;
-                anyhow::bail!("broken off")
+                anyhow::bail!("interrupted")
             }
         }
     })
@@ -72,12 +72,10 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "seed {seed}; nine nodes in three regions, in {}",
         folder.display()
     )?;
-    cluster.bring_up().await.with_context(|| {
-        format!(
-            "the cluster did not come up; its logs are in {}",
-            folder.display()
-        )
-    })?;
+    cluster
+        .bring_up()
+        .await
+        .with_context(|| format!("the cluster did not start; its logs are in {}", folder.display()))?;
     writeln!(out, "{:>6.1} s  the cluster is up", began.elapsed().as_secs_f64())?;
     let regions = cluster.regions().to_vec();
     cluster.kmsctl(&["--context", THREE_REGIONS[0], "council", "form"])?;
@@ -95,7 +93,7 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     let report = run(&mut cluster, plan, began, &mut out)
         .await
-        .with_context(|| format!("the run was broken off; its logs are in {}", folder.display()))?;
+        .with_context(|| format!("the run was aborted; its logs are in {}", folder.display()))?;
     write!(out, "{}", report.text()?)?;
     let verdict = report.verdict();
     if verdict == Verdict::Passed && !arguments.keep {

@@ -39,7 +39,7 @@ fn main() -> anyhow::Result<ExitCode> {
             verdict = soak(&arguments) => verdict,
             told = told_to_end() => {
                 told?;
-                anyhow::bail!("broken off")
+                anyhow::bail!("interrupted")
             }
         }
     })
@@ -54,16 +54,16 @@ async fn soak(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     })
     .await?;
     let folder = cluster.folder().to_owned();
-    let logs = || format!("its logs are in {}", folder.display());
+    let logs = || format!("the soak test was aborted; its logs are in {}", folder.display());
     cluster.bring_up().await.with_context(logs)?;
     writeln!(
         out,
-        "bounds: memory after a burst {MEMORY_GROWTH_PERCENT_MAX} % over its start, disk {} MiB a node",
+        "limits per node: memory {MEMORY_GROWTH_PERCENT_MAX} % above the baseline after a burst, disk {} MiB",
         DISK_BYTES_MAX >> 20
     )?;
     let findings = run(&cluster, plan, &mut out).await.with_context(logs)?;
     for finding in &findings {
-        writeln!(out, "FOUND: {finding}")?;
+        writeln!(out, "LIMIT EXCEEDED: {finding}")?;
     }
     if findings.is_empty() {
         writeln!(out, "PASSED")?;

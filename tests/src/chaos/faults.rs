@@ -69,7 +69,7 @@ impl<'a> Conductor<'a> {
                 .nodes_of(region)
                 .into_iter()
                 .next()
-                .context("a region has nodes")?;
+                .context("the region has no nodes")?;
             let answer = cluster
                 .kms(&node)?
                 .create_key(within(CreateKeyRequest::default(), WORKING_WITHIN))
@@ -77,7 +77,7 @@ impl<'a> Conductor<'a> {
             let key = answer
                 .into_inner()
                 .key_metadata
-                .context("CreateKey answers metadata")?;
+                .context("CreateKey returned no metadata")?;
             probes.insert(region.clone(), key.key_id);
         }
         Ok(Self {
@@ -109,12 +109,12 @@ impl<'a> Conductor<'a> {
             "{region} has only {nodes:?} left"
         );
         let leader = until("a leader", LEADER_WITHIN, || self.cluster.leader(region)).await?;
-        let any = one_of(&nodes, &mut self.random).context("a region has nodes")?;
+        let any = one_of(&nodes, &mut self.random).context("the region has no nodes")?;
         let detail = match step.fault.kind {
             FaultKind::KillLeader => return self.kill_one(step, &leader, true).await,
             FaultKind::KillFollower => {
                 let followers = self.others(&leader);
-                let victim = one_of(&followers, &mut self.random).context("a region has followers")?;
+                let victim = one_of(&followers, &mut self.random).context("the region has no followers")?;
                 return self.kill_one(step, victim, false).await;
             }
             FaultKind::WipeAndReplace => return self.wipe(step, any).await,
@@ -180,7 +180,7 @@ impl<'a> Conductor<'a> {
         let took = working.map_or_else(|_| "never".to_owned(), |took| format!("{} ms", took.as_millis()));
         Ok(done(
             step,
-            format!("{victim}, survivors work after {took}"),
+            format!("{victim}; time until the other nodes served: {took}"),
             fail_over,
             &trouble,
         ))
@@ -193,7 +193,7 @@ impl<'a> Conductor<'a> {
             Err(error) => {
                 self.leave_members_only(&victim.region).await?;
                 let trouble = [format!("{victim} could not be replaced: {error:#}")];
-                return Ok(done(step, format!("{victim} is gone"), None, &trouble));
+                return Ok(done(step, format!("{victim} was not replaced"), None, &trouble));
             }
         };
         self.make_members_known().await?;
@@ -242,7 +242,7 @@ impl<'a> Conductor<'a> {
         let took = began.elapsed().as_millis();
         Ok(done(
             step,
-            format!("{region} answers {took} ms after its start"),
+            format!("{region} served requests {took} ms after restart"),
             None,
             &trouble,
         ))
@@ -258,7 +258,7 @@ impl<'a> Conductor<'a> {
         let took = began.elapsed().as_millis();
         Ok(done(
             step,
-            format!("all answer {took} ms after their start"),
+            format!("all nodes served requests {took} ms after restart"),
             None,
             &trouble,
         ))
@@ -282,11 +282,11 @@ impl<'a> Conductor<'a> {
             let key = self
                 .probes
                 .get(&node.region)
-                .context("every region has a probe")?
+                .context("the region has no probe key")?
                 .clone();
             let (kms, node) = (self.cluster.kms(node)?, node.clone());
             probes.spawn(async move {
-                until(&format!("{node} to work again"), WORKING_WITHIN, || {
+                until(&format!("{node} to serve again"), WORKING_WITHIN, || {
                     probe(kms.clone(), key.clone())
                 })
                 .await

@@ -82,8 +82,8 @@ impl fmt::Display for FaultKind {
             Self::CutLinks => "links cut",
             Self::CutLinksOneWay => "links cut one way",
             Self::DelayLinks => "links delayed",
-            Self::LimitLinks => "links limited",
-            Self::BreakLinks => "connections broken",
+            Self::LimitLinks => "bandwidth limited",
+            Self::BreakLinks => "connections reset",
             Self::FreezeNode => "node frozen",
             Self::FreezeRegion => "region frozen",
             Self::FillDisk => "disk full",
@@ -92,8 +92,8 @@ impl fmt::Display for FaultKind {
             Self::JumpClock => "clock jumped",
             Self::RestartRolling => "version changed",
             Self::Churn => "members changed",
-            Self::PromoteNeedlessly => "needless promotion",
-            Self::PromoteCutOff => "cut off and named lost",
+            Self::PromoteNeedlessly => "healthy region failed over",
+            Self::PromoteCutOff => "partition and failover",
         })
     }
 }

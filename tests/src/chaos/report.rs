@@ -16,7 +16,7 @@ pub const FAIL_OVER_MAX: Duration = Duration::from_secs(2);
 /// What the run proves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// All that was planned happened, and every promise was kept.
+    /// All that was planned happened, and every guarantee held.
     Passed,
     /// A promise was broken.
     Failed,
@@ -101,19 +101,19 @@ impl Report {
         for kind in FaultKind::all() {
             let (had, planned) = (self.done_of(kind), self.plan.planned(kind));
             if had < planned {
-                missing.push(format!("{kind}: {had} carried out, {planned} planned"));
+                missing.push(format!("{kind}: {had} injected, {planned} planned"));
             }
         }
         let (tested, least) = (self.checks.disabled_encrypts, self.plan.least_tested_encrypts);
         if tested < least {
             missing.push(format!(
-                "Encrypts on disabled keys: {tested} answered, {least} needed"
+                "Encrypts on disabled keys: {tested} completed, {least} needed"
             ));
         }
         let watched = u64::try_from(self.plan.steps.len()).unwrap_or(u64::MAX);
         if self.checks.watched < watched {
             missing.push(format!(
-                "DescribeReplication: {} answers, {watched} needed",
+                "DescribeReplication: {} responses, {watched} needed",
                 self.checks.watched
             ));
         }
@@ -146,7 +146,7 @@ impl Report {
         writeln!(
             text,
             "\n{:<26} {:>12} {:>9} {:>9}",
-            "OPERATION", "ACKNOWLEDGED", "REFUSED", "UNKNOWN"
+            "OPERATION", "ACKNOWLEDGED", "REJECTED", "UNKNOWN"
         )?;
         let counts = self.counts();
         for kind in Kind::ALL {
@@ -159,7 +159,7 @@ impl Report {
             )?;
         }
         self.write_refusals(&mut text)?;
-        writeln!(text, "\n{:<26} {:>12} {:>9}", "FAULT", "CARRIED OUT", "PLANNED")?;
+        writeln!(text, "\n{:<26} {:>12} {:>9}", "FAULT", "INJECTED", "PLANNED")?;
         for kind in FaultKind::all() {
             writeln!(
                 text,
@@ -180,7 +180,7 @@ impl Report {
                 *refusals.entry((event.operation.kind(), exception)).or_insert(0) += 1;
             }
         }
-        writeln!(text, "\nrefused with")?;
+        writeln!(text, "\nrejections by exception:")?;
         for ((kind, exception), count) in refusals {
             writeln!(text, "  {kind:<24} {count:>6} {exception}")?;
         }
@@ -194,7 +194,7 @@ impl Report {
             let late = fail_overs.iter().filter(|took| **took > FAIL_OVER_MAX).count();
             writeln!(
                 text,
-                "\nslowest fail-over {} ms, median {} ms; {late} of {} above {} ms",
+                "\nslowest leader failover {} ms, median {} ms; {late} of {} above {} ms",
                 slowest.as_millis(),
                 fail_overs[fail_overs.len() / 2].as_millis(),
                 fail_overs.len(),
@@ -210,8 +210,8 @@ impl Report {
         } = self.checks;
         writeln!(
             text,
-            "checked: {ciphertexts} ciphertexts opened at the end, {changes} acknowledged changes, \
-             {disabled_encrypts} Encrypts on disabled keys, {claims} claims of a primary role in {watched} looks"
+            "checked: {ciphertexts} ciphertexts decrypted at the end, {changes} acknowledged changes, \
+             {disabled_encrypts} Encrypts on disabled keys, {claims} primary role claims in {watched} polls"
         )
     }
 
@@ -231,9 +231,9 @@ impl Report {
             writeln!(text, "BROKEN: {promise}: {} more", count - SHOWN_PER_PROMISE)?;
         }
         let verdict = match self.verdict() {
-            Verdict::Passed => "PASSED: every promise was kept",
-            Verdict::Failed => "FAILED: a promise was broken",
-            Verdict::Invalid => "INVALID: too little happened to prove anything",
+            Verdict::Passed => "PASSED: every guarantee held",
+            Verdict::Failed => "FAILED: a guarantee was violated",
+            Verdict::Invalid => "INVALID: too few operations or faults for a conclusive result",
         };
         writeln!(
             text,

@@ -72,7 +72,7 @@ pub async fn run(
                 }
                 if let Some(took) = result.fail_over.filter(|took| *took > FAILOVER_WITHIN) {
                     history.finding(Finding::new(
-                        "survivors of a killed leader work again within 4 s",
+                        "leader failover completes within 4 s",
                         format!(
                             "{}: {} after {} ms",
                             result.fault,
@@ -84,7 +84,7 @@ pub async fn run(
                 done.push(result);
             }
             Err(error) => {
-                writeln!(out, "          NOT CARRIED OUT: {}: {error:#}", step.fault)?;
+                writeln!(out, "          NOT INJECTED: {}: {error:#}", step.fault)?;
                 not_done.push(format!("{}: {error:#}", step.fault));
             }
         }
@@ -93,7 +93,7 @@ pub async fn run(
     load.stop().await?;
     writeln!(
         out,
-        "{:>6.1} s  load ended; healing",
+        "{:>6.1} s  load stopped; waiting for the cluster to converge",
         began.elapsed().as_secs_f64()
     )?;
     let mut checks = Checks::default();
@@ -118,7 +118,10 @@ pub async fn run(
 async fn judge(cluster: &Cluster, roster: &Roster, history: &History, checks: &mut Checks) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Err(error) = heal(cluster, roster, CONVERGED_WITHIN).await {
-        findings.push(Finding::new("healed regions agree", format!("{error:#}")));
+        findings.push(Finding::new(
+            "regions converge after recovery",
+            format!("{error:#}"),
+        ));
     }
     let events = history.events();
     let (late, tested) = disabled_keys::late_encrypts(&events);
@@ -127,7 +130,10 @@ async fn judge(cluster: &Cluster, roster: &Roster, history: &History, checks: &m
     let observed = match observe(roster).await {
         Ok(observed) => observed,
         Err(error) => {
-            findings.push(Finding::new("a healed cluster answers", format!("{error:#}")));
+            findings.push(Finding::new(
+                "the recovered cluster serves requests",
+                format!("{error:#}"),
+            ));
             return findings;
         }
     };
@@ -136,7 +142,10 @@ async fn judge(cluster: &Cluster, roster: &Roster, history: &History, checks: &m
     checks.changes = changes;
     findings.extend(lost);
     if let Err(error) = enable_all(roster, &observed).await {
-        findings.push(Finding::new("a healed cluster answers", format!("{error:#}")));
+        findings.push(Finding::new(
+            "the recovered cluster serves requests",
+            format!("{error:#}"),
+        ));
     }
     let (opened, unopened) = decrypt_all(roster, history, &observed).await;
     checks.ciphertexts = opened;

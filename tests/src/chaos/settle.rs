@@ -32,7 +32,7 @@ pub async fn heal(cluster: &Cluster, roster: &Roster, converged_within: Duration
     for region in cluster.regions() {
         cluster.region_ready(region).await?;
     }
-    until("nothing to be left to ship", converged_within, || {
+    until("replication to finish", converged_within, || {
         nothing_to_ship(roster)
     })
     .await?;
@@ -44,7 +44,7 @@ pub async fn heal(cluster: &Cluster, roster: &Roster, converged_within: Duration
         let first = found.first().map_or("", |finding| finding.what.as_str());
         anyhow::ensure!(
             found.is_empty(),
-            "{} disagreements, such as: {first}",
+            "disagreements: {}; the first is: {first}",
             found.len()
         );
         Ok(())
@@ -59,7 +59,7 @@ async fn nothing_to_ship(roster: &Roster) -> anyhow::Result<()> {
             for peer in peers {
                 anyhow::ensure!(
                     peer.outbox_depth == 0,
-                    "{} has {} records for {}: {:?}",
+                    "{} has an outbox depth of {} for {}; last failure: {:?}",
                     node.name,
                     peer.outbox_depth,
                     peer.region,
@@ -89,7 +89,7 @@ pub async fn observe(roster: &Roster) -> anyhow::Result<Observed> {
     let mut observed = Observed::new();
     for region in roster.regions() {
         let nodes = roster.nodes(&region);
-        let first = nodes.first().context("a region has nodes")?;
+        let first = nodes.first().context("the region has no nodes")?;
         let (replicated, _) = replication(&mut first.admin.clone()).await?;
         let replicated: BTreeMap<String, KeyReplication> = replicated
             .into_iter()
@@ -144,7 +144,7 @@ async fn read_key(
         ..Default::default()
     };
     let answer = kms.describe_key(within(request, CALL_WITHIN)).await?.into_inner();
-    let key = answer.key_metadata.context("DescribeKey answers metadata")?;
+    let key = answer.key_metadata.context("DescribeKey returned no metadata")?;
     let request = ListKeyRotationsRequest {
         key_id: id.clone(),
         include_key_material: Some("ALL_KEY_MATERIAL".to_owned()),
@@ -207,7 +207,7 @@ pub async fn enable_all(roster: &Roster, observed: &Observed) -> anyhow::Result<
             .nodes(region)
             .into_iter()
             .next()
-            .context("a region has nodes")?;
+            .context("the region has no nodes")?;
         let request = EnableKeyRequest {
             key_id: id.to_string(),
         };

@@ -81,7 +81,7 @@ async fn watch_region(
                         "{} in {}: epoch {} after {}",
                         key.key_id, node.name, now.0, before.0
                     );
-                    history.finding(Finding::new("epochs never go back", what));
+                    history.finding(Finding::new("epochs never decrease", what));
                 }
                 *before = (*before).max(now);
                 tell(&keys, &region, key);

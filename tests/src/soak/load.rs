@@ -55,7 +55,7 @@ impl fmt::Display for Done {
         } = self;
         write!(
             f,
-            "{keys} keys made and deleted, {connections} connections, {uses} uses, {failed} failures"
+            "{keys} keys created and deleted, {connections} connections, {uses} round trips, {failed} failures"
         )
     }
 }
@@ -143,7 +143,10 @@ async fn call(
 async fn life_of_a_key(kms: &mut Kms) -> anyhow::Result<()> {
     let request = CreateKeyRequest::default();
     let made = kms.create_key(within(request, CALL_WITHIN)).await?.into_inner();
-    let key_id = made.key_metadata.context("CreateKey answers metadata")?.key_id;
+    let key_id = made
+        .key_metadata
+        .context("CreateKey returned no metadata")?
+        .key_id;
     used(kms, &key_id).await?;
     let request = ScheduleKeyDeletionRequest {
         key_id,

@@ -42,7 +42,7 @@ fn append_to_configs(cluster: &TestCluster, section: &str) -> anyhow::Result<()>
 async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_region() -> anyhow::Result<()>
 {
     if python().is_none() {
-        skipped(PROMISE, "no Python is named");
+        skipped(PROMISE, "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let cluster = TestCluster::make("web_identity", &REGIONS, 1, |_| ()).await?;
@@ -84,8 +84,8 @@ async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_
     anyhow::ensure!(listed.contains(&role) && listed.contains("INC-4211"), "{listed}");
     blocks(&["remove", &role])?;
     kept += run("home-away", &[other]).await?;
-    anyhow::ensure!(kept == 11, "{kept} promises were kept, not 11");
-    figure(PROMISE, "11 promises kept");
+    anyhow::ensure!(kept == 11, "{kept} checks passed, expected 11");
+    figure(PROMISE, "11 checks passed");
     cluster.passed();
     Ok(())
 }

@@ -56,7 +56,7 @@ async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Res
         }
         anyhow::ensure!(
             search(&cluster, REGION, &["--event", "DeleteKey"])?.len() >= 3,
-            "not yet"
+            "fewer than three DeleteKey events"
         );
         Ok(())
     })
@@ -162,7 +162,7 @@ async fn records_have_the_form_of_cloudtrail() -> anyhow::Result<()> {
     cluster.make_aws_profiles().await?;
     let Some(imported) = hostile_http::run(&cluster, "audit_records.py", &[REGION], 2 * SETTLED).await?
     else {
-        skipped(PROMISE, "no Python is named");
+        skipped(PROMISE, "CONCORD_PYTHON is not set");
         return Ok(());
     };
     let rotated = create_key(&mut any_kms(&cluster, REGION)?, false).await?;

@@ -94,7 +94,7 @@ impl fmt::Display for Signing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::EachCall => "each call signed",
-            Self::Once => "all calls signed once",
+            Self::Once => "one signature reused",
         })
     }
 }
@@ -189,7 +189,10 @@ impl Signed {
     /// HTTP/2 names the host in the request's URI.
     fn request_http2(&self) -> anyhow::Result<Request<Full<Bytes>>> {
         let mut request = self.request()?;
-        let host = request.headers_mut().remove(HOST).context("a host is signed")?;
+        let host = request
+            .headers_mut()
+            .remove(HOST)
+            .context("the request has no Host header")?;
         *request.uri_mut() = format!("https://{}/", host.to_str()?).parse()?;
         Ok(request)
     }

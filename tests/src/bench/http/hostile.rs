@@ -86,8 +86,8 @@ impl fmt::Display for Harm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::LargeBodies => "bodies of 1 GiB are sent",
-            Self::SlowHeaders => "1,000 send headers slowly",
-            Self::SlowBodies => "1,000 send bodies slowly",
+            Self::SlowHeaders => "1,000 clients send headers slowly",
+            Self::SlowBodies => "1,000 clients send bodies slowly",
             Self::IdleConnections => "10,000 connections are idle",
             Self::RapidResets => "streams are reset rapidly",
             Self::DeepJson => "deep JSON is sent",
@@ -238,7 +238,10 @@ impl Enemies {
                 pace.tick().await;
             }
             let (status, _) = callers.call(0, signed).await?;
-            anyhow::ensure!(status == StatusCode::BAD_REQUEST, "answered with {status}");
+            anyhow::ensure!(
+                status == StatusCode::BAD_REQUEST,
+                "expected status 400, got {status}"
+            );
             done.fetch_add(1, Ordering::Relaxed);
         }
     }

@@ -156,11 +156,11 @@ impl Part {
         let (ratio, pace) = (median(&ratios), median(&paces));
         writeln!(
             out,
-            "  while {harm} ({times} times, {pace:.0}/s): {ratio:.2} of the rate without"
+            "  while {harm} ({times} times, {pace:.0}/s): {ratio:.2} of the undisturbed rate"
         )?;
         Ok(beside.map(|beside| {
             Figure::rate(format!("Encrypt over HTTP/1.1 while {harm}"), &beside)
-                .by("without", ratio)
+                .by("undisturbed", ratio)
                 .ratio_must_be(Threshold::AtLeast(if harm == Harm::BadTokens {
                     0.8
                 } else {

@@ -57,7 +57,7 @@ impl Conductor<'_> {
         };
         let before = passed();
         until("the links to be used", WORKING_WITHIN, || async {
-            anyhow::ensure!(passed() > before, "nothing passes");
+            anyhow::ensure!(passed() > before, "the links carry no traffic");
             Ok(())
         })
         .await
@@ -104,7 +104,9 @@ impl Conductor<'_> {
     async fn await_return(&self, lost: &str) -> anyhow::Result<()> {
         until("the region to return", WORKING_WITHIN, || async {
             let losses = &self.disaster(lost, &["status"])?["Losses"];
-            let regions = losses["Regions"].as_array().context("a list")?;
+            let regions = losses["Regions"]
+                .as_array()
+                .context("disaster status has no list of regions")?;
             anyhow::ensure!(
                 regions.iter().all(|region| region["Returned"] == true),
                 "{losses}"
@@ -116,7 +118,7 @@ impl Conductor<'_> {
 
     fn heir_of(&self, lost: &str) -> anyhow::Result<&str> {
         let heir = self.cluster.regions().iter().find(|region| *region != lost);
-        Ok(heir.context("there is another region")?)
+        Ok(heir.context("the cluster has no other region")?)
     }
 
     /// Runs `kmsctl disaster` in the region that takes over.

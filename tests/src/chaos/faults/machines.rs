@@ -47,7 +47,7 @@ impl Conductor<'_> {
     }
 
     pub(super) async fn jump_clock(&mut self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
-        let by = one_of(&JUMPS_MS, &mut self.random).context("there are jumps")?;
+        let by = one_of(&JUMPS_MS, &mut self.random).context("no clock offsets are defined")?;
         let file = self.cluster.node(victim).data().join("fault-clock-offset-ms");
         fs::write(&file, by.to_string())?;
         tokio::time::sleep(step.held).await;
@@ -60,15 +60,15 @@ impl Conductor<'_> {
         let files = self.cluster.node(victim);
         let fault = files.data().join("fault-sync");
         fs::write(&fault, "")?;
-        let ended = until("the node to end", STOP_WITHIN, || async {
-            anyhow::ensure!(files.running().is_none(), "it runs");
+        let ended = until("the node to exit", STOP_WITHIN, || async {
+            anyhow::ensure!(files.running().is_none(), "the node is still running");
             Ok(File::open(files.data().join("lock"))?.try_lock()?)
         })
         .await;
         fs::remove_file(fault)?;
         ended?;
         self.cluster.start(victim)?;
-        Ok(format!("{victim} ended"))
+        Ok(format!("{victim} exited"))
     }
 
     /// Moves a node to a file system of its own, fills that for a while, and moves it back.
@@ -91,7 +91,10 @@ impl Conductor<'_> {
             let before = self.log_length(victim)?;
             let filler = Filler::start(&data)?;
             until("the disk to be full", WORKING_WITHIN, || async {
-                anyhow::ensure!(statvfs(&data)?.blocks_available() == 0, "it has room");
+                anyhow::ensure!(
+                    statvfs(&data)?.blocks_available() == 0,
+                    "the disk still has free space"
+                );
                 Ok(())
             })
             .await?;
@@ -103,10 +106,10 @@ impl Conductor<'_> {
                 .contains("the log cannot be written")
             {
                 block_in_place(|| files.wait_gone(STOP_WITHIN))?;
-                return Ok(format!("{victim} ended, and said why"));
+                return Ok(format!("{victim} exited and logged the reason"));
             }
             self.cluster.region_ready(&victim.region).await?;
-            Ok(format!("{victim} went on"))
+            Ok(format!("{victim} kept running"))
         };
         let filled = filled.await;
         block_in_place(|| self.cluster.stop(victim))?;
@@ -133,7 +136,7 @@ impl Conductor<'_> {
             .flatten();
         kinds.extend(snapshots.map(|file| (file.path(), "snapshot")));
         kinds.retain(|(path, _)| path.metadata().is_ok_and(|file| file.len() > 0));
-        let (path, word) = one_of(&kinds, &mut self.random).context("a node has files")?;
+        let (path, word) = one_of(&kinds, &mut self.random).context("the node has no data files")?;
         let whole = fs::read(path)?;
         let mut spoiled = whole.clone();
         let at = self.random.random_range(0..whole.len());
@@ -141,7 +144,7 @@ impl Conductor<'_> {
         fs::write(path, spoiled)?;
         let before = self.log_length(victim)?;
         let serves = self.cluster.start(victim).is_ok()
-            && until("the node to serve or to end", WORKING_WITHIN, || async {
+            && until("the node to serve or exit", WORKING_WITHIN, || async {
                 match files.running() {
                     Some(_) => self.cluster.answers(victim).await.map(|()| true),
                     None => Ok(false),
@@ -154,7 +157,11 @@ impl Conductor<'_> {
             fs::write(path, whole)?;
             self.cluster.start(victim)?;
         }
-        let outcome = if serves { "it serves" } else { "refused by name" };
+        let outcome = if serves {
+            "the node serves"
+        } else {
+            "the node exited and named the file"
+        };
         Ok(format!("byte {at} of {victim}'s {word}: {outcome}"))
     }
 

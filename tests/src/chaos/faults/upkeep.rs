@@ -28,20 +28,20 @@ impl Conductor<'_> {
             files.start(program, &[])?;
             self.cluster.region_ready(region).await?;
         }
-        Ok(format!("{forward} nodes forward, the others back"))
+        Ok(format!("nodes upgraded: {forward}; any others were rolled back"))
     }
 
     /// A fourth node joins, and the oldest leaves, whether it leads or not.
     pub(super) async fn churn(&mut self, step: &Step) -> anyhow::Result<String> {
         let region = &step.fault.region;
         let oldest = self.cluster.nodes_of(region).into_iter().next();
-        let oldest = oldest.context("a region has nodes")?;
+        let oldest = oldest.context("the region has no nodes")?;
         let newcomer = start_newcomer(self.cluster, region).await?;
         add_node(self.cluster, &newcomer).await?;
         remove_node(self.cluster, &oldest).await?;
         block_in_place(|| self.cluster.stop(&oldest))?;
         self.cluster.forget_node(&oldest)?;
         self.make_members_known().await?;
-        Ok(format!("{newcomer} in the place of {oldest}"))
+        Ok(format!("{newcomer} replaced {oldest}"))
     }
 }

@@ -87,7 +87,7 @@ impl Load {
     pub async fn stop(mut self) -> anyhow::Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.callers.join_next().await {
-            ended.context("a caller ended before its time")?;
+            ended.context("a caller panicked")?;
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use crate::chaos::history::{Ciphertext, Finding, Outcome};
 
-const PROMISE: &str = "every answered ciphertext decrypts";
+const PROMISE: &str = "every returned ciphertext decrypts";
 
 /// How a Decrypt is judged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,21 +25,21 @@ pub fn judge(
 ) -> Option<Finding> {
     let (key, made_in) = (&ciphertext.key, &ciphertext.region);
     let finding = |what: String| {
-        let what = format!("{key}: made in {made_in}, {what} in {region}");
+        let what = format!("{key}: encrypted in {made_in}, {what} in {region}");
         Some(Finding::new(PROMISE, what))
     };
     match (outcome, opened) {
         (Outcome::Acknowledged, Some(opened)) if opened == ciphertext.plaintext => None,
-        (Outcome::Acknowledged, _) => finding("opened to something else".to_owned()),
+        (Outcome::Acknowledged, _) => finding("decrypted to the wrong plaintext".to_owned()),
         (Outcome::Unknown, _) if when != When::AtTheEnd => None,
-        (Outcome::Unknown, _) => finding("not answered".to_owned()),
+        (Outcome::Unknown, _) => finding("no response".to_owned()),
         (Outcome::Refused(exception), _) if when != When::AtTheEnd && excused(exception) => None,
         (Outcome::Refused(exception), _)
             if when == When::Behind && exception == "KeyUnavailableException" =>
         {
             None
         }
-        (Outcome::Refused(exception), _) => finding(format!("refused with {exception}")),
+        (Outcome::Refused(exception), _) => finding(format!("rejected with {exception}")),
     }
 }
 

@@ -4,7 +4,7 @@ use crate::chaos::history::{Finding, Name};
 use crate::chaos::validate::observed::{Observed, ObservedKey};
 use std::collections::BTreeMap;
 
-const PROMISE: &str = "healed regions agree";
+const PROMISE: &str = "regions converge after recovery";
 
 /// Keys that are stuck, or that regions show differently in what they share.
 pub fn disagreements(observed: &Observed) -> Vec<Finding> {
@@ -39,7 +39,7 @@ fn of_one_key(id: &Name, copies: &[(&Name, &ObservedKey)]) -> Vec<Finding> {
         if primaries.len() != 1 {
             findings.push(Finding::new(
                 PROMISE,
-                format!("{id} has not one primary but {primaries:?}"),
+                format!("{id} must have exactly one primary, but has {primaries:?}"),
             ));
         }
     } else if !rest.is_empty() {

@@ -17,7 +17,7 @@ pub fn check(events: &[Event], rotated: &[Rotated], observed: &Observed) -> (Vec
         let changes: Vec<_> = of_place.iter().filter(|e| e.acknowledged()).collect();
         let Some(key) = observed.get(&place) else {
             if exists_here(&of_place) {
-                findings.push(lost(&place, "the key is not there"));
+                findings.push(lost(&place, "the key is missing"));
             }
             continue;
         };
@@ -121,7 +121,7 @@ fn replicas(events: &[Event], observed: &Observed) -> Vec<Finding> {
     });
     promised
         .filter(|place| !observed.contains_key(place))
-        .map(|place| lost(&place, "the replica is not there"))
+        .map(|place| lost(&place, "the replica is missing"))
         .collect()
 }
 
@@ -143,7 +143,7 @@ fn materials(rotated: &[Rotated], observed: &Observed) -> Vec<Finding> {
     for rotation in rotated {
         let asked = (rotation.region.clone(), rotation.key.clone());
         if rotation.after.is_subset(&rotation.before) {
-            findings.push(lost(&asked, "an acknowledged rotation made no material"));
+            findings.push(lost(&asked, "an acknowledged rotation added no key material"));
         }
         let holders = observed.iter().filter(|(place, _)| place.1 == rotation.key);
         for (place, key) in holders {
@@ -151,7 +151,7 @@ fn materials(rotated: &[Rotated], observed: &Observed) -> Vec<Finding> {
             findings.extend((rotation.after.iter().filter(|id| !holds(id))).map(|id| {
                 lost(
                     place,
-                    &format!("material {id} was shown after a rotation and is not there"),
+                    &format!("material {id} was listed after a rotation but is missing"),
                 )
             }));
         }
@@ -171,7 +171,7 @@ fn rotations(events: &[Event], observed: &Observed) -> Vec<Finding> {
             short.then(|| {
                 lost(
                     place,
-                    &format!("{rotations} rotations were acknowledged, but it has {materials} materials"),
+                    &format!("too few key materials: {materials}; acknowledged rotations: {rotations}"),
                 )
             })
         })
@@ -189,7 +189,7 @@ fn moves(events: &[Event], observed: &Observed) -> Vec<Finding> {
             (counter < moves + FIRST_EPOCH).then(|| {
                 lost(
                     place,
-                    &format!("{moves} moves of the primary were acknowledged, but its epoch is {counter}"),
+                    &format!("epoch {counter} is too low; acknowledged primary changes: {moves}"),
                 )
             })
         })

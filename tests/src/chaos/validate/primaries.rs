@@ -3,7 +3,7 @@
 use crate::chaos::history::{Claim, Finding, Moment, Name};
 use std::collections::BTreeMap;
 
-const PROMISE: &str = "one primary in an epoch";
+const PROMISE: &str = "at most one primary per epoch";
 
 /// Claims that contradict each other, or their own epoch. Planned moves raise the counter each time, so here two
 /// regions may not even share a counter.
@@ -29,7 +29,7 @@ pub fn contradictions(claims: &BTreeMap<Claim, Moment>) -> Vec<Finding> {
                 findings.push(Finding::new(
                     PROMISE,
                     format!(
-                        "{key}: {} and {claimant} both claim epoch {counter} (second first seen at {seen} us)",
+                        "{key}: {} and {claimant} both claim epoch {counter} (the latter since {seen} us)",
                         other.claimant
                     ),
                 ));

@@ -19,10 +19,7 @@ const PROGRAM: &str = "kubernetes_calls.py";
 async fn a_service_account_of_a_real_api_server_uses_a_key() -> anyhow::Result<()> {
     let binaries = std::env::var_os("CONCORD_KUBERNETES").map(PathBuf::from);
     let Some(binaries) = binaries.filter(|_| python().is_some()) else {
-        skipped(
-            TOPIC,
-            "there is no kube-apiserver (CONCORD_KUBERNETES) or no Python",
-        );
+        skipped(TOPIC, "CONCORD_KUBERNETES or CONCORD_PYTHON is not set");
         return Ok(());
     };
     let [region, _] = REGIONS;

@@ -13,7 +13,7 @@ const TOPIC: &str = "STS and OpenID Connect";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sts_validates_requests_and_tokens_and_obeys_blocks() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped(TOPIC, "no Python is named");
+        skipped(TOPIC, "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let [region, _] = REGIONS;
