@@ -167,7 +167,7 @@ async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
     let opened = kmsd(&cluster, &["verify-backup", "--config", &config, &file])?;
     let (keys, access_keys) = (&backup["opened"][0], &backup["opened"][1]);
     assert!(
-        opened.contains(&format!("all {keys} keys and {access_keys} access keys")),
+        opened.contains(&format!("decrypted {keys} keys and {access_keys} access keys")),
         "{opened}"
     );
 

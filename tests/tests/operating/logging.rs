@@ -147,7 +147,7 @@ async fn first_start_is_quiet_and_member_outage_is_logged_once() -> anyhow::Resu
             "this build can move its clock",
             "in plain HTTP",
             "(development mode)",
-            "(LimitNOFILE)",
+            "raise LimitNOFILE",
         ];
         let mut warnings = log_lines(&cluster, node, " WARN ")?;
         warnings.retain(|line| !known.iter().any(|text| line.contains(text)));

@@ -27,7 +27,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
     let refused = abandon(&cluster, here, gone)
         .err()
         .context("a reachable region was abandoned")?;
-    anyhow::ensure!(refused.to_string().contains("answer"), "{refused}");
+    anyhow::ensure!(refused.to_string().contains("reachable"), "{refused}");
     let mut kms = any_kms(&cluster, here)?;
     let (kept, deleted) = (
         create_key(&mut kms, true).await?,
@@ -41,7 +41,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
     cluster.kill_all(&cluster.nodes_of(gone))?;
     until("the region to be unreachable", SETTLED, || async {
         let done = abandon(&cluster, here, gone)?;
-        anyhow::ensure!(done.contains("2 keys go on without"), "{done}");
+        anyhow::ensure!(done.contains("abandoned 2 replicas"), "{done}");
         Ok(())
     })
     .await?;

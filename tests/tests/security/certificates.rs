@@ -105,7 +105,7 @@ async fn invalid_files_fail_check_config_and_are_not_reloaded() -> anyhow::Resul
     anyhow::ensure!(new.0, "a new node: {}", new.1);
     cluster.bring_up().await?;
     let (is_fine, printed) = check_files(&cluster, &node)?;
-    anyhow::ensure!(is_fine && printed.contains("the node runs"), "{printed}");
+    anyhow::ensure!(is_fine && printed.contains("the node is running"), "{printed}");
 
     let issue = |listener: &str, authority: &str, id: u64, valid_for| {
         let subject = Subject {

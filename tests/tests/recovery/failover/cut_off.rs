@@ -165,9 +165,11 @@ async fn adopt_rolled_back_change(
         gauge(cluster, &NodeName::new(LOST, 1), "kms_undone_changes")?,
         1.0
     );
-    let status = cluster.kmsctl(&["--context", LOST, "replication", "status"])?;
+    let status = cluster.kmsctl(&["--context", LOST, "replication", "status", "--verbose"])?;
     assert!(
-        status.contains("newest resolution: ") && status.contains("kept aside: 1 (kmsctl disaster review)"),
+        status.contains("newest resolution: ")
+            && status.contains("rolled_back_changes")
+            && status.contains("had made to 1 key."),
         "{status}"
     );
     let early = disaster(cluster, LOST, &["adopt", "--all"])

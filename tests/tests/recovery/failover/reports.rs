@@ -172,7 +172,7 @@ async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> 
     assert!(is_member()?);
     let (code, screen) = on_terminal(&cluster, "disaster discard --all", "no")?;
     assert!(
-        code == Some(2) && screen.contains("not confirmed"),
+        code == Some(2) && screen.contains("cancelled at the prompt"),
         "{code:?} {screen}"
     );
 
