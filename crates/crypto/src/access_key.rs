@@ -1,5 +1,5 @@
-//! Secrets of access keys: made here, shown once by whoever made them, wrapped at rest, and opened to verify a
-//! signature. A secret is 40 characters of the base64 alphabet, as AWS's are, and stands for 30 random bytes.
+//! Generates and wraps secret access keys. As in AWS, a secret is 40 base64 characters, which encode 30
+//! random bytes. It is shown once at creation, stored wrapped, and unwrapped to verify request signatures.
 
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -15,7 +15,7 @@ const RANDOM_BYTES: usize = 30;
 const PURPOSE: &str = "sigv4";
 const CONTEXT_LABEL: &str = "concord.kms/access-key-place/v1";
 
-/// Makes a secret.
+/// Generates a secret access key.
 ///
 /// # Errors
 /// [`CryptoError::Library`].
@@ -27,23 +27,22 @@ pub fn generate_access_key_secret(rng: &mut dyn CryptoRng) -> Result<SecretBytes
     Ok(secret)
 }
 
-/// Whether bytes have the form of a secret; in time that depends on their form only.
+/// Returns whether `bytes` is a well-formed secret. The timing depends only on the format, not on the value.
 pub(crate) fn is_secret(bytes: &[u8]) -> bool {
     let allowed = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
     bytes.len() == ACCESS_KEY_SECRET_CHARS && bytes.iter().all(allowed)
 }
 
-/// Where the wrapped secret of an access key belongs. Every part is bound, as is the wrapping key's id; bytes moved to
-/// another place do not open.
+/// The row that a wrapped secret belongs to. Unwrapping fails if any field or the wrapping key's id differs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessKeyPlace<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
-    /// The region whose row this is.
+    /// The region that stores the row.
     pub region: &'a RegionName,
     /// The account of the access key's principal.
     pub account: AccountId,
-    /// The access key.
+    /// The access key's id.
     pub id: AccessKeyId,
     /// The version of the row's encoding, so that an old row is not read as a new one.
     pub row_format: u64,
@@ -61,7 +60,7 @@ impl AccessKeyPlace<'_> {
 }
 
 impl WrappingKey {
-    /// Wraps the secret of an access key for its place.
+    /// Wraps a secret access key, binding it to `context`.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -74,10 +73,11 @@ impl WrappingKey {
         self.wrap(PURPOSE, context.fields().as_bytes(), secret.expose(), rng)
     }
 
-    /// Unwraps what [`WrappingKey::wrap_access_key_secret`] made for the same place.
+    /// Unwraps the output of [`WrappingKey::wrap_access_key_secret`].
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`], whatever is wrong; [`CryptoError::StoredFormat`] when the bytes open but are no secret.
+    /// [`CryptoError::Unwrap`] if decryption fails, or [`CryptoError::StoredFormat`] if the plaintext is not
+    /// a well-formed secret.
     pub fn unwrap_access_key_secret(
         &self,
         context: &AccessKeyPlace<'_>,

@@ -1,23 +1,24 @@
-//! BER of private keys that callers bring, written anew as DER (X.690). Some tools spell lengths in more bytes than they need, leave
-//! them open, or cut strings into parts. What reads keys here takes DER only, which has one spelling.
+//! Converts imported private keys from BER to DER (X.690). Some tools emit non-minimal lengths, indefinite
+//! lengths or constructed strings, but the key parsers accept only DER.
 
 use crate::SecretBytes;
 use zeroize::Zeroizing;
 
-/// PKCS#8 has six levels at most, attributes included.
+/// The maximum nesting depth. PKCS#8 needs at most six levels, including attributes.
 const DEPTH_MAX: usize = 16;
 
 const CONSTRUCTED: u8 = 0x20;
 const OCTET_STRING: u8 = 0x04;
 const END_OF_CONTENTS: [u8; 2] = [0, 0];
 
-/// One value, its contents in DER.
+/// An ASN.1 value whose contents are DER-encoded.
 struct Element {
     tag: u8,
     contents: Zeroizing<Vec<u8>>,
 }
 
-/// DER of a PKCS#8 PrivateKeyInfo, and of the private key inside; `None` if it is no BER. What is DER stays as it is.
+/// Converts a PKCS#8 PrivateKeyInfo, including the private key inside it, to DER. DER input is unchanged.
+/// Returns `None` if the input is not valid BER.
 pub(crate) fn private_key_to_der(ber: &[u8]) -> Option<SecretBytes> {
     let mut rest = ber;
     let element = read(&mut rest, 0).filter(|_| rest.is_empty())?;
@@ -28,7 +29,7 @@ pub(crate) fn private_key_to_der(ber: &[u8]) -> Option<SecretBytes> {
 
 fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
     let (&tag, after_tag) = input.split_first()?;
-    // Tags of several bytes occur in no key.
+    // No key format uses multi-byte tags.
     if tag & 0x1f == 0x1f || depth > DEPTH_MAX {
         return None;
     }
@@ -41,7 +42,7 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
         }
         None => (after_length, true),
     };
-    // As long as it can get, so that no growing buffer leaves copies behind.
+    // Allocate the maximum size up front, so that reallocation leaves no copies of the key in memory.
     let mut contents = Zeroizing::new(Vec::with_capacity(body.len()));
     if tag & CONSTRUCTED == 0 {
         contents.extend_from_slice(Some(body).filter(|_| !is_indefinite)?);
@@ -68,7 +69,8 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
     Some(convert_inner_key(Element { tag, contents }, depth))
 }
 
-/// The string that is a direct part of PKCS#8 holds the private key, which is BER, too.
+/// Converts the contents of PKCS#8's `privateKey` OCTET STRING, which are BER too. Other elements are
+/// unchanged.
 fn convert_inner_key(element: Element, depth: usize) -> Element {
     let mut rest = &element.contents[..];
     if depth != 1 || element.tag != OCTET_STRING {
@@ -87,7 +89,7 @@ fn convert_inner_key(element: Element, depth: usize) -> Element {
     }
 }
 
-/// A length, `None` where it is left open, and what follows it.
+/// Returns the length (`None` if indefinite) and the remaining input.
 fn read_length(input: &[u8]) -> Option<(Option<usize>, &[u8])> {
     let (&first, rest) = input.split_first()?;
     match first {
@@ -148,13 +150,13 @@ mod tests {
     #[test]
     fn ber_lengths_and_constructed_strings_become_der() {
         for (ber, expected) in [
-            // A long length.
+            // A non-minimal length.
             ("30820003020105", "3003020105"),
-            // An open one, in an open one.
+            // Nested indefinite lengths.
             ("3080308002010500000000", "30053003020105"),
-            // A string in two parts, the second cut again.
+            // A constructed string whose second part is also constructed.
             ("308024800401012480040102040103000000000000", "30050403010203"),
-            // The private key in a string of PKCS#8.
+            // The private key inside a PKCS#8 OCTET STRING.
             ("3007040530800000ff", "3007040530800000ff"),
             ("300604043080 0000", "300404023000"),
         ] {

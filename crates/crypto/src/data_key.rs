@@ -1,12 +1,12 @@
-//! Data keys and random bytes made for a caller; never stored.
+//! Generates data keys and random bytes for callers. They are never stored.
 
 use crate::error::CryptoError;
 use crate::{CryptoRng, SecretBytes};
 
-/// Most bytes of one data key or of one GenerateRandom, as the AWS KMS service model bounds `NumberOfBytes`.
+/// The maximum `NumberOfBytes` for a data key or for GenerateRandom, as in AWS KMS.
 pub const NUMBER_OF_BYTES_MAX: u32 = 1_024;
 
-/// How many bytes to make: 1 to [`NUMBER_OF_BYTES_MAX`].
+/// A requested length, from 1 to [`NUMBER_OF_BYTES_MAX`] bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NumberOfBytes(u16);
 
@@ -16,7 +16,7 @@ impl NumberOfBytes {
     /// `KeySpec` AES_256: 32 bytes.
     pub const AES_256: Self = Self(32);
 
-    /// A number as the caller gave it.
+    /// Validates a requested length.
     ///
     /// # Errors
     /// [`CryptoError::NumberOfBytes`] unless it is 1 to [`NUMBER_OF_BYTES_MAX`].
@@ -27,19 +27,19 @@ impl NumberOfBytes {
         }
     }
 
-    /// The number.
+    /// Returns the length in bytes.
     pub const fn get(self) -> usize {
         self.0 as usize
     }
 }
 
-/// Makes a data key. The caller of the service gets it in plaintext, or only as a ciphertext of
+/// Generates a data key. The service returns it as plaintext, encrypted with
 /// [`symmetric::encrypt`](crate::symmetric::encrypt), or both.
 pub fn generate_data_key(length: NumberOfBytes, rng: &mut dyn CryptoRng) -> SecretBytes {
     SecretBytes::random(length.get(), rng)
 }
 
-/// Makes the answer of GenerateRandom. Secret, because callers make keys of it.
+/// Generates the bytes for GenerateRandom. They are treated as secret, because callers use them as keys.
 pub fn generate_random(length: NumberOfBytes, rng: &mut dyn CryptoRng) -> SecretBytes {
     SecretBytes::random(length.get(), rng)
 }

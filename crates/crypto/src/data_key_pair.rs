@@ -1,4 +1,4 @@
-//! Data key pairs made for a caller; never stored.
+//! Generates data key pairs for callers. They are never stored.
 
 use crate::ecc::EccMaterial;
 use crate::error::CryptoError;
@@ -9,18 +9,22 @@ use ml_kem::pkcs8::{EncodePrivateKey, EncodePublicKey};
 use ml_kem::{FromSeed, Kem, MlKem512, MlKem768, MlKem1024, Seed};
 use zeroize::Zeroizing;
 
-/// A key pair in the encodings that the caller of the service gets.
+/// A key pair in the encodings that the API returns.
 pub struct DataKeyPair {
-    /// PKCS#8 DER (RFC 5958). RSA: RSAPrivateKey (RFC 8017). The Weierstrass curves: ECPrivateKey (RFC 5915) with the
-    /// public key. Edwards25519: RFC 8410, version 1. ML-KEM: RFC 9935, the 64-byte seed alone, which OpenSSL 3.5 and
-    /// AWS-LC read; the expanded key follows from it, and two forms in one key could disagree.
+    /// The private key as PKCS#8 DER (RFC 5958):
+    ///
+    /// - RSA: RSAPrivateKey (RFC 8017).
+    /// - Weierstrass curves: ECPrivateKey (RFC 5915), including the public key.
+    /// - Edwards25519: RFC 8410, version 1.
+    /// - ML-KEM: only the 64-byte seed (RFC 9935), which OpenSSL 3.5 and AWS-LC can read. The expanded key is
+    ///   omitted, because it can be derived and the two forms could disagree.
     pub private_key_der: SecretBytes,
-    /// DER of SubjectPublicKeyInfo (RFC 5280).
+    /// The public key as a DER-encoded SubjectPublicKeyInfo (RFC 5280).
     pub public_key_der: Vec<u8>,
 }
 
-/// Makes a data key pair. RSA takes from 50 ms to some seconds of processor time. `rng` makes what is made of plain
-/// random bytes; the other key pairs come from AWS-LC's own generator.
+/// Generates a data key pair. RSA takes between 50 ms and several seconds of CPU time. Ed25519 and ML-KEM
+/// seeds come from `rng`, and other keys from AWS-LC's own generator.
 ///
 /// # Errors
 /// [`CryptoError::Library`].
@@ -56,7 +60,7 @@ fn generate_ecc(spec: KeySpec, rng: &mut dyn CryptoRng) -> Result<DataKeyPair, C
     })
 }
 
-/// From a seed of d, then z (FIPS 203, Algorithm 19).
+/// Generates an ML-KEM pair from a random seed `d || z` (FIPS 203, Algorithm 19).
 fn generate_ml_kem<K>(rng: &mut dyn CryptoRng) -> Result<DataKeyPair, CryptoError>
 where
     K: Kem + FromSeed<SeedSize = U64>,

@@ -1,7 +1,8 @@
-//! Material of an elliptic-curve key: ECDSA and ECDH on the curves of FIPS 186-5 and SEC 2, and Ed25519 (RFC 8032).
+//! Elliptic-curve key material: ECDSA and ECDH on the curves of FIPS 186-5 and SEC 2, and Ed25519 (RFC 8032).
 //!
-//! What is stored is PKCS#8 DER in one encoding per curve (`encoding`), whatever encoding a key was imported in, so that
-//! the same key always has the same bytes and the same commitment. The key objects are made once and kept.
+//! Keys are stored as PKCS#8 DER in one canonical encoding per curve (see `encoding`), however they were
+//! imported. The same key therefore always has the same bytes and the same commitment. Parsed key objects are
+//! created once and reused.
 
 mod curve;
 mod edwards;
@@ -40,7 +41,7 @@ enum EccKey {
 }
 
 impl EccMaterial {
-    /// A new key. Scalars come from AWS-LC's generator; an Ed25519 seed is plain random bytes, so `rng` makes it.
+    /// Generates a key. Scalars come from AWS-LC's generator, and Ed25519 seeds from `rng`.
     pub(crate) fn generate(spec: KeySpec, rng: &mut dyn CryptoRng) -> Result<Self, CryptoError> {
         if spec == KeySpec::EccNistEdwards25519 {
             let seed = SecretBytes::random(encoding::ED25519_SEED_BYTES, rng);
@@ -52,7 +53,7 @@ impl EccMaterial {
         Self::weierstrass(curve, WeierstrassKey::from_pair(curve, pair))
     }
 
-    /// Takes the bytes that [`EccMaterial::bytes`] gave, and no other encoding of the same key.
+    /// Parses the output of [`EccMaterial::bytes`]. Any other encoding of the same key is rejected.
     pub(crate) fn from_stored(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
         let material = Self::read(spec, bytes, CryptoError::StoredFormat)?;
         if material.bytes() != bytes {
@@ -61,12 +62,12 @@ impl EccMaterial {
         Ok(material)
     }
 
-    /// Takes PKCS#8 DER as anybody may write it.
+    /// Parses an imported key in any supported PKCS#8 DER encoding.
     pub(crate) fn import(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
         Self::read(spec, bytes, CryptoError::ImportedMaterial)
     }
 
-    /// A key of a Weierstrass curve from nothing but its scalar.
+    /// Builds a key on a Weierstrass curve from its private scalar.
     #[cfg(test)]
     pub(crate) fn from_scalar(spec: KeySpec, scalar: &[u8]) -> Result<Self, CryptoError> {
         let curve = Curve::of(spec)?;
@@ -127,7 +128,8 @@ impl EccMaterial {
         &self.public_key_der
     }
 
-    /// Signs. `signing` has checked that spec, algorithm, message type and digest length fit.
+    /// Signs a message. The `signing` module has already validated the algorithm, message type and digest
+    /// length.
     pub(crate) fn sign(
         &self,
         algorithm: SigningAlgorithm,
@@ -140,7 +142,7 @@ impl EccMaterial {
         }
     }
 
-    /// Verifies what `sign` made.
+    /// Verifies a signature.
     pub(crate) fn verify(
         &self,
         algorithm: SigningAlgorithm,
@@ -154,7 +156,7 @@ impl EccMaterial {
         }
     }
 
-    /// ECDH with a peer's public key, as DER of SubjectPublicKeyInfo.
+    /// Performs ECDH with a peer's DER-encoded SubjectPublicKeyInfo.
     pub(crate) fn derive_shared_secret(
         &self,
         peer_public_key_der: &[u8],

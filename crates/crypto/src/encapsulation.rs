@@ -1,10 +1,10 @@
-//! Shared secrets that are made for the holder of a key.
+//! Key encapsulation with ML-KEM.
 
 use crate::SecretBytes;
 use crate::error::CryptoError;
 use crate::material::KeyMaterial;
 
-/// A shared secret, and the ciphertext from which the key's holder gets it.
+/// A shared secret, and the ciphertext from which the private key recovers it.
 pub struct Encapsulated {
     /// 32 bytes.
     pub shared_secret: SecretBytes,
@@ -12,10 +12,10 @@ pub struct Encapsulated {
     pub ciphertext: Vec<u8>,
 }
 
-/// Makes a shared secret for this key (FIPS 203, ML-KEM.Encaps), with randomness of AWS-LC.
+/// Generates a shared secret for this key (FIPS 203, ML-KEM.Encaps), using AWS-LC's random generator.
 ///
 /// # Errors
-/// [`CryptoError::WrongSpec`] when the key is not of ML-KEM.
+/// [`CryptoError::WrongSpec`] if the key is not an ML-KEM key.
 pub fn encapsulate(material: &KeyMaterial) -> Result<Encapsulated, CryptoError> {
     match material {
         KeyMaterial::MlKem(key) => key.encapsulate(),
@@ -23,11 +23,14 @@ pub fn encapsulate(material: &KeyMaterial) -> Result<Encapsulated, CryptoError> 
     }
 }
 
-/// Takes the shared secret out of a ciphertext (FIPS 203, ML-KEM.Decaps). A ciphertext of the right length that was not
-/// made for this key gives 32 other bytes, which look random and are the same each time: ML-KEM rejects implicitly.
+/// Recovers the shared secret from a ciphertext (FIPS 203, ML-KEM.Decaps).
+///
+/// ML-KEM rejects implicitly: an invalid ciphertext of the right length yields 32 deterministic, pseudorandom
+/// bytes instead of an error.
 ///
 /// # Errors
-/// [`CryptoError::InvalidCiphertext`] for a wrong length; [`CryptoError::WrongSpec`] when the key is not of ML-KEM.
+/// [`CryptoError::InvalidCiphertext`] for a wrong length, or [`CryptoError::WrongSpec`] if the key is not an
+/// ML-KEM key.
 pub fn decapsulate(material: &KeyMaterial, ciphertext: &[u8]) -> Result<SecretBytes, CryptoError> {
     match material {
         KeyMaterial::MlKem(key) => key.decapsulate(ciphertext),

@@ -1,10 +1,10 @@
-//! The committing envelope shared by ciphertexts and wrapped keys.
-//! Layout: docs/reference/formats.md, "The envelope".
+//! Key-committing authenticated encryption, used for symmetric ciphertexts and wrapped keys. See "The
+//! envelope" in docs/reference/formats.md.
 //!
-//! Every message has its own key, because many nodes seal under one key without a shared counter, so the
-//! zero nonce is used once per key (SP 800-38D section 8). AES-GCM alone does not commit to its key; the
-//! commitment is a second output of the same derivation, compared in constant time; a message opens when both the
-//! commitment and the tag are right.
+//! Many nodes encrypt under the same key without a shared counter, so each message gets its own derived key.
+//! The all-zero nonce is thus used once per key (SP 800-38D section 8). AES-GCM does not commit to its key,
+//! so the derivation also produces a commitment, which is compared in constant time. Decryption succeeds only
+//! if both the commitment and the tag are valid.
 
 use crate::error::CryptoError;
 use crate::{CryptoRng, SecretBytes, SecretKey256};
@@ -22,21 +22,21 @@ pub(crate) const SALT_BYTES: usize = 32;
 pub(crate) const COMMITMENT_BYTES: usize = 32;
 pub(crate) const TAG_BYTES: usize = 16;
 
-/// What the envelope adds to prefix and plaintext, in bytes.
+/// The number of bytes that the envelope adds to the prefix and the plaintext.
 pub(crate) const OVERHEAD_BYTES: usize = SALT_BYTES + COMMITMENT_BYTES + TAG_BYTES;
 
-/// What an envelope is bound to beside its own bytes.
+/// The external data that an envelope authenticates.
 pub(crate) struct Binding<'a> {
-    /// Enters the key derivation, as a SHA-256 hash.
+    /// Hashed with SHA-256 into the context of the key derivation.
     pub(crate) bound: &'a [u8],
-    /// Enters the AEAD's additional data in full.
+    /// Appended to the AEAD's additional data.
     pub(crate) aad: &'a [u8],
 }
 
-/// The envelope does not open. Whoever calls turns it into the error of the party at fault.
+/// The envelope is invalid. Callers convert this to the [`CryptoError`] that fits the source of the data.
 pub(crate) struct DecryptionFailed;
 
-/// Seals `plaintext` under a key derived for this one message.
+/// Encrypts `plaintext` under a key derived for this message.
 pub(crate) fn encrypt(
     key: &SecretKey256,
     prefix: &[u8],
@@ -45,8 +45,8 @@ pub(crate) fn encrypt(
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
     let body_start = prefix.len() + SALT_BYTES + COMMITMENT_BYTES;
-    // The plaintext is encrypted where it lies in the output: the capacity is exact, so the buffer never
-    // moves and leaves a copy behind.
+    // The plaintext is encrypted in place in the output. The capacity is exact, so the buffer is never
+    // reallocated, which could leave a copy of the plaintext in memory.
     let mut envelope = Vec::with_capacity(prefix.len() + plaintext.len() + OVERHEAD_BYTES);
     envelope.extend_from_slice(prefix);
     envelope.resize(prefix.len() + SALT_BYTES, 0);
@@ -65,8 +65,7 @@ pub(crate) fn encrypt(
     Ok(envelope)
 }
 
-/// Opens what [`encrypt`] made with the same key, prefix and binding. `envelope` must begin with a prefix of
-/// `prefix_bytes` that the caller has already examined.
+/// Decrypts the output of [`encrypt`]. The caller must already have validated the first `prefix_bytes` bytes.
 pub(crate) fn decrypt(
     key: &SecretKey256,
     prefix_bytes: usize,
@@ -100,7 +99,7 @@ pub(crate) fn decrypt(
             &Tag::from(*tag),
         )
         .is_ok();
-    // Both checks are always made, so that the time to refuse does not tell which of them failed.
+    // Always perform both checks, so that timing does not reveal which one failed.
     if bool::from(committed & Choice::from(u8::from(authentic))) {
         Ok(plaintext)
     } else {
@@ -117,8 +116,8 @@ fn cipher(key: &SecretKey256, context: &[u8]) -> Result<Aes256Gcm, CryptoError> 
     Ok(Aes256Gcm::new(message_key.expose().into()))
 }
 
-/// SP 800-108r1 section 4.1 with HMAC-SHA256 and one block of output. The library prepends the counter;
-/// label, separator, context and length are ours.
+/// Derives a 256-bit key with HMAC-SHA256 in counter mode (SP 800-108r1 section 4.1). The library prepends
+/// the counter, and this function supplies the label, separator, context and length.
 pub(crate) fn derive(key: &SecretKey256, label: &[u8], context: &[u8]) -> Result<SecretKey256, CryptoError> {
     let algorithm = get_kbkdf_ctr_hmac_algorithm(KbkdfCtrHmacAlgorithmId::Sha256)
         .ok_or(CryptoError::Library("no SP 800-108 with HMAC-SHA256"))?;
@@ -140,8 +139,8 @@ mod tests {
         aad: b"aad",
     };
 
-    /// Seals like [`encrypt`], except that the commitment is replaced before the AEAD covers it: the tag is right
-    /// and only the comparison of the commitment can refuse.
+    /// Like [`encrypt`], but alters the commitment before the AEAD authenticates it. The tag is then valid,
+    /// so only the commitment check can reject the message.
     fn encrypt_with_commitment(key: &SecretKey256, replace: impl FnOnce(&mut [u8; 32])) -> Vec<u8> {
         let salted = [PREFIX, &[7; SALT_BYTES]].concat();
         let context = derivation_context(&salted, BINDING.bound);

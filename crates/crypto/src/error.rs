@@ -1,103 +1,106 @@
-//! The crate's errors, grouped by whose fault they are.
+//! The crate's errors, grouped by the party that caused them.
 
 use kms_domain::vocabulary::{KeySpec, SigningAlgorithm};
 
-/// Why an operation of this crate failed. No variant tells which of several checks on secret-dependent bytes failed.
+/// An error from a cryptographic operation. No variant reveals which of several checks on secret data failed.
+/// [`CryptoError::fault`] returns the party responsible.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CryptoError {
-    /// Caller: a plaintext is not 1 to 4,096 bytes long.
+    /// The plaintext is not 1 to 4,096 bytes long.
     #[error("the plaintext must be 1 to 4096 bytes")]
     PlaintextLength,
-    /// Caller: a requested number of random bytes is not 1 to 1,024.
+    /// The requested number of random bytes is not 1 to 1,024.
     #[error("the number of bytes must be 1 to 1024")]
     NumberOfBytes,
-    /// Caller: a ciphertext does not open, whatever the reason: its length, its version, the key, the material,
-    /// the account, the encryption context or any of its bytes.
+    /// The ciphertext cannot be decrypted. This covers a wrong length, version, key, material, account or
+    /// encryption context, and any modification.
     #[error("invalid ciphertext")]
     InvalidCiphertext,
-    /// Caller: a signature is not this key's over this message, whatever the reason.
+    /// The signature is not valid for this key and message.
     #[error("invalid signature")]
     InvalidSignature,
-    /// Caller: a message authentication code is not this key's over this message, whatever the reason.
+    /// The MAC is not valid for this key and message.
     #[error("invalid MAC")]
     InvalidMac,
-    /// Caller: a DIGEST message is not as long as the algorithm's digest.
+    /// A DIGEST message does not have the length of the algorithm's digest.
     #[error("Digest is invalid length for algorithm {0}.")]
     DigestLength(SigningAlgorithm),
-    /// Caller: an EXTERNAL_MU message is not 64 bytes.
+    /// An EXTERNAL_MU message is not 64 bytes long.
     #[error("Message representative mu is invalid length for algorithm {0}.")]
     MuLength(SigningAlgorithm),
-    /// Caller: a plaintext is longer than RSA-OAEP can take under this key: `max_bytes`.
+    /// The plaintext is too long for RSA-OAEP with this key.
     #[error("RSA-OAEP can encrypt at most {max_bytes} bytes with this key")]
     OaepPlaintextLength {
         /// Longest plaintext, in bytes.
         max_bytes: usize,
     },
-    /// Caller: the other party's public key is not an acceptable key of this curve.
+    /// The other party's public key is not a valid key on this curve.
     #[error("the public key is not acceptable: {0}")]
     PublicKey(&'static str),
-    /// Caller: imported bytes are no acceptable material of the key's spec.
+    /// The imported bytes are not valid key material for the key's spec.
     #[error("the key material is not acceptable: {0}")]
     ImportedMaterial(&'static str),
-    /// Caller: an import token was not made for this key of this region, or was altered.
+    /// The import token was modified, or was issued for another key or region.
     #[error("invalid import token")]
     ImportToken,
-    /// Caller: wrapped bytes do not open under the import wrapping key, whatever the reason.
+    /// The imported key material cannot be decrypted with the import wrapping key.
     #[error("cannot decrypt the imported key material")]
     ImportUnwrap,
-    /// The material's kind cannot do what is asked; callers check usage, spec and algorithm before.
+    /// The key material does not support the operation. This is a bug, because the server validates the key
+    /// usage, spec and algorithm first.
     #[error("key spec {0} does not support this operation")]
     WrongSpec(KeySpec),
 
-    /// Stored data: cannot decrypt: the key is wrong, or the data was damaged or moved.
+    /// Wrapped data cannot be decrypted with this key, purpose and context.
     #[error("cannot decrypt: the key is wrong, or the data was damaged or moved")]
     Unwrap,
-    /// Stored data: bytes that opened correctly are not well formed, or were written by a newer version.
+    /// Stored data is malformed or was written by a newer version.
     #[error("stored data is malformed: {0}")]
     StoredFormat(&'static str),
 
-    /// Operator: the root key's sealed form cannot be used.
+    /// The root key cannot be unsealed.
     #[error("root key: {0}")]
     RootKey(&'static str),
 
-    /// Another region: a signature is not the pinned region's over these fields.
+    /// A signature does not verify with the peer region's pinned signing key.
     #[error("the signature does not match the region's pinned signing key")]
     PeerSignature,
-    /// Another region: a frame is malformed, of another version or suite, or does not open for this place.
+    /// A peer region's frame is malformed, has an unknown version or suite, or cannot be decrypted in this
+    /// context.
     #[error("cannot decrypt data from a peer region: it is malformed or was encrypted for a different use")]
     PeerFrame,
-    /// Another region: the material does not match the commitment that travelled with it.
+    /// Key material from a peer region does not match the commitment sent with it.
     #[error("key material from a peer region does not match its commitment")]
     PeerCommitment,
-    /// Another region: its HPKE public key is refused.
+    /// A peer region's HPKE public key is invalid.
     #[error("HPKE public key rejected: {0}")]
     PeerKey(&'static str),
 
-    /// This build: a key spec has no operations yet.
+    /// This operation is not implemented for the key spec.
     #[error("key spec {0} is not supported")]
     SpecNotSupported(KeySpec),
-    /// This build: the cryptographic library failed on inputs it must accept.
+    /// The cryptographic library failed on valid input.
     #[error("the cryptographic library failed: {0}")]
     Library(&'static str),
 }
 
-/// Who has to act for an operation to succeed.
+/// The party responsible for an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Whoever called the service.
+    /// The API caller sent invalid input.
     Caller,
-    /// Whoever keeps this region's rows: they were damaged, edited or moved.
+    /// This region's stored data was damaged, modified or moved.
     StoredData,
-    /// The operator who holds the root key.
+    /// The operator supplied an unusable root key.
     Operator,
-    /// Another region.
+    /// A peer region sent invalid data.
     Peer,
-    /// This program.
+    /// The service itself has a bug.
     Own,
 }
 
 impl CryptoError {
-    /// Who has to act.
+    /// Returns the party responsible for this error.
     pub const fn fault(&self) -> Fault {
         match self {
             Self::PlaintextLength

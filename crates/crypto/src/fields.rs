@@ -1,25 +1,26 @@
-//! Bound byte strings: what a seal, a signature or a commitment is tied to, without ambiguity.
+//! Encodes the data that a ciphertext, signature or commitment is bound to. See "Bound strings" in
+//! docs/reference/formats.md.
 //!
-//! Every part is preceded by its length, so no two different lists of parts have the same bytes.
+//! Each part is prefixed with its length, so different lists of parts never have the same encoding.
 
 use kms_domain::vocabulary::{AccountId, Epoch, Incarnation, KeyId, MaterialId, RegionName};
 
-/// A label and named parts in a fixed order, each as `u32be(length) || bytes`.
+/// A label followed by a fixed sequence of parts, each encoded as `u32be(length) || bytes`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fields(Vec<u8>);
 
 impl Fields {
-    /// Begins with the label that tells this use from every other, such as `concord.kms/wrap/v1`.
+    /// Starts with a domain separation label, such as `concord.kms/wrap/v1`.
     pub fn new(label: &str) -> Self {
         Self(Vec::with_capacity(256)).text(label)
     }
 
-    /// No label: only for the one string that has none, what a ciphertext is bound to.
+    /// Starts without a label. Only the format of symmetric ciphertexts uses this.
     pub(crate) fn unlabelled() -> Self {
         Self(Vec::with_capacity(256))
     }
 
-    /// Adds bytes. At most `u32::MAX` of them, which every caller's own limit is far below.
+    /// Adds bytes. Panics above `u32::MAX` bytes, which is far above the limit of every input.
     #[must_use]
     pub fn bytes(mut self, part: &[u8]) -> Self {
         let length = u32::try_from(part.len()).expect("limits on every input keep a bound part below 4 GiB");
@@ -78,7 +79,7 @@ impl Fields {
             .incarnation(&epoch.incarnation)
     }
 
-    /// The encoded bytes.
+    /// Returns the encoded bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

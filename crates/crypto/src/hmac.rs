@@ -1,4 +1,5 @@
-//! Material of an HMAC key (FIPS 198-1), by AWS-LC. A key is as long as its digest, an imported one up to 1,024 bits long.
+//! HMAC key material (FIPS 198-1), implemented with AWS-LC. Generated keys have the length of their digest.
+//! Imported keys can be up to 1,024 bits long.
 
 use crate::error::CryptoError;
 use crate::{CryptoRng, SecretBytes};
@@ -28,7 +29,7 @@ impl HmacMaterial {
         Self::of_allowed_length(spec, bytes, refusal)
     }
 
-    /// Takes at least as many bytes as the digest has.
+    /// Imports a key that is at least as long as the digest and at most 128 bytes.
     pub(crate) fn import(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
         let refusal = match spec {
             KeySpec::Hmac224 => "HMAC_224 key material must be 28 to 128 bytes",
@@ -49,7 +50,7 @@ impl HmacMaterial {
         })
     }
 
-    /// Whether it is longer than its digest, which it can only be if it was imported.
+    /// Returns whether the key is longer than its digest, which is possible only for imported keys.
     pub fn is_long(&self) -> bool {
         key_bytes(self.spec).is_ok_and(|length| self.bytes.len() > length)
     }
@@ -62,12 +63,12 @@ impl HmacMaterial {
         self.bytes.expose()
     }
 
-    /// The whole code, never a truncated one.
+    /// Computes the full-length MAC.
     pub(crate) fn generate_mac(&self, algorithm: MacAlgorithm, message: &[u8]) -> Vec<u8> {
         hmac::sign(&self.key(algorithm), message).as_ref().to_vec()
     }
 
-    /// Compares in constant time. A code of another length is none.
+    /// Verifies a MAC in constant time. Truncated MACs are rejected.
     pub(crate) fn verify_mac(
         &self,
         algorithm: MacAlgorithm,
@@ -77,8 +78,8 @@ impl HmacMaterial {
         hmac::verify(&self.key(algorithm), message, mac).map_err(|_| CryptoError::InvalidMac)
     }
 
-    /// AWS-LC's key, made for each call and cleansed after it: that is two blocks of hashing, and saves a second copy of
-    /// the secret that would live as long as the first.
+    /// Creates AWS-LC's key object, which is zeroized after each call. This costs two hash blocks and avoids
+    /// a second long-lived copy of the secret.
     fn key(&self, algorithm: MacAlgorithm) -> hmac::Key {
         let algorithm = match algorithm {
             MacAlgorithm::HmacSha224 => hmac::HMAC_SHA224,
@@ -90,7 +91,7 @@ impl HmacMaterial {
     }
 }
 
-/// Length of a key of this spec that is made here, in bytes. No shorter one is imported.
+/// Returns the length of a generated key in bytes, which is also the minimum for an imported key.
 const fn key_bytes(spec: KeySpec) -> Result<usize, CryptoError> {
     match spec {
         KeySpec::Hmac224 => Ok(28),

@@ -1,11 +1,12 @@
-//! The key pairs under which callers wrap key material for import, and the unwrapping.
+//! The RSA key pairs that protect key material during import.
 //!
 //! ```text
-//! RSAES_OAEP_SHA_*       = RSA-OAEP(material)                                           RFC 8017
-//! RSA_AES_KEY_WRAP_SHA_* = RSA-OAEP(AES key 32), as long as the modulus || AES-KWP(AES key, material)   RFC 5649
+//! RSAES_OAEP_SHA_*       = RSA-OAEP(material)                                          RFC 8017
+//! RSA_AES_KEY_WRAP_SHA_* = RSA-OAEP(32-byte AES key) || AES-KWP(AES key, material)     RFC 5649
 //! ```
 //!
-//! Whoever has a token may send any bytes here, so everything that can be wrong is one error by one path.
+//! Any holder of an import token can submit arbitrary ciphertexts, so all failures take the same path and
+//! return the same error.
 
 use crate::error::CryptoError;
 use crate::rsa::RsaMaterial;
@@ -14,11 +15,11 @@ use crate::{SecretBytes, SecretKey256};
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};
 use kms_domain::vocabulary::{KeySpec, WrappingAlgorithm, WrappingKeySpec};
 
-/// A key pair to which one import wraps its material.
+/// The wrapping key pair for one import.
 pub struct ImportKeyPair(RsaMaterial);
 
 impl ImportKeyPair {
-    /// Makes a key pair. Takes from 50 ms to some seconds of processor time.
+    /// Generates a key pair. This takes between 50 ms and several seconds of CPU time.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -26,28 +27,28 @@ impl ImportKeyPair {
         RsaMaterial::generate(key_spec(spec)).map(Self)
     }
 
-    /// Takes the private half that [`ImportKeyPair::bytes`] gave.
+    /// Parses the output of [`ImportKeyPair::bytes`].
     ///
     /// # Errors
-    /// [`CryptoError::StoredFormat`] when it is no key of this spec.
+    /// [`CryptoError::StoredFormat`] if it is not a key of this spec.
     pub fn from_bytes(spec: WrappingKeySpec, bytes: &SecretBytes) -> Result<Self, CryptoError> {
         RsaMaterial::from_stored(key_spec(spec), bytes.expose()).map(Self)
     }
 
-    /// The private half, DER of PKCS#8, to be wrapped and stored. Secret.
+    /// Returns the private key as PKCS#8 DER. It is secret and must be wrapped before it is stored.
     pub fn bytes(&self) -> &[u8] {
         self.0.bytes()
     }
 
-    /// The public half as DER of SubjectPublicKeyInfo (RFC 5280).
+    /// Returns the public key as a DER-encoded SubjectPublicKeyInfo (RFC 5280).
     pub fn public_key_der(&self) -> &[u8] {
         self.0.public_key_der()
     }
 
-    /// Unwraps key material. Whether it is material of some spec is not looked at.
+    /// Unwraps imported key material without validating it.
     ///
     /// # Errors
-    /// [`CryptoError::ImportUnwrap`], whatever is wrong.
+    /// [`CryptoError::ImportUnwrap`] for every failure.
     pub fn unwrap(&self, algorithm: WrappingAlgorithm, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
         let unwrapped = match algorithm {
             WrappingAlgorithm::RsaesOaepSha1 => self.0.decrypt(OaepDigest::Sha1, encrypted),
@@ -58,7 +59,8 @@ impl ImportKeyPair {
         unwrapped.ok_or(CryptoError::ImportUnwrap)
     }
 
-    /// The second unwrapping is done even when the first gave no key, so that its time does not tell which one failed.
+    /// Unwraps the AES key and then the material. The second step runs even if the first fails, so that
+    /// timing does not reveal which one failed.
     fn unwrap_twice(&self, digest: OaepDigest, encrypted: &[u8]) -> Option<SecretBytes> {
         let modulus_bytes = encrypted.len().min(self.0.public_key().modulus_bytes());
         let (wrapped_key, wrapped) = encrypted.split_at(modulus_bytes);
@@ -71,7 +73,7 @@ impl ImportKeyPair {
     }
 }
 
-/// AES-256-KWP (RFC 5649, SP 800-38F); `None` whatever is wrong.
+/// Unwraps with AES-256-KWP (RFC 5649, SP 800-38F). Returns `None` for every failure.
 pub(crate) fn unwrap_key_with_padding(key: &SecretKey256, wrapped: &[u8]) -> Option<SecretBytes> {
     let kek = AesKek::new(&AES_256, key.expose()).ok()?;
     let mut buffer = SecretBytes::new(vec![0; wrapped.len()].into_boxed_slice());

@@ -1,6 +1,6 @@
-//! Import tokens: they name the row of their wrapping key, say when they end, and are of no use when altered or given
-//! for another key.
-//! Layout: docs/reference/formats.md, "Tokens". The tag covers cluster, region, account and key beside the token's own bytes.
+//! Import tokens. A token identifies the row of its wrapping key and carries an expiry time. Its MAC also
+//! covers the cluster, region, account and key, so it is valid for only one key. See "Tokens" in
+//! docs/reference/formats.md.
 
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -15,29 +15,29 @@ const ID_BYTES: usize = 32;
 const TAG_BYTES: usize = 32;
 const BYTES: usize = 1 + ID_BYTES + 8 + TAG_BYTES;
 
-/// What a token says.
+/// The contents of an import token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ImportToken {
-    /// The row of the wrapping key.
+    /// The id of the row that holds the wrapping key.
     pub id: ImportTokenId,
-    /// It is of no use after this.
+    /// The time at which the token expires.
     pub expires: Timestamp,
 }
 
-/// Makes and checks tokens with a key that all nodes of a region share, so that any node takes any token.
+/// Issues and verifies import tokens. All nodes of a region share the MAC key, so any node accepts any token.
 pub struct ImportTokens {
     key: hmac::Key,
 }
 
 impl ImportTokens {
-    /// Tokens under this 32-byte key.
+    /// Creates an instance that uses this HMAC key.
     pub fn new(key: &[u8; 32]) -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, key),
         }
     }
 
-    /// A token for `key` of `region`.
+    /// Issues a token for `key` in `region`.
     pub fn seal(&self, region: &Region, key: &KeyName, token: &ImportToken) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&token.id.0);
@@ -47,10 +47,11 @@ impl ImportTokens {
         bytes
     }
 
-    /// What a token says that was made for this key of this region.
+    /// Verifies that a token was issued for `key` in `region`, and returns its contents. Does not check
+    /// expiry.
     ///
     /// # Errors
-    /// [`CryptoError::ImportToken`] for every other token.
+    /// [`CryptoError::ImportToken`] for any invalid token.
     pub fn open(&self, region: &Region, key: &KeyName, token: &[u8]) -> Result<ImportToken, CryptoError> {
         let refused = CryptoError::ImportToken;
         let (payload, tag) = token.split_last_chunk::<TAG_BYTES>().ok_or(refused.clone())?;
@@ -69,7 +70,8 @@ impl ImportTokens {
     }
 }
 
-/// The key id is bound as text: an ordinary and a multi-Region key may have the same 16 bytes.
+/// Returns the MAC input. The key id is encoded as text, because a single-Region key and a multi-Region key
+/// can have the same 16 bytes.
 fn bound(region: &Region, key: &KeyName, payload: &[u8]) -> Fields {
     Fields::new(LABEL)
         .text(&region.cluster)

@@ -1,18 +1,18 @@
-//! Shared secrets from a key and a peer's public key.
+//! Key agreement with ECDH.
 
 use crate::SecretBytes;
 use crate::error::CryptoError;
 use crate::material::KeyMaterial;
 
-/// Elliptic curve Diffie-Hellman (SP 800-56A; the cofactor of these curves is 1): the x coordinate of the shared point,
-/// unhashed, of 32, 48 or 66 bytes for P-256, P-384 and P-521.
+/// Derives a shared secret with ECDH (SP 800-56A, cofactor 1). The result is the unhashed x coordinate of the
+/// shared point: 32, 48 or 66 bytes for P-256, P-384 or P-521.
 ///
-/// The peer's public key is DER of SubjectPublicKeyInfo (RFC 5480): the same curve, named by its object identifier, and
-/// a point on it, uncompressed or compressed.
+/// The peer's key must be a DER-encoded SubjectPublicKeyInfo (RFC 5480) that names the same curve by its
+/// object identifier. The point can be compressed or uncompressed.
 ///
 /// # Errors
-/// [`CryptoError::PublicKey`], saying what is wrong with the peer's public key; [`CryptoError::WrongSpec`] when the key
-/// is of another curve than these three.
+/// [`CryptoError::PublicKey`] if the peer's key is invalid, or [`CryptoError::WrongSpec`] if `material` is
+/// not on one of these three curves.
 pub fn derive_shared_secret(
     material: &KeyMaterial,
     peer_public_key_der: &[u8],

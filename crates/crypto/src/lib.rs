@@ -1,15 +1,15 @@
-//! Bytes to bytes: generate, seal, open, wrap, sign, commit. Every format is in docs/reference/formats.md.
+//! Cryptographic operations and formats: key generation, encryption, key wrapping, signatures and
+//! commitments. docs/reference/formats.md specifies the formats.
 //!
-//! The crate is pure. Randomness arrives as `&mut dyn CryptoRng`, time arrives as a value, and nothing here
-//! reads a file, a clock or the environment. It knows no key states, no policies and no storage: whoever
-//! calls [`symmetric::encrypt`] has already decided that it may happen.
+//! The crate is pure. Callers pass in randomness (`&mut dyn CryptoRng`) and the time, and nothing here reads
+//! files, clocks or the environment. It knows nothing about key states, policies or storage, so callers must
+//! authorize an operation such as [`symmetric::encrypt`] first.
 //!
-//! Plaintext key material exists only inside the types of this crate. They have no `Debug`, `Clone` or
-//! serialization, and are zeroized when dropped. AWS-LC keeps its own key objects on the ordinary heap
-//! and cleanses them when they are freed; nothing here can keep those in a chosen place.
+//! Plaintext key material exists only inside this crate's types. They implement neither `Debug`, `Clone` nor
+//! serialization, and are zeroized on drop. AWS-LC allocates its own key objects on the ordinary heap and
+//! zeroizes them when they are freed. This crate cannot control where they are placed.
 //!
-//! Errors are one enum, [`CryptoError`], whose variants say whose fault the failure is and no more: a caller
-//! must not learn which check a ciphertext failed.
+//! [`CryptoError`] is deliberately coarse: a caller must not learn which check a ciphertext failed.
 
 #![forbid(unsafe_code)]
 

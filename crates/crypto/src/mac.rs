@@ -5,10 +5,10 @@ use crate::hmac::HmacMaterial;
 use crate::material::KeyMaterial;
 use kms_domain::vocabulary::{KeyUsage, MacAlgorithm};
 
-/// Makes the code of a message, as long as the algorithm's digest.
+/// Computes a MAC with the length of the algorithm's digest.
 ///
 /// # Errors
-/// [`CryptoError::WrongSpec`] when the key has no such algorithm.
+/// [`CryptoError::WrongSpec`] if the key does not support the algorithm.
 pub fn generate(
     material: &KeyMaterial,
     algorithm: MacAlgorithm,
@@ -17,11 +17,11 @@ pub fn generate(
     Ok(hmac_of(material, algorithm)?.generate_mac(algorithm, message))
 }
 
-/// Checks a code, in time that does not depend on where it is wrong.
+/// Verifies a MAC in constant time.
 ///
 /// # Errors
-/// [`CryptoError::InvalidMac`], whatever is wrong with the code; [`CryptoError::WrongSpec`] when the key has no such
-/// algorithm.
+/// [`CryptoError::InvalidMac`] for any invalid MAC, or [`CryptoError::WrongSpec`] if the key does not support
+/// the algorithm.
 pub fn verify(
     material: &KeyMaterial,
     algorithm: MacAlgorithm,

@@ -1,4 +1,4 @@
-//! Key material: what a KMS key holds, its name, and the commitment by which it is recognized.
+//! Key material: the secret bytes of a KMS key, their identifier, and the commitment used to recognize them.
 
 use crate::ber::private_key_to_der;
 use crate::ecc::EccMaterial;
@@ -15,14 +15,14 @@ use subtle::ConstantTimeEq;
 
 const COMMITMENT_LABEL: &str = "concord.kms/material-commitment/v1";
 
-/// The name by which all regions know one key material.
+/// Identifies one version of a key's material in all regions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MaterialName {
     /// The account that owns the key.
     pub account: AccountId,
-    /// The key.
+    /// The key's id.
     pub key_id: KeyId,
-    /// The material, among those of the key.
+    /// The id of the material within the key.
     pub material_id: MaterialId,
 }
 
@@ -38,7 +38,7 @@ impl MaterialName {
 /// Material of a SYMMETRIC_DEFAULT key: 256 bits, used only to derive a key for each message.
 pub struct SymmetricMaterial(pub(crate) SecretKey256);
 
-/// The material of a key, by the kind of its spec.
+/// The material of a KMS key, with one variant per family of key specs.
 pub enum KeyMaterial {
     /// SYMMETRIC_DEFAULT.
     Symmetric(SymmetricMaterial),
@@ -55,8 +55,8 @@ pub enum KeyMaterial {
 }
 
 impl KeyMaterial {
-    /// Makes new material. RSA takes from 50 ms to some seconds of processor time. `rng` makes what is made of plain
-    /// random bytes; key pairs of AWS-LC come from its own generator.
+    /// Generates key material. RSA takes between 50 ms and several seconds of CPU time. Symmetric keys and
+    /// seeds come from `rng`. AWS-LC generates RSA, ECDSA and ML-KEM keys with its own generator.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -71,10 +71,10 @@ impl KeyMaterial {
         }
     }
 
-    /// Takes bytes that were material before: [`KeyMaterial::bytes`] of the same spec.
+    /// Parses the output of [`KeyMaterial::bytes`].
     ///
     /// # Errors
-    /// [`CryptoError::StoredFormat`] when they are no material of this spec.
+    /// [`CryptoError::StoredFormat`] if the bytes are not valid material for this spec.
     pub fn from_bytes(spec: KeySpec, bytes: &SecretBytes) -> Result<Self, CryptoError> {
         Self::from_slice(spec, bytes.expose())
     }
@@ -94,13 +94,16 @@ impl KeyMaterial {
         }
     }
 
-    /// Takes bytes that a caller imports: 32 bytes for SYMMETRIC_DEFAULT, PKCS#8 (RFC 5958) in DER or BER for RSA and ECC, and
-    /// for HMAC_224 to HMAC_512 at least as many bytes as the digest has, and at most 128. They are checked whole: sizes,
-    /// exponents, that the public half belongs to the private one, that points are on the curve.
+    /// Parses and validates imported key material:
+    ///
+    /// - SYMMETRIC_DEFAULT: 32 bytes.
+    /// - RSA and ECC: PKCS#8 (RFC 5958) in DER or BER. Sizes and exponents are checked, the public key must
+    ///   match the private key, and points must be on the curve.
+    /// - HMAC: at least the digest length and at most 128 bytes.
     ///
     /// # Errors
-    /// [`CryptoError::ImportedMaterial`], saying what is wrong without the bytes; [`CryptoError::SpecNotSupported`] for
-    /// ML-DSA and ML-KEM, which are never imported.
+    /// [`CryptoError::ImportedMaterial`] with a reason that contains no key bytes, or
+    /// [`CryptoError::SpecNotSupported`] for ML-DSA and ML-KEM, which cannot be imported.
     pub fn import(spec: KeySpec, bytes: &SecretBytes) -> Result<Self, CryptoError> {
         let der = || {
             let der = private_key_to_der(bytes.expose());
@@ -139,7 +142,8 @@ impl KeyMaterial {
         }
     }
 
-    /// The public key as DER of SubjectPublicKeyInfo (RFC 5280); `None` for symmetric and HMAC material.
+    /// Returns the public key as a DER-encoded SubjectPublicKeyInfo (RFC 5280), or `None` for symmetric and
+    /// HMAC keys.
     pub fn public_key_der(&self) -> Option<&[u8]> {
         match self {
             Self::Symmetric(_) | Self::Hmac(_) => None,
@@ -150,9 +154,12 @@ impl KeyMaterial {
         }
     }
 
-    /// The secret bytes in the encoding that is wrapped and sealed. SYMMETRIC_DEFAULT: the 32 bytes; RSA and ECC:
-    /// PKCS#8 DER as this crate writes it; HMAC: the key; ML-DSA: the 32-byte seed; ML-KEM: decapsulation key, then
-    /// encapsulation key.
+    /// Returns the secret bytes in the encoding used for storage and replication:
+    ///
+    /// - SYMMETRIC_DEFAULT and HMAC: the raw key.
+    /// - RSA and ECC: canonical PKCS#8 DER.
+    /// - ML-DSA: the 32-byte seed.
+    /// - ML-KEM: the decapsulation key followed by the encapsulation key.
     pub fn bytes(&self) -> &[u8] {
         match self {
             Self::Symmetric(material) => material.0.expose(),
@@ -164,13 +171,13 @@ impl KeyMaterial {
         }
     }
 
-    /// Commits to these bytes under this name.
+    /// Computes the commitment to this material under `name`.
     pub fn commitment(&self, name: &MaterialName) -> MaterialCommitment {
         MaterialCommitment::of(self.bytes(), name)
     }
 }
 
-/// Which type holds the material of a spec.
+/// The family of a key spec, which determines the type of its material.
 enum Family {
     Symmetric,
     Rsa,
@@ -195,10 +202,10 @@ const fn family(spec: KeySpec) -> Family {
     }
 }
 
-/// HMAC-SHA256(material, label || account || key id || material id).
+/// A commitment to key material: `HMAC-SHA256(material, label || account || key id || material id)`.
 ///
-/// It recognizes the same bytes under the same name, after a journey or when imported again, and tells nothing
-/// else about them. It lets whoever holds it test a guess of the bytes, so it is kept wrapped or sealed.
+/// It verifies that replicated or reimported material is unchanged without revealing the material. It does
+/// allow testing a guess, so it is always stored and sent encrypted.
 #[derive(Clone, Copy)]
 pub struct MaterialCommitment([u8; Self::BYTES]);
 
@@ -206,7 +213,7 @@ impl MaterialCommitment {
     /// Length in bytes.
     pub const BYTES: usize = 32;
 
-    /// A commitment that was made before.
+    /// Creates a commitment from its stored bytes.
     pub const fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
         Self(bytes)
     }
@@ -216,7 +223,7 @@ impl MaterialCommitment {
         &self.0
     }
 
-    /// Whether both commit to the same bytes and name, in constant time.
+    /// Compares two commitments in constant time.
     pub fn ct_eq(&self, other: &Self) -> bool {
         self.0.ct_eq(&other.0).into()
     }

@@ -1,7 +1,8 @@
-//! Material of an ML-DSA key (FIPS 204): the 32-byte seed, from which two libraries make the same key.
+//! ML-DSA key material (FIPS 204), stored as the 32-byte seed.
 //!
-//! AWS-LC signs whole messages. It has no signing of a message representative mu through its Rust interface, which ml-dsa
-//! does. Both sign hedged and with an empty context, so that a signature of one is a signature of the other.
+//! AWS-LC signs whole messages. Its Rust API cannot sign a message representative (mu), so the `ml-dsa` crate
+//! does that, from the same seed. Both use hedged signing and an empty context, so their signatures are
+//! interchangeable.
 
 use crate::CryptoRng;
 use crate::error::CryptoError;
@@ -70,7 +71,7 @@ impl MlDsaMaterial {
         &self.public_key_der
     }
 
-    /// Signs a message, or the message representative mu of one. `signing` has checked its length.
+    /// Signs a message or its representative mu. The `signing` module has already validated the length.
     pub(crate) fn sign(
         &self,
         message_type: MessageType,
@@ -101,7 +102,8 @@ impl MlDsaMaterial {
         self.verifying.verify(message_type, message, signature)
     }
 
-    /// The same key, expanded by ml-dsa. Made for each call: expanded it takes up to 100 KiB, and many keys may be kept.
+    /// Expands the key with `ml-dsa`. The result is not cached, because it takes up to 100 KiB and a node may
+    /// hold many keys.
     fn signing_mu(&self) -> Result<Box<dyn SignMu>, CryptoError> {
         let seed = self.seed.expose();
         Ok(match self.spec {
@@ -113,7 +115,7 @@ impl MlDsaMaterial {
     }
 }
 
-/// A public key of ML-DSA, parsed.
+/// A parsed ML-DSA public key.
 pub(crate) struct MlDsaVerifyingKey {
     spec: KeySpec,
     whole: ParsedPublicKey,
@@ -121,10 +123,10 @@ pub(crate) struct MlDsaVerifyingKey {
 }
 
 impl MlDsaVerifyingKey {
-    /// Takes the bytes of FIPS 204. An error says what is wrong.
+    /// Parses a public key in the raw encoding of FIPS 204.
     pub(crate) fn from_bytes(spec: KeySpec, bytes: &[u8]) -> Result<Self, &'static str> {
         let (signing, verification) = algorithms(spec).map_err(|_| "not an ML-DSA key spec")?;
-        // AWS-LC would also take DER here.
+        // AWS-LC would also accept DER, so check the length first.
         if bytes.len() != signing.public_key_len() {
             return Err("an ML-DSA public key has the wrong length");
         }
@@ -136,7 +138,7 @@ impl MlDsaVerifyingKey {
         })
     }
 
-    /// Checks a signature over a message, or over the message representative mu of one.
+    /// Verifies a signature over a message or its representative mu.
     pub(crate) fn verify(
         &self,
         message_type: MessageType,
@@ -157,7 +159,7 @@ impl MlDsaVerifyingKey {
         }
     }
 
-    /// The same key, expanded by ml-dsa for one call.
+    /// Expands the key with `ml-dsa` for one verification.
     fn verifying_mu(&self) -> Result<Box<dyn VerifyMu>, CryptoError> {
         match self.spec {
             KeySpec::MlDsa44 => expand::<MlDsa44>(&self.bytes),
@@ -176,7 +178,7 @@ fn expand<P: MlDsaParams + Send + Sync + 'static>(
     Ok(Box::new(VerifyingKey::<P>::decode(encoded)))
 }
 
-/// Signs a message representative: an expanded key of any parameter set.
+/// Signs a message representative with an expanded key of any parameter set.
 trait SignMu: Send + Sync {
     fn sign_mu(&self, mu: &[u8; MU_BYTES], rng: &mut dyn CryptoRng) -> Option<Vec<u8>>;
 }
@@ -188,7 +190,7 @@ impl<P: MlDsaParams + Send + Sync> SignMu for ExpandedSigningKey<P> {
     }
 }
 
-/// Verifies a signature of a message representative: a public key of any parameter set.
+/// Verifies the signature of a message representative with a public key of any parameter set.
 trait VerifyMu: Send + Sync {
     fn verify_mu(&self, mu: &[u8; MU_BYTES], signature: &[u8]) -> bool;
 }

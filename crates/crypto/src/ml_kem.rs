@@ -1,7 +1,7 @@
-//! Material of an ML-KEM key (FIPS 203), by AWS-LC.
+//! ML-KEM key material (FIPS 203), implemented with AWS-LC.
 //!
-//! Stored are the decapsulation key and after it the encapsulation key, because AWS-LC does not give the second back from
-//! the first. The decapsulation key has a copy of it all the same, and its hash:
+//! The stored form is the decapsulation key (`dk`) followed by the encapsulation key (`ek`). `dk` already
+//! embeds `ek` and its hash, but AWS-LC cannot extract it:
 //!
 //! ```text
 //! dk = secret vector 384 k | ek 384 k + 32 | SHA3-256(ek) 32 | implicit rejection value 32
@@ -87,7 +87,7 @@ pub struct MlKemMaterial {
 }
 
 impl MlKemMaterial {
-    /// A new key, of AWS-LC's randomness.
+    /// Generates a key with AWS-LC's random generator.
     pub(crate) fn generate(spec: KeySpec, _: &mut dyn CryptoRng) -> Result<Self, CryptoError> {
         let failed = |_| CryptoError::Library("ML-KEM key generation failed");
         let parameters = ParameterSet::of(spec)?;
@@ -106,8 +106,9 @@ impl MlKemMaterial {
         Self::from_checked(spec, bytes)
     }
 
-    /// Takes both keys, and checks that they are one pair (FIPS 203, section 7.3: the lengths and the hash; and 7.2: the
-    /// modulus). AWS-LC checks nothing but lengths before a key is used, and would take one of zeros.
+    /// Parses the stored keys and checks that they form a pair: the lengths and hash (FIPS 203, section 7.3)
+    /// and the modulus (section 7.2). AWS-LC checks only lengths at this point, and would accept an all-zero
+    /// key.
     pub(crate) fn from_stored(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
         Self::from_checked(spec, SecretBytes::copy_of(bytes))
     }
@@ -158,11 +159,11 @@ impl MlKemMaterial {
     }
 }
 
-/// A public key of ML-KEM, parsed and checked.
+/// A parsed and validated ML-KEM public key.
 pub(crate) struct MlKemEncapsulationKey(EncapsulationKey);
 
 impl MlKemEncapsulationKey {
-    /// Takes the bytes of FIPS 203. An error says what is wrong.
+    /// Parses a public key in the raw encoding of FIPS 203.
     pub(crate) fn from_bytes(spec: KeySpec, bytes: &[u8]) -> Result<Self, &'static str> {
         let parameters = ParameterSet::of(spec).map_err(|_| "not an ML-KEM key spec")?;
         if bytes.len() != parameters.encapsulation_key_bytes() {
@@ -188,7 +189,7 @@ impl MlKemEncapsulationKey {
     }
 }
 
-/// Splits the stored bytes into decapsulation and encapsulation key, and checks that they belong together.
+/// Splits the stored bytes into the decapsulation and encapsulation keys, and checks that they match.
 fn check_pair<'a>(parameters: &ParameterSet, bytes: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), &'static str> {
     if bytes.len() != parameters.decapsulation_key_bytes() + parameters.encapsulation_key_bytes() {
         return Err("ML-KEM key material has the wrong length");
@@ -205,7 +206,7 @@ fn check_pair<'a>(parameters: &ParameterSet, bytes: &'a [u8]) -> Result<(&'a [u8
     Ok((dk, ek))
 }
 
-/// Whether every 12-bit coefficient, two in three bytes, is below the modulus.
+/// Returns whether every 12-bit coefficient is below the modulus. Three bytes hold two coefficients.
 fn is_reduced(encoded_vector: &[u8]) -> bool {
     encoded_vector.chunks_exact(3).all(|pair| {
         let [a, b, c] = [u16::from(pair[0]), u16::from(pair[1]), u16::from(pair[2])];

@@ -1,7 +1,8 @@
-//! What regions prove and send to each other: identities, signatures, HPKE keys and sealed key material.
+//! Cryptography between regions: identities, signatures, HPKE keys and encrypted key material.
 //!
-//! Regions are pinned by administrators, never learned from the wire; this module checks what a pinned identity
-//! signed, and knows nothing of transport or of who may send what.
+//! Administrators pin each region's identity. It is never learned from the network. This module verifies
+//! signatures against pinned identities, and knows nothing about transport or about which region may send
+//! what.
 
 mod access_key;
 mod block_copy;

@@ -1,11 +1,11 @@
-//! Material of an RSA key: generation, signatures and decryption by RFC 8017.
+//! RSA key material: generation, signatures and decryption (RFC 8017).
 //!
-//! What is stored is DER of PKCS#8 (RFC 5958, version 1) around RSAPrivateKey (RFC 8017) with e = 65537, p > q and
-//! d = e^-1 mod lcm(p - 1, q - 1) (FIPS 186-5, A.1.1): a key has one encoding, made or imported.
+//! Generated and imported keys are stored in one canonical encoding: PKCS#8 DER (RFC 5958, version 1) around
+//! an RSAPrivateKey with e = 65537, p > q and d = e^-1 mod lcm(p - 1, q - 1) (FIPS 186-5, A.1.1).
 //!
-//! Generation and every private operation are AWS-LC's, which blinds them, checks each result before it leaves, and
-//! takes the randomness for it from its own generator. The `rsa` crate reads and writes formats and checks what is
-//! imported; it never holds a key that works here.
+//! AWS-LC performs key generation and all private-key operations. It blinds them using its own random
+//! generator, and checks each result before returning it. The `rsa` crate is used only to parse, encode and
+//! validate keys.
 
 mod import;
 mod public_key;
@@ -26,18 +26,18 @@ use std::sync::OnceLock;
 const STORED_FORMAT: CryptoError =
     CryptoError::StoredFormat("an RSA private key must be canonical PKCS#8 DER and match its key spec");
 
-/// Makes a key pair that is handed out and not kept: the private half as DER of PKCS#8, the public half as DER of
+/// Generates a data key pair. Returns the private key as PKCS#8 DER and the public key as a DER-encoded
 /// SubjectPublicKeyInfo.
 ///
 /// # Errors
-/// [`CryptoError::WrongSpec`] for a spec that is not RSA's; [`CryptoError::Library`].
+/// [`CryptoError::WrongSpec`] for a non-RSA spec, or [`CryptoError::Library`].
 pub(crate) fn generate_pair(spec: KeySpec) -> Result<(SecretBytes, Vec<u8>), CryptoError> {
     let material = RsaMaterial::generate(spec)?;
     let public_key_der = material.public_key_der().to_vec();
     Ok((material.bytes, public_key_der))
 }
 
-/// Length of the modulus in bits; `None` for a spec that is not RSA's.
+/// Returns the modulus length in bits, or `None` for a non-RSA spec.
 pub(crate) const fn modulus_bits(spec: KeySpec) -> Option<usize> {
     match spec {
         KeySpec::Rsa2048 => Some(2_048),
@@ -52,14 +52,14 @@ pub struct RsaMaterial {
     spec: KeySpec,
     bytes: SecretBytes,
     key_pair: KeyPair,
-    /// A key is for signing or for encrypting, and AWS-LC's types for the two share nothing, so this one is parsed
-    /// when it is first needed.
+    /// Parsed on first use. AWS-LC has separate types for signing and decryption, and a key is used for only
+    /// one of them.
     decrypting: OnceLock<OaepPrivateDecryptingKey>,
     public_key: RsaPublicKey,
 }
 
 impl RsaMaterial {
-    /// Takes 50 ms to some seconds of processor time.
+    /// Generates a key. This takes between 50 ms and several seconds of CPU time.
     pub(crate) fn generate(spec: KeySpec) -> Result<Self, CryptoError> {
         let size = match spec {
             KeySpec::Rsa2048 => KeySize::Rsa2048,
@@ -75,7 +75,7 @@ impl RsaMaterial {
     pub(crate) fn from_stored(spec: KeySpec, bytes: &[u8]) -> Result<Self, CryptoError> {
         let key_pair = KeyPair::from_pkcs8(bytes).map_err(|_| STORED_FORMAT)?;
         let material = Self::of(spec, key_pair).map_err(|_| STORED_FORMAT)?;
-        // AWS-LC reads more than it writes, and does not look behind the end.
+        // AWS-LC accepts non-canonical encodings and ignores trailing bytes.
         if material.bytes() != bytes {
             return Err(STORED_FORMAT);
         }
@@ -135,7 +135,7 @@ impl RsaMaterial {
         Ok(signature)
     }
 
-    /// Checks a signature over a message, or over a digest of the algorithm's length.
+    /// Verifies a signature over a message or its digest.
     pub(crate) fn verify(
         &self,
         algorithm: SigningAlgorithm,
@@ -147,8 +147,8 @@ impl RsaMaterial {
             .verify(algorithm, message_type, message, signature)
     }
 
-    /// Opens RSA-OAEP with an empty label; `None` whatever is wrong. AWS-LC compares in constant time and tells
-    /// nothing but that it failed.
+    /// Decrypts with RSA-OAEP and an empty label. Returns `None` for every failure. AWS-LC checks the padding
+    /// in constant time and does not report the cause.
     pub(crate) fn decrypt(&self, digest: OaepDigest, ciphertext: &[u8]) -> Option<SecretBytes> {
         let key = self.decrypting()?;
         let mut buffer = SecretBytes::new(vec![0; key.min_output_size()].into_boxed_slice());

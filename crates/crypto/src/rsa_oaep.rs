@@ -1,7 +1,7 @@
-//! Encryption under an RSA key: RSAES-OAEP (RFC 8017) with SHA-1 or SHA-256, MGF1 with the same digest, empty label.
+//! RSAES-OAEP encryption (RFC 8017) with SHA-1 or SHA-256, MGF1 with the same digest, and an empty label.
 //!
-//! A ciphertext is as long as the modulus and says nothing of the key that made it. RSAES-PKCS1-v1_5, which is in the
-//! service model's list, is not offered: its padding cannot be checked without telling (Bleichenbacher 1998).
+//! A ciphertext has the length of the modulus and does not identify its key. RSAES-PKCS1-v1_5 appears in the
+//! AWS service model but is not supported, because it exposes a padding oracle (Bleichenbacher 1998).
 
 use crate::SecretBytes;
 use crate::error::CryptoError;
@@ -10,7 +10,7 @@ use crate::rsa::{RsaMaterial, modulus_bits};
 use aws_lc_rs::rsa::{OAEP_SHA1_MGF1SHA1, OAEP_SHA256_MGF1SHA256, OaepAlgorithm};
 use kms_domain::vocabulary::{EncryptionAlgorithm, KeySpec};
 
-/// The digest of an RSA-OAEP, of its label as of its mask generation function.
+/// The digest that RSA-OAEP uses for both the label and MGF1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OaepDigest {
     Sha1,
@@ -41,8 +41,8 @@ impl OaepDigest {
     }
 }
 
-/// Longest plaintext in bytes, k - 2 h - 2 for a modulus of k and a digest of h bytes; 0 where the spec or the
-/// algorithm is not RSA's.
+/// Returns the maximum plaintext length in bytes: k - 2h - 2 for a k-byte modulus and an h-byte digest.
+/// Returns 0 for a non-RSA spec or algorithm.
 pub const fn plaintext_bytes_max(spec: KeySpec, algorithm: EncryptionAlgorithm) -> usize {
     match (modulus_bits(spec), OaepDigest::of(algorithm)) {
         (Some(bits), Some(digest)) => bits / 8 - 2 * digest.bytes() - 2,
@@ -50,11 +50,11 @@ pub const fn plaintext_bytes_max(spec: KeySpec, algorithm: EncryptionAlgorithm) 
     }
 }
 
-/// Encrypts with the public half.
+/// Encrypts with the public key.
 ///
 /// # Errors
-/// [`CryptoError::OaepPlaintextLength`] for a plaintext above [`plaintext_bytes_max`]; [`CryptoError::WrongSpec`] when
-/// material or algorithm are not RSA's.
+/// [`CryptoError::OaepPlaintextLength`] if the plaintext exceeds [`plaintext_bytes_max`], or
+/// [`CryptoError::WrongSpec`] for a non-RSA key or algorithm.
 pub fn encrypt(
     material: &KeyMaterial,
     algorithm: EncryptionAlgorithm,
@@ -68,11 +68,11 @@ pub fn encrypt(
     material.public_key().encrypt(digest, plaintext)
 }
 
-/// Decrypts what was encrypted to the public half, here or elsewhere.
+/// Decrypts with the private key.
 ///
 /// # Errors
-/// [`CryptoError::InvalidCiphertext`], whatever is wrong with the ciphertext; [`CryptoError::WrongSpec`] when material
-/// or algorithm are not RSA's.
+/// [`CryptoError::InvalidCiphertext`] for any invalid ciphertext, or [`CryptoError::WrongSpec`] for a non-RSA
+/// key or algorithm.
 pub fn decrypt(
     material: &KeyMaterial,
     algorithm: EncryptionAlgorithm,

@@ -1,9 +1,9 @@
-//! Seal providers: how a region's root key is kept between two starts of a node.
+//! Seal providers, which protect a region's root key at rest.
 //!
-//! A provider turns a root key into bytes that may be stored, and back. It never derives the key from anything.
-//! Providers are named in the stored bytes, so that several can hold the same root key during a migration. The
-//! file provider is here; reading and writing the file, with mode 0600, is the server's.
-//! Layout: docs/reference/formats.md, "Keys that wrap keys".
+//! A provider converts a root key to storable bytes and back. It never derives the key. The stored bytes name
+//! their provider, so several providers can hold the same root key during a migration. Only the file provider
+//! is implemented. The server reads and writes the file itself, with mode 0600. See "Keys that wrap keys" in
+//! docs/reference/formats.md.
 
 use crate::error::CryptoError;
 use crate::wrap::{RootKey, RootKeyId};
@@ -19,11 +19,11 @@ const CHECKSUM_BYTES: usize = 32;
 /// Length of a root key file, in bytes.
 pub const ROOT_FILE_BYTES: usize = HEADER_BYTES + KEY_BYTES + CHECKSUM_BYTES;
 
-/// How a root key is sealed. The numbers are those of the stored byte and never change.
+/// The method that seals a root key. The numbers are stored and must never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum SealKind {
-    /// The key itself, protected by the file's mode only: for development.
+    /// The plaintext key, protected only by file permissions. Intended for development.
     File = 1,
     /// Wrapped under a passphrase (RFC 9106).
     Argon2id = 2,
@@ -44,10 +44,10 @@ impl SealKind {
         }
     }
 
-    /// Which provider made these stored bytes, so that the right one is asked to unseal them.
+    /// Returns the provider that sealed these bytes, and that must therefore unseal them.
     ///
     /// # Errors
-    /// [`CryptoError::RootKey`] when they are not a sealed root key of this version.
+    /// [`CryptoError::RootKey`] if they are not a sealed root key of a supported version.
     pub fn of(sealed: &[u8]) -> Result<Self, CryptoError> {
         let [version, provider] = *sealed
             .strip_prefix(MAGIC)
@@ -62,23 +62,24 @@ impl SealKind {
 
 /// Seals and unseals a root key.
 pub trait SealProvider {
-    /// Which provider this is.
+    /// Returns the provider's kind.
     fn kind(&self) -> SealKind;
 
-    /// The bytes to store. Secret, because for some providers they contain the key.
+    /// Returns the bytes to store. They are secret, because some providers store the key in plaintext.
     ///
     /// # Errors
-    /// [`CryptoError::RootKey`] when the provider cannot seal.
+    /// [`CryptoError::RootKey`] if the provider fails.
     fn seal(&self, root: &RootKey, rng: &mut dyn CryptoRng) -> Result<SecretBytes, CryptoError>;
 
-    /// The root key that [`SealProvider::seal`] stored.
+    /// Recovers the root key from the output of [`SealProvider::seal`].
     ///
     /// # Errors
-    /// [`CryptoError::RootKey`] when the bytes are damaged, of another provider or of a newer version.
+    /// [`CryptoError::RootKey`] if the bytes are damaged, or were written by another provider or a newer
+    /// version.
     fn unseal(&self, sealed: &[u8]) -> Result<RootKey, CryptoError>;
 }
 
-/// The `file` provider: the stored bytes contain the key. For development.
+/// The `file` provider, which stores the key in plaintext. Intended for development.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FileSeal;
 

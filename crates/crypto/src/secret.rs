@@ -1,27 +1,28 @@
-//! Secret bytes: zeroized when dropped, never grown, never printed, copied only by name.
+//! Containers for secrets. They are zeroized on drop, cannot grow or be printed, and are copied only
+//! explicitly.
 //!
-//! Both types keep their bytes behind a box that is allocated once, so that moving a value moves a pointer
-//! and leaves no second copy of the secret on the stack.
+//! Both types keep their bytes in a single heap allocation, so moving a value leaves no copy of the secret on
+//! the stack.
 
 use crate::CryptoRng;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// Secret bytes of any length. `==` does not exist; compare with [`SecretBytes::ct_eq`].
+/// Secret bytes of any length. Compare them with [`SecretBytes::ct_eq`], as there is no `==`.
 pub struct SecretBytes(Zeroizing<Box<[u8]>>);
 
 impl SecretBytes {
-    /// Takes over bytes that are already in a box; nothing is copied.
+    /// Takes ownership of boxed bytes without copying them.
     pub fn new(bytes: Box<[u8]>) -> Self {
         Self(Zeroizing::new(bytes))
     }
 
-    /// Copies `bytes`. The original stays the caller's to zeroize.
+    /// Copies `bytes`. The caller must zeroize the original.
     pub fn copy_of(bytes: &[u8]) -> Self {
         Self::new(bytes.into())
     }
 
-    /// `length_bytes` random bytes.
+    /// Generates `length_bytes` random bytes.
     pub fn random(length_bytes: usize, rng: &mut dyn CryptoRng) -> Self {
         let mut secret = Self::new(vec![0; length_bytes].into_boxed_slice());
         rng.fill_bytes(secret.expose_mut());
@@ -47,12 +48,12 @@ impl SecretBytes {
         self.0.is_empty()
     }
 
-    /// Whether both hold the same bytes, in time that depends on the lengths only.
+    /// Compares two secrets in time that depends only on their lengths.
     pub fn ct_eq(&self, other: &Self) -> bool {
         self.expose().ct_eq(other.expose()).into()
     }
 
-    /// The bytes as a zeroizing box, for those who hold secrets without this crate's types.
+    /// Converts the secret to a zeroizing box, for crates that do not depend on this one.
     pub fn into_zeroizing(self) -> Zeroizing<Box<[u8]>> {
         self.0
     }
@@ -69,7 +70,7 @@ impl SecretKey256 {
         key
     }
 
-    /// Copies 32 bytes; `None` for any other length. The original stays the caller's to zeroize.
+    /// Copies 32 bytes, or returns `None` for any other length. The caller must zeroize the original.
     pub fn copy_of(bytes: &[u8]) -> Option<Self> {
         if bytes.len() != 32 {
             return None;
@@ -92,14 +93,14 @@ impl SecretKey256 {
         &mut self.0
     }
 
-    /// Whether both are the same key, in constant time.
+    /// Compares two keys in constant time.
     pub fn ct_eq(&self, other: &Self) -> bool {
         self.expose().ct_eq(other.expose()).into()
     }
 }
 
-/// Fails to compile when a type implements one of the named traits: two implementations of the helper trait
-/// would then fit, and the call would be ambiguous.
+/// Fails to compile if a type implements any of the given traits. Two implementations of the helper trait
+/// would then apply, which makes the call ambiguous.
 #[cfg(test)]
 macro_rules! assert_implements_none {
     ($type:ty: $($trait:path),+ $(,)?) => {
@@ -133,8 +134,8 @@ mod tests {
     use crate::{KeyMaterial, SymmetricMaterial};
     use std::fmt::{Debug, Display, LowerHex};
 
-    // Serialization needs no line of its own: the crate does not depend on serde, and no other crate may
-    // implement a foreign trait for these types.
+    // Serialization needs no assertion: this crate does not depend on serde, and the orphan rule stops other
+    // crates from implementing it for these types.
     assert_implements_none!(SecretBytes: Debug, Display, LowerHex, Clone, PartialEq, AsRef<[u8]>);
     assert_implements_none!(SecretKey256: Debug, Display, LowerHex, Clone, PartialEq, AsRef<[u8]>);
     assert_implements_none!(SymmetricMaterial: Debug, Display, Clone, PartialEq);

@@ -1,4 +1,4 @@
-//! Signatures: which key may sign what, before the key's own module does.
+//! Signing and verification. Validates the algorithm and message type, then dispatches on the key type.
 
 use crate::CryptoRng;
 use crate::error::CryptoError;
@@ -6,14 +6,15 @@ use crate::material::KeyMaterial;
 use crate::ml_dsa::MU_BYTES;
 use kms_domain::vocabulary::{KeyUsage, MessageType, SigningAlgorithm};
 
-/// Signs a message, or what stands for it: its digest, or the message representative mu of ML-DSA.
+/// Signs a message, its digest, or its ML-DSA representative mu.
 ///
-/// Signatures are: RSA, as long as the modulus; ECDSA, DER (RFC 3279); Ed25519, 64 bytes (RFC 8032); ML-DSA, FIPS 204.
-/// `rng` makes what is hedged here; AWS-LC uses its own generator.
+/// An RSA signature has the length of the modulus, ECDSA uses DER (RFC 3279), Ed25519 is 64 bytes (RFC 8032),
+/// and ML-DSA follows FIPS 204. `rng` is used only for signing mu, because AWS-LC has its own generator.
 ///
 /// # Errors
-/// [`CryptoError::DigestLength`] and [`CryptoError::MuLength`] for a message that is not as long as its type says;
-/// [`CryptoError::WrongSpec`] when the key has no such algorithm, or the algorithm no such message type.
+/// [`CryptoError::DigestLength`] or [`CryptoError::MuLength`] if the message has the wrong length for its
+/// type. [`CryptoError::WrongSpec`] if the key does not support the algorithm, or the algorithm does not
+/// support the message type.
 pub fn sign(
     material: &KeyMaterial,
     algorithm: SigningAlgorithm,
@@ -35,7 +36,7 @@ pub fn sign(
 /// Verifies a signature.
 ///
 /// # Errors
-/// [`CryptoError::InvalidSignature`], whatever is wrong with the signature; otherwise as [`sign`].
+/// [`CryptoError::InvalidSignature`] for any invalid signature, or any error of [`sign`].
 pub fn verify(
     material: &KeyMaterial,
     algorithm: SigningAlgorithm,

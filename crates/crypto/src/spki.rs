@@ -1,4 +1,4 @@
-//! SubjectPublicKeyInfo (RFC 5280) of key types whose object identifier says everything and that have no parameters.
+//! Encodes a SubjectPublicKeyInfo (RFC 5280) for algorithms that have no parameters.
 
 use crate::error::CryptoError;
 use pkcs8::ObjectIdentifier;
@@ -6,7 +6,7 @@ use pkcs8::der::Encode;
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
 use pkcs8::spki::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
-/// DER of a public key.
+/// Encodes a raw public key as DER.
 pub(crate) fn write_public_key(oid: ObjectIdentifier, public_key: &[u8]) -> Result<Vec<u8>, CryptoError> {
     let failed = |_| CryptoError::Library("cannot encode a public key");
     let info = SubjectPublicKeyInfo {

@@ -1,8 +1,7 @@
-//! Ciphertexts of SYMMETRIC_DEFAULT keys, format version 1.
-//! Layout: docs/reference/formats.md, "Ciphertexts of symmetric keys".
+//! Encryption with SYMMETRIC_DEFAULT keys. See "Ciphertexts of symmetric keys" in docs/reference/formats.md.
 //!
-//! The key derivation binds partition, account and encryption context beside the header; the region, the ARN and
-//! the wrapping key never enter, because every region that holds the material must open the ciphertext.
+//! The key derivation binds the header, partition, account and encryption context. It excludes the region,
+//! the ARN and the wrapping key, because every region that holds the material must be able to decrypt.
 
 use crate::envelope::{self, Binding, OVERHEAD_BYTES};
 use crate::error::CryptoError;
@@ -12,13 +11,13 @@ use crate::{CryptoRng, SecretBytes};
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{AccountId, EncryptionContext, KeyId, MaterialId, arn};
 
-/// Longest plaintext, in bytes, as the AWS KMS service model bounds it.
+/// The maximum plaintext length, as in AWS KMS.
 pub const PLAINTEXT_BYTES_MAX: usize = 4_096;
 
-/// Longest ciphertext that is looked at, in bytes, as the AWS KMS service model bounds it.
+/// The maximum accepted ciphertext length, as in AWS KMS.
 pub const CIPHERTEXT_BYTES_MAX: usize = 6_144;
 
-/// What a ciphertext adds to its plaintext, in bytes.
+/// The number of bytes that encryption adds to a plaintext.
 pub const CIPHERTEXT_OVERHEAD_BYTES: usize = PREFIX_BYTES + OVERHEAD_BYTES;
 
 const VERSION: u8 = 1;
@@ -27,20 +26,20 @@ const KIND_UUID: u8 = 0;
 const KIND_MULTI_REGION: u8 = 1;
 const PREFIX_BYTES: usize = 3 + 16 + 32;
 
-/// What a ciphertext says of itself before any secret is known.
+/// The unencrypted header of a ciphertext.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CiphertextHeader {
-    /// The key that is said to have made it.
+    /// The key that the header names.
     pub key_id: KeyId,
-    /// The material, among those of the key.
+    /// The id of the material within the key.
     pub material_id: MaterialId,
 }
 
 impl CiphertextHeader {
-    /// Reads the header. Nothing is authenticated yet: use it only to find the key.
+    /// Parses the header. It is not authenticated yet, so use it only to look up the key.
     ///
     /// # Errors
-    /// [`CryptoError::InvalidCiphertext`] when version, suite, kind or length are not those of a ciphertext.
+    /// [`CryptoError::InvalidCiphertext`] if the version, suite, key kind or length is invalid.
     pub fn parse(ciphertext: &[u8]) -> Result<Self, CryptoError> {
         let lengths = CIPHERTEXT_OVERHEAD_BYTES + 1..=CIPHERTEXT_BYTES_MAX;
         if !lengths.contains(&ciphertext.len()) {
@@ -80,10 +79,10 @@ impl CiphertextHeader {
     }
 }
 
-/// Encrypts 1 to [`PLAINTEXT_BYTES_MAX`] bytes; the ciphertext is [`CIPHERTEXT_OVERHEAD_BYTES`] longer.
+/// Encrypts 1 to [`PLAINTEXT_BYTES_MAX`] bytes. The ciphertext is [`CIPHERTEXT_OVERHEAD_BYTES`] longer.
 ///
 /// # Errors
-/// [`CryptoError::PlaintextLength`] for a plaintext out of bounds.
+/// [`CryptoError::PlaintextLength`] if the plaintext is empty or too long.
 pub fn encrypt(
     material: &SymmetricMaterial,
     name: &MaterialName,
@@ -107,10 +106,10 @@ pub fn encrypt(
     envelope::encrypt(&material.0, &header.to_bytes(), &binding, plaintext, rng)
 }
 
-/// Decrypts what [`encrypt`] made with the same material, name and context.
+/// Decrypts the output of [`encrypt`], given the same material, name and encryption context.
 ///
 /// # Errors
-/// [`CryptoError::InvalidCiphertext`], whatever is wrong.
+/// [`CryptoError::InvalidCiphertext`] for every failure.
 pub fn decrypt(
     material: &SymmetricMaterial,
     name: &MaterialName,
@@ -131,7 +130,7 @@ pub fn decrypt(
         .map_err(|_| CryptoError::InvalidCiphertext)
 }
 
-/// field(partition) || field(account) || field(EC).
+/// Returns `field(partition) || field(account) || field(encryption context)`.
 fn bound_bytes(account: &AccountId, canonical_context: &[u8]) -> Fields {
     Fields::unlabelled()
         .text(arn::PARTITION)

@@ -1,4 +1,4 @@
-//! Randomness with a known outcome, for tests and vectors only.
+//! Deterministic randomness and other test helpers.
 
 use kms_domain::vocabulary::KeySpec;
 use rand::SeedableRng;
@@ -6,12 +6,12 @@ use rand::rngs::StdRng;
 use rand_core::{TryCryptoRng, TryRng};
 use std::convert::Infallible;
 
-/// A generator whose seed is fixed, so that a failure repeats.
+/// Returns a generator with a fixed seed, so that failures are reproducible.
 pub(crate) fn test_rng() -> StdRng {
     StdRng::seed_from_u64(0x6b6d_7321)
 }
 
-/// Hands out prepared bytes, so that a sealed vector can be made again. Panics when they run out.
+/// A generator that returns preset bytes, for reproducing test vectors. Panics when they run out.
 pub(crate) struct PreparedBytes(Vec<u8>);
 
 impl PreparedBytes {
@@ -19,7 +19,7 @@ impl PreparedBytes {
         Self(bytes)
     }
 
-    /// Whether everything was used: a vector that carries unused randomness is wrong.
+    /// Returns whether all bytes were consumed. A vector with unused randomness is wrong.
     pub(crate) fn is_used_up(&self) -> bool {
         self.0.is_empty()
     }
@@ -55,12 +55,12 @@ pub(crate) fn to_hex(bytes: &[u8]) -> String {
     base16ct::lower::encode_string(bytes)
 }
 
-/// The bytes behind hexadecimal digits.
+/// Decodes a hexadecimal string.
 pub(crate) fn from_hex(digits: &str) -> Vec<u8> {
     base16ct::mixed::decode_vec(digits).expect("pairs of hexadecimal digits")
 }
 
-/// The message representative mu of ML-DSA with an empty context, by ml-dsa (FIPS 204, Algorithm 7, line 6).
+/// Computes the ML-DSA message representative mu for an empty context (FIPS 204, Algorithm 7, line 6).
 pub(crate) fn mu_of(spec: KeySpec, public_key: &[u8], message: &[u8]) -> Vec<u8> {
     fn of<P: ml_dsa::MlDsaParams>(public_key: &[u8], message: &[u8]) -> Vec<u8> {
         let encoded = public_key.try_into().expect("a public key");
@@ -79,7 +79,8 @@ pub(crate) fn mu_of(spec: KeySpec, public_key: &[u8], message: &[u8]) -> Vec<u8>
     }
 }
 
-/// Decapsulation key and encapsulation key of a seed, by ml-kem; `None` for a seed of another length.
+/// Expands a seed into the stored ML-KEM key pair with `ml-kem`. Returns `None` for a seed of the wrong
+/// length.
 pub(crate) fn expand_ml_kem_seed(spec: KeySpec, seed: &[u8]) -> Option<Vec<u8>> {
     let seed = ml_kem::Seed::try_from(seed).ok()?;
     match spec {

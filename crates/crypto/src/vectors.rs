@@ -1,6 +1,8 @@
-//! The committed test vectors of every format, in `tests/vectors`. Sealed ones are made again from the randomness
-//! that stands in the vector, then opened; envelopes and commitments are also built a second time by hand, from
-//! other implementations of the primitives, so that the text of docs/FORMATS.md and the code are compared.
+//! Checks every format against the vectors in `tests/vectors`.
+//!
+//! Each ciphertext is reproduced from the vector's randomness and then decrypted. Envelopes and commitments
+//! are also rebuilt from independent implementations of the primitives, following docs/reference/formats.md,
+//! which checks the specification against the code.
 
 mod access_key;
 mod stored_key;
@@ -89,7 +91,7 @@ impl Vector {
         }
     }
 
-    /// Checks bytes that were made again from the vector's inputs.
+    /// Asserts that `field` equals the bytes computed from the vector's inputs.
     #[track_caller]
     pub(crate) fn expect(&self, field: &str, generated: &[u8]) {
         assert_eq!(
@@ -124,7 +126,7 @@ fn hmac_by_hand(key: &[u8], message: &[u8]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-/// The committing envelope as docs/FORMATS.md writes it.
+/// Builds an envelope as specified in docs/reference/formats.md.
 fn envelope_by_hand(
     key: &[u8],
     prefix: &[u8],
@@ -309,7 +311,7 @@ fn commitments_to_material_stay_the_same() {
     }
 }
 
-/// The two ends of a shipment and what it is bound to.
+/// The regions and keys of a shipment vector.
 struct Shipment {
     source: RegionLife,
     destination: RegionLife,

@@ -1,8 +1,10 @@
-//! Keys that wrap keys: the root key wraps wrapping keys and a node's own keys, a wrapping key wraps key material.
+//! The key hierarchy. The root key wraps a region's wrapping keys and each node's storage key. A wrapping key
+//! wraps key material.
 //!
-//! Wrapped bytes use the committing envelope of the ciphertexts, with their own kinds and labels (docs/reference/formats.md, "Keys
-//! that wrap keys"). Both the derivation and the additional data bind the whole place where the bytes belong, so that wrapped bytes
-//! moved to another row, key, account, region or purpose do not open.
+//! Wrapping uses the same committing envelope as symmetric ciphertexts, with separate kinds and labels (see
+//! "Keys that wrap keys" in docs/reference/formats.md). Each wrapped value is bound to a *context* that
+//! identifies where it is stored, through both the key derivation and the additional data. A value that is
+//! moved to another row, key, account, region or purpose therefore fails to unwrap.
 
 mod backup;
 mod root;
@@ -27,7 +29,7 @@ fn prefix(kind: u8, key_id: &[u8]) -> Vec<u8> {
     [&[VERSION, SUITE, kind], key_id].concat()
 }
 
-/// The id of the key that wrapped these bytes, `N` bytes long.
+/// Reads the `N`-byte id of the wrapping key from the prefix of `wrapped`.
 fn parse_key_id<const N: usize>(kind: u8, wrapped: &[u8]) -> Result<[u8; N], CryptoError> {
     wrapped
         .strip_prefix(&[VERSION, SUITE, kind])

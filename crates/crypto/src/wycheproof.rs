@@ -1,6 +1,8 @@
-//! Project Wycheproof's vectors, which were made to break implementations. Within the parameters that the service
-//! offers every valid vector is accepted and every invalid one refused; a vector outside them is refused too, and counted
-//! apart. Both go through the code that serves callers.
+//! Runs Project Wycheproof's vectors against the production code paths.
+//!
+//! For the parameters that the service supports, valid vectors must be accepted and invalid ones rejected.
+//! Vectors with unsupported parameters must be rejected and are counted separately. Wycheproof marks some
+//! vectors as "acceptable", which leaves the result to the implementation.
 
 mod aes_gcm;
 mod ecdh;

@@ -1,17 +1,19 @@
-//! A node's data folder: who it belongs to, which life of the node this is, and whom it has met.
+//! A node's data folder: its owner, its boot count, and what it knows about its peers' disks.
 //!
 //! ```text
-//! audit/       the node's audit trail, unless its configuration has another place for it (crate kms-trail)
-//! lock         held while a process uses the folder
-//! reserve      room kept aside for the log
-//! log.redb     log, vote, committed, purge point, snapshot index, identity, boot counts, peers, other regions, superseded
+//! audit/       the audit trail, unless it is configured elsewhere (see kms-trail)
+//! lock         locked while a process uses the folder
+//! reserve      disk space reserved for the log
+//! log.redb     log, vote, committed log id, purge point, snapshot index, identity, boot count, peers,
+//!              log positions of other regions, superseded marker
 //! snapshots/   snapshot files
-//! image/       the disposable image of the applied state (sled)
+//! image/       the rebuildable image of the applied state (sled)
 //! ```
 //!
-//! Formatting draws a random [`StoreId`], so that an emptied disk cannot pose as the one that was
-//! there before; every open raises the boot count, so that an old copy of a disk cannot either. A folder that a peer
-//! has found out as an old copy is marked, and never opened again.
+//! A node that forgets its votes or log entries breaks Raft's safety, so peers must detect a wiped or
+//! rolled-back disk. Formatting generates a random [`StoreId`], which exposes a wiped disk. Every open raises
+//! the boot count, which exposes an old copy. A folder that a peer has identified as an old copy is marked as
+//! superseded and can never be opened again.
 
 mod boot;
 mod copy;
@@ -41,7 +43,7 @@ use crate::log::{LogOptions, LogStore, table};
 use boot::BootCounter;
 use peers::PeerTable;
 
-/// The newest data format this program reads and the one it writes.
+/// The data format version that this binary writes, and the newest that it reads.
 pub const DATA_FORMAT_VERSION: u32 = 1;
 
 const LOG_FILE: &str = "log.redb";
@@ -49,10 +51,10 @@ const NEW_LOG_FILE: &str = "log.redb.new";
 const LOCK_FILE: &str = "lock";
 const SNAPSHOT_FOLDER: &str = "snapshots";
 const IMAGE_FOLDER: &str = "image";
-/// There while a folder gets a state from elsewhere.
+/// A marker file that exists while a restore into the folder is in progress.
 const RESTORING_FILE: &str = "restoring";
 
-/// An open data folder. Dropping it ends the log's writer and releases the lock.
+/// An open data folder. Dropping it stops the log writer and releases the lock.
 pub struct DataFolder {
     path: PathBuf,
     identity: FolderOwner,
@@ -65,7 +67,7 @@ pub struct DataFolder {
     _lock: File,
 }
 
-/// A log file whose identity has been checked.
+/// A log file whose identity has been verified and whose storage key has been unwrapped.
 struct OpenedLogFile {
     store_id: StoreId,
     storage_key: Zeroizing<[u8; 32]>,
@@ -74,13 +76,13 @@ struct OpenedLogFile {
 }
 
 impl DataFolder {
-    /// Opens the folder, formatting it first if it is absent or empty, and raises its boot count
-    /// durably. Blocks on the disk.
+    /// Opens the folder and durably raises its boot count. Formats the folder first if it is missing or
+    /// empty. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`StorageError::Locked`], [`StorageError::NewerFormat`], [`StorageError::IdentityMismatch`],
-    /// [`StorageError::RootKey`], [`StorageError::Superseded`], [`StorageError::Corrupt`] and
-    /// [`StorageError::Tampered`] as their documentation says; [`StorageError::Io`].
+    /// [`StorageError::RootKey`], [`StorageError::Superseded`], [`StorageError::RestoreUnfinished`],
+    /// [`StorageError::Corrupt`], [`StorageError::Tampered`] or [`StorageError::Io`].
     pub fn open_or_format(
         path: &Path,
         identity: &FolderOwner,
@@ -96,10 +98,10 @@ impl DataFolder {
         Self::open_locked(path, identity, root_key, options, lock)
     }
 
-    /// Opens a folder that must have been formatted before.
+    /// Opens a folder that is already formatted.
     ///
     /// # Errors
-    /// [`StorageError::NotFormatted`], and as [`DataFolder::open_or_format`].
+    /// [`StorageError::NotFormatted`], or any error of [`DataFolder::open_or_format`].
     pub fn open(
         path: &Path,
         identity: &FolderOwner,
@@ -114,11 +116,12 @@ impl DataFolder {
         Self::open_locked(path, identity, root_key, options, lock)
     }
 
-    /// Formats an empty folder that gets a state from elsewhere. Until [`DataFolder::end_restore`] nobody else opens it; one in which
-    /// this broke off begins again.
+    /// Formats an empty folder as the target of a restore. The folder cannot be opened normally until
+    /// [`DataFolder::end_restore`] is called. If an earlier restore was interrupted, its files are deleted
+    /// first.
     ///
     /// # Errors
-    /// [`StorageError::NotEmpty`], and as [`DataFolder::open_or_format`].
+    /// [`StorageError::NotEmpty`], or any error of [`DataFolder::open_or_format`].
     pub fn begin_restore(
         path: &Path,
         identity: &FolderOwner,
@@ -134,7 +137,8 @@ impl DataFolder {
         Self::open_locked(path, identity, root_key, options, lock)
     }
 
-    /// The state is there, and durable: the folder is one like any other.
+    /// Marks the restore as finished, so that the folder can be opened normally. The restored state must
+    /// already be durable.
     ///
     /// # Errors
     /// [`StorageError::Io`].
@@ -151,7 +155,7 @@ impl DataFolder {
         options: LogOptions,
         lock: File,
     ) -> Result<Self, StorageError> {
-        // First of all, so that a log that was not closed can be repaired on a full disk.
+        // Open the reserve first: redb may need its space to repair the log after a crash on a full disk.
         let reserve = Reserve::open(
             path,
             options.reserve_bytes,
@@ -208,49 +212,52 @@ impl DataFolder {
         })
     }
 
-    /// The log of this folder.
+    /// Returns the folder's Raft log.
     pub fn log(&self) -> &LogStore {
         &self.log
     }
 
-    /// The random id of this formatted disk, carried in membership and in every internal call.
+    /// Returns the random id generated when the folder was formatted. The Raft membership and every internal
+    /// RPC carry it.
     pub fn store_id(&self) -> StoreId {
         self.store_id
     }
 
-    /// Whom the folder belongs to.
+    /// Returns the node that owns the folder.
     pub fn identity(&self) -> &FolderOwner {
         &self.identity
     }
 
-    /// The boot count and nonce to put into every internal call, read anew for each call.
+    /// Returns the boot count and nonce to send with an internal RPC. They change over time, so do not cache
+    /// them.
     pub fn boot(&self) -> Boot {
         self.boot.current()
     }
 
-    /// Raises the boot count with a new nonce; called periodically, once a peer has accepted the present one. Calls
-    /// carry the new pair only after it is durable.
+    /// Raises the boot count and generates a new nonce. The node calls this periodically, once a peer has
+    /// accepted the current count. [`DataFolder::boot`] returns the new values only after the count is
+    /// durable.
     ///
     /// # Errors
-    /// When the log's store is poisoned.
+    /// [`StorageError::Poisoned`] if a log write has failed.
     pub async fn raise_boot_count(&self) -> Result<Boot, StorageError> {
         self.boot.raise(&self.log).await
     }
 
-    /// Marks this folder as an old copy, because node `by_node` has seen a newer life of the same node: it will never
-    /// be opened again. Durable when this returns.
+    /// Durably marks this folder as an old copy, so that it can never be opened again. `by_node` is the peer
+    /// that has seen a newer boot of this node.
     ///
     /// # Errors
-    /// When the log's store is poisoned.
+    /// [`StorageError::Poisoned`] if a log write has failed.
     pub async fn mark_superseded(&self, by_node: u64, reason: String) -> Result<(), StorageError> {
         superseded::mark(&self.log, by_node, reason).await
     }
 
-    /// Judges what a peer says about itself; a change of what is remembered is durable before this
-    /// returns. `expected` is the store id that membership holds for this node id, if it holds one.
+    /// Validates the store id and boot count that a peer presents, and durably records them if they are new.
+    /// `expected` is the peer's store id according to the Raft membership, if it has one.
     ///
     /// # Errors
-    /// [`PeerRefused`] when the peer must not be answered.
+    /// [`PeerRefused`] if the peer's request must be rejected.
     pub async fn check_peer(
         &self,
         node_id: u64,
@@ -260,50 +267,51 @@ impl DataFolder {
         self.peers.check(&self.log, node_id, presence, expected).await
     }
 
-    /// The newest line of the node's audit trail that was told here: its number and digest.
+    /// Returns the sequence number and digest of the audit trail line most recently saved with
+    /// [`DataFolder::note_trail_head`].
     ///
     /// # Errors
-    /// When the row does not decode.
+    /// If the row cannot be decoded.
     pub fn trail_head(&self) -> Result<Option<(u64, [u8; 32])>, StorageError> {
         trail::head(&self.log)
     }
 
-    /// Remembers a newer one, durably.
+    /// Durably saves the sequence number and digest of the newest audit trail line.
     ///
     /// # Errors
-    /// When the log's store is poisoned.
+    /// [`StorageError::Poisoned`] if a log write has failed.
     pub async fn note_trail_head(&self, sequence: u64, digest: [u8; 32]) -> Result<(), StorageError> {
         trail::record_head(&self.log, sequence, digest).await
     }
 
-    /// How the disk stands: what is free, what is kept aside for the log, and whether changes are refused. Asks the
-    /// operating system, which is quick.
+    /// Returns the disk's free and reserved space, and whether changes are being rejected. Costs one fast
+    /// system call.
     pub fn space(&self) -> DiskSpace {
         self.log.reserve().space()
     }
 
-    /// The folder itself, for reports of its size.
+    /// Returns the folder's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where snapshot files lie.
+    /// Returns the folder that holds the snapshot files.
     pub fn snapshot_folder(&self) -> PathBuf {
         self.path.join(SNAPSHOT_FOLDER)
     }
 
-    /// Where the disposable image lies.
+    /// Returns the folder that holds the image.
     pub fn image_folder(&self) -> PathBuf {
         self.path.join(IMAGE_FOLDER)
     }
 
-    /// Seals with this folder's storage key.
+    /// Returns the cipher for this folder's storage key.
     pub fn cipher(&self) -> Arc<StorageCipher> {
         Arc::clone(&self.cipher)
     }
 }
 
-/// Locks a folder, which is made if it is not there, and which only its owner may look into.
+/// Creates the folder if necessary, restricts it to its owner, and locks it.
 fn create_and_lock(path: &Path) -> Result<File, StorageError> {
     fs::create_dir_all(path).map_err(StorageError::io(format!(
         "cannot create data folder {}",
@@ -336,10 +344,11 @@ fn refuse_unfinished_restore(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// What a new file system has in its first folder.
+/// The folder that a newly created file system has in its root.
 const FILE_SYSTEM_FOLDER: &str = "lost+found";
 
-/// Removes what a restore has left that broke off; anything else is not touched.
+/// Checks that the folder is empty, or empties it if it holds an interrupted restore. Never deletes other
+/// data.
 fn prepare_for_restore(path: &Path, was_interrupted: bool) -> Result<(), StorageError> {
     let cannot = || format!("cannot empty {}", path.display());
     for entry in fs::read_dir(path).map_err(StorageError::io(cannot()))? {
@@ -360,7 +369,7 @@ fn prepare_for_restore(path: &Path, was_interrupted: bool) -> Result<(), Storage
     Ok(())
 }
 
-/// A folder that holds snapshots but no log has lost its log: formatting it would hide that.
+/// Rejects a folder that has snapshots but no log. It has lost its log, and formatting would hide that.
 fn refuse_snapshots_without_log(path: &Path) -> Result<(), StorageError> {
     let folder = path.join(SNAPSHOT_FOLDER);
     let Ok(mut entries) = fs::read_dir(&folder) else {
@@ -376,7 +385,7 @@ fn refuse_snapshots_without_log(path: &Path) -> Result<(), StorageError> {
     )))
 }
 
-/// Only the owner may look inside (Unix mode 0700).
+/// Makes the folder accessible only to its owner (mode 0700).
 fn restrict_to_owner(path: &Path) -> Result<(), StorageError> {
     use std::os::unix::fs::PermissionsExt;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700)).map_err(StorageError::io(format!(

@@ -1,9 +1,9 @@
-//! Writable on the disk: what is free, and what is kept aside for the log.
+//! Reserves disk space so that the log can still be written when the disk is full.
 //!
-//! The data folder has a file named `reserve`, whose blocks are allocated and whose contents mean nothing. While the
-//! disk has space the log's file grows as it likes. When a write of the log finds none, the reserve becomes that much
-//! shorter and the write is repeated (`log/file.rs`), so that a full disk does not stop the node. From then on the
-//! layers above let only pass what the reserve is for ([`Writable`]), until there is space and the reserve is whole again.
+//! The data folder contains a file named `reserve`, which holds allocated blocks and no data. When a log
+//! write fails because the disk is full, the reserve file is shortened and the write is retried
+//! (`log/file.rs`), so the node keeps running. The layers above then accept only essential writes (see
+//! [`Writable`]) until space is freed and the reserve has been refilled.
 
 use std::fmt::Debug;
 use std::fs::File;
@@ -24,35 +24,36 @@ pub use reserved_space::KeptRoom;
 
 const RESERVE_FILE: &str = "reserve";
 
-/// The reserve grows in steps of this size, so that a disk with little space gives what it has.
+/// The reserve grows in steps of this size, so that it can be partly filled on a nearly full disk.
 const STEP_BYTES: u64 = 4 << 20;
 
-/// How often a reserve that is not whole asks the disk for more.
+/// The interval between attempts to refill a depleted reserve.
 const REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the log asks of the disk. The standard library has no calls for the first two, and tests make the others fail.
+/// The disk operations that the log uses. The server overrides those that the standard library lacks, and
+/// tests override them to inject failures.
 pub trait DiskCalls: Debug + Send + Sync {
-    /// Bytes that this process may still write to the file system of `folder`, if that can be known.
+    /// Returns the bytes available to this process on the file system of `folder`, or `None` if unknown.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn free_bytes(&self, _folder: &Path) -> io::Result<Option<u64>> {
         Ok(None)
     }
 
-    /// Gives a file real blocks from `offset` on, and makes it that long.
+    /// Allocates `bytes` of disk blocks at `offset` and extends the file to cover them.
     ///
     /// # Errors
-    /// What the operating system says, [`io::ErrorKind::StorageFull`] among it.
+    /// Any operating system error, including [`io::ErrorKind::StorageFull`].
     fn allocate(&self, file: &File, offset: u64, bytes: u64) -> io::Result<()> {
         allocate_by_writing(file, offset, bytes)
     }
 
-    /// Gives a file real blocks from `offset` on, and leaves its length as it is: what is written there later needs no more. Where that
-    /// cannot be done nothing is.
+    /// Allocates `bytes` of disk blocks at `offset` without changing the file's length, so that later writes
+    /// there need no free space. Does nothing where this is unsupported.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn allocate_ahead(&self, _file: &File, _offset: u64, _bytes: u64) -> io::Result<()> {
         Ok(())
     }
@@ -60,30 +61,31 @@ pub trait DiskCalls: Debug + Send + Sync {
     /// Writes all of `bytes` at `offset`.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         file.write_all_at(bytes, offset)
     }
 
-    /// Waits until what was written is on the disk.
+    /// Waits until the file's data is durable.
     ///
     /// # Errors
-    /// What the operating system says. Whatever it is, nobody knows afterwards what the disk holds.
+    /// Any operating system error. After a failed sync, the file's contents on disk are unknown.
     fn sync(&self, file: &File) -> io::Result<()> {
         file.sync_data()
     }
 }
 
-/// The calls of the standard library.
+/// The [`DiskCalls`] implementation that uses only the standard library.
 #[derive(Debug)]
 pub struct PlainDisk;
 
 impl DiskCalls for PlainDisk {}
 
-/// Allocates blocks by writing what neither compresses nor repeats, for file systems that know no other way.
+/// Allocates blocks by writing random bytes, which the file system can neither compress nor deduplicate. This
+/// is the fallback where `fallocate` is unavailable.
 ///
 /// # Errors
-/// What the operating system says.
+/// Any operating system error.
 pub fn allocate_by_writing(file: &File, offset: u64, bytes: u64) -> io::Result<()> {
     let mut block = vec![0; 1 << 16];
     let mut written = 0;
@@ -99,7 +101,7 @@ pub fn allocate_by_writing(file: &File, offset: u64, bytes: u64) -> io::Result<(
     Ok(())
 }
 
-/// Whether an error says that the disk, or what this user may use of it, is full.
+/// Returns whether the error means that the disk is full or the user's quota is exhausted.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -107,33 +109,34 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// What may still be written to the log; less comes before more.
+/// Which writes the log still has space for, ordered from the most restrictive level to the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Writable {
-    /// Only what keeps the node a member: votes, boot counts, a new leader's first entry.
+    /// Only writes that keep the node in the Raft group: votes, boot counts and a new leader's first entry.
     Membership,
-    /// No new proposal, but those that others have taken already.
+    /// Entries that a leader has already accepted, but no new proposals.
     Accepted,
-    /// What the reserve is kept for: changes that take rights away. The disk is full.
+    /// The disk is full. New proposals are limited to changes that revoke access, which is what the reserve
+    /// is for.
     KeptAside,
-    /// Everything.
+    /// All writes.
     Everything,
 }
 
-/// How a data folder's disk stands.
+/// The free and reserved space on a folder's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes that this node may still write to the file system; `None` where that cannot be known.
+    /// The bytes available to this process on the file system, or `None` if unknown.
     pub free_bytes: Option<u64>,
-    /// Bytes kept aside for the log at this moment. They count as used on the file system.
+    /// The current size of the reserve. The file system counts it as used.
     pub kept_aside_bytes: u64,
-    /// Bytes that are kept aside while the disk has space.
+    /// The size of a full reserve.
     pub kept_aside_bytes_max: u64,
-    /// Whether the disk is full, so that this node takes only changes that take rights away.
+    /// Whether the disk is full, so that this node accepts only changes that revoke access.
     pub refuses_changes: bool,
 }
 
-/// Allocated blocks that only the log can use.
+/// A file of allocated blocks that are released when a write finds the disk full.
 #[derive(Debug)]
 pub(crate) struct Reserve {
     folder: PathBuf,
@@ -142,16 +145,17 @@ pub(crate) struct Reserve {
     held_bytes: AtomicU64,
     bytes_max: u64,
     short: AtomicBool,
-    /// What it means that the disk is full.
+    /// The message to log when the disk becomes full.
     disk_full_message: &'static str,
 }
 
-/// What a full disk means for the log.
+/// The message logged when the log's disk becomes full.
 pub(crate) const LOG_DISK_FULL_MESSAGE: &str =
     "the disk is full: only changes that revoke access are accepted until space is freed";
 
 impl Reserve {
-    /// The reserve of a folder, filled up as far as the disk allows. One of no bytes makes no file and never runs short.
+    /// Opens the folder's reserve and fills it as far as the disk allows. If `bytes_max` is 0, no file is
+    /// created and writes are never restricted.
     pub(crate) fn open(
         folder: &Path,
         bytes_max: u64,
@@ -180,7 +184,7 @@ impl Reserve {
         };
         if let Some(file) = file {
             let found = file.metadata().map_err(cannot())?;
-            // A copy of the folder may have holes where the blocks were.
+            // If the folder was copied, the file may now be sparse and reserve nothing.
             let is_real = found.blocks() * 512 >= found.len();
             let held = if is_real { found.len().min(bytes_max) } else { 0 };
             file.set_len(held).map_err(cannot())?;
@@ -191,7 +195,7 @@ impl Reserve {
         Ok(reserve)
     }
 
-    /// None, for files that need not outlast a full disk.
+    /// Returns an empty reserve, for files whose writes may fail on a full disk.
     pub(crate) fn none(folder: &Path) -> Arc<Self> {
         Arc::new(Self {
             folder: folder.to_owned(),
@@ -220,9 +224,11 @@ impl Reserve {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
-    /// What may be written to the log. What is gone of the reserve when changes are refused was for those under way when the
-    /// disk became full. What a leader still takes, its followers have room for: it stops at an eighth and they at a
-    /// sixteenth.
+    /// Returns which writes the remaining reserve allows.
+    ///
+    /// The first eighth of the reserve absorbs the writes that were in flight when the disk filled up. A
+    /// leader stops proposing when an eighth remains, and a follower stops appending when a sixteenth
+    /// remains, so followers have space for everything that their leader accepts.
     pub(crate) fn writable(&self) -> Writable {
         if self.bytes_max == 0 || !self.short.load(Ordering::Relaxed) {
             Writable::Everything
@@ -248,7 +254,8 @@ impl Reserve {
         }
     }
 
-    /// Gives at least `bytes` back to the file system, for a write that is repeated at once. `false` if nothing is left.
+    /// Releases `bytes`, or all that remains, to the file system, so that the caller can immediately retry a
+    /// write. Returns `false` if nothing could be released.
     pub(crate) fn release(&self, bytes: u64) -> bool {
         let file = self.lock();
         let held = self.held();
@@ -264,7 +271,7 @@ impl Reserve {
         true
     }
 
-    /// Takes what the disk has, until the reserve is whole.
+    /// Grows the reserve until it is full or the disk has no more space.
     pub(crate) fn refill(&self) {
         let file = self.lock();
         let Some(file) = file.as_ref() else { return };
@@ -275,9 +282,9 @@ impl Reserve {
                 if !is_full(&error) {
                     tracing::warn!(%error, folder = %self.folder.display(), "cannot reserve disk space");
                 }
-                // What came of the step is given back: the file's length says what is held.
+                // Undo a partial allocation, because the file's length records the size of the reserve.
                 if let Err(error) = file.set_len(held) {
-                    tracing::warn!(%error, folder = %self.folder.display(), "cannot truncate the reserve file");
+                    tracing::warn!(%error, folder = %self.folder.display(), "cannot truncate the reserve");
                 }
                 break;
             }
@@ -286,8 +293,8 @@ impl Reserve {
         self.set_held(held);
     }
 
-    /// Remembers how much is held, and tells when changes begin or cease to be refused. Between the two lies an eighth of
-    /// the reserve, so that they do not take turns.
+    /// Records the size of the reserve, and logs when writes become restricted or unrestricted. Restrictions
+    /// start below seven eighths and end only at a full reserve, which prevents flapping.
     fn set_held(&self, held: u64) {
         self.held_bytes.store(held, Ordering::Relaxed);
         let was_short = self.short.load(Ordering::Relaxed);
@@ -311,7 +318,7 @@ impl Reserve {
     }
 }
 
-/// Tops the reserve up in the background, until it is dropped.
+/// A background thread that refills the reserve. Dropping this value stops it.
 pub(crate) struct ReserveRefiller {
     stop: Option<mpsc::Sender<()>>,
     thread: Option<JoinHandle<()>>,

@@ -1,10 +1,9 @@
-//! Sealing of everything a node writes to its own disk, so that metadata is private at rest and an
-//! edited or transplanted record is found instead of obeyed.
+//! Authenticated encryption of the records on a node's disk. It keeps metadata confidential at rest and
+//! detects records that were modified or moved. See "On a node's disk" in docs/reference/formats.md.
 //!
-//! Every record has its own key, derived from the storage key and a random salt (docs/reference/formats.md, "On a node's disk").
-//! A bare GCM key with random nonces would have to be replaced after 2^32 records (SP 800-38D
-//! section 8.3), which a log reaches. With 192 bits of salt, two records of one store share a key
-//! with probability below 2^-64 even after 2^64 records.
+//! Each record has its own key, derived from the storage key and a random salt. A single GCM key with random
+//! nonces would have to be replaced after 2^32 records (SP 800-38D section 8.3), which a log can reach. With
+//! a 192-bit salt, the probability that two records share a key stays below 2^-64 even after 2^64 records.
 
 use aes_gcm::aead::{AeadInOut, KeyInit};
 use aes_gcm::{Aes256Gcm, Nonce, Tag};
@@ -22,33 +21,33 @@ const TAG_BYTES: usize = 16;
 const RECORD_LABEL: &[u8] = b"concord.storage/v1/record";
 const NAME_LABEL: &[u8] = b"concord.storage/v1/name";
 
-/// What sealing adds to a plaintext, in bytes.
+/// The number of bytes that encryption adds to a record.
 pub const ENCRYPTION_OVERHEAD_BYTES: usize = 1 + SALT_BYTES + TAG_BYTES;
 
-/// Wraps and unwraps a node's storage key. The root key itself is held by a seal provider and never
-/// seen here; the server implements this with `kms-crypto`.
+/// Wraps and unwraps a node's storage key, so that this crate never sees the root key. The server implements
+/// it with `kms-crypto`.
 pub trait RootKey {
-    /// Wraps `plaintext`, binding it to the purpose and the additional data.
+    /// Wraps `plaintext`, binding it to `purpose` and `aad`.
     ///
     /// # Errors
-    /// When the provider is sealed or fails.
+    /// If the root key is sealed or its provider fails.
     fn wrap(&self, purpose: &str, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, RootKeyError>;
 
-    /// The reverse of [`RootKey::wrap`].
+    /// Unwraps the output of [`RootKey::wrap`].
     ///
     /// # Errors
-    /// When the provider is sealed or fails, or the bytes were not wrapped by this root key for this
-    /// purpose and this additional data.
+    /// If the root key is sealed or its provider fails, or if `wrapped` was created with a different root
+    /// key, purpose or `aad`.
     fn unwrap(&self, purpose: &str, aad: &[u8], wrapped: &[u8])
     -> Result<Zeroizing<Box<[u8]>>, RootKeyError>;
 }
 
-/// Why a root key could not wrap or unwrap.
+/// A failure to wrap or unwrap with the root key.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct RootKeyError(pub String);
 
-/// Seals and opens the records of one store under its storage key.
+/// Encrypts and decrypts the records of one data folder with its storage key.
 pub struct StorageCipher {
     key: Zeroizing<[u8; 32]>,
     node_id: u64,
@@ -59,7 +58,7 @@ impl StorageCipher {
         Self { key, node_id }
     }
 
-    /// The additional data of a log record or row: (node, kind, row key or index, term).
+    /// Returns the additional data for a log entry or row: (node id, kind, row key or index, term).
     pub(crate) fn row_aad(&self, kind: &str, key: &[u8], term: u64) -> Vec<u8> {
         Fields::new("concord.storage/v1")
             .number(self.node_id)
@@ -69,7 +68,7 @@ impl StorageCipher {
             .finish()
     }
 
-    /// Seals `plaintext` under a fresh key, bound to `aad`.
+    /// Encrypts `plaintext` with a newly derived key and binds it to `aad`.
     pub(crate) fn encrypt(&self, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
         let mut salt = [0u8; SALT_BYTES];
         random::fill(&mut salt);
@@ -86,11 +85,10 @@ impl StorageCipher {
         ciphertext
     }
 
-    /// Opens a sealed record. `what` names it in the error.
+    /// Decrypts a record. `what` names the record in the error.
     ///
     /// # Errors
-    /// [`StorageError::Tampered`] when it was edited, truncated, moved here from another place, or
-    /// sealed by another store.
+    /// [`StorageError::Tampered`] if the record was modified, truncated, moved, or written by another store.
     pub(crate) fn decrypt(&self, aad: &[u8], ciphertext: &[u8], what: &str) -> Result<Vec<u8>, StorageError> {
         let refused = || StorageError::Tampered(what.to_owned());
         let (&version, rest) = ciphertext.split_first().ok_or_else(refused)?;
@@ -111,8 +109,8 @@ impl StorageCipher {
         Ok(plaintext)
     }
 
-    /// A name that stands for `key` on disk without telling it: equal keys have equal names, and
-    /// nobody without the storage key can go back or forge one.
+    /// Returns a keyed hash that replaces `key` on disk. It is deterministic, but cannot be computed or
+    /// reversed without the storage key.
     pub(crate) fn hashed_name(&self, key: &[u8]) -> [u8; 32] {
         let mut mac = self.keyed_mac(NAME_LABEL);
         mac.update(key);

@@ -1,5 +1,5 @@
-//! What can go wrong below the storage door. Every one of these stops a node or keeps it from
-//! starting; none is ever an answer to a caller.
+//! Storage errors. They are reported to the operator, usually by stopping the node or failing its start, and
+//! are not API errors.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,31 +9,32 @@ use crate::disk_space::is_full;
 /// An error of the storage layer.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The operating system refused a file operation.
+    /// A file operation failed.
     #[error("{what}: {source}{}", advice(.source))]
     Io {
-        /// What was being done, with the path.
+        /// The operation that failed, including the path.
         what: String,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The storage engine refused an operation.
+    /// The storage engine reported an error.
     #[error("storage engine: {0}")]
     Engine(String),
-    /// The files contradict themselves: rubbish, holes, missing rows.
+    /// The stored data is inconsistent: it cannot be decoded, or entries or rows are missing.
     #[error("storage is damaged: {0}")]
     Corrupt(String),
-    /// A sealed record does not open in the place where it was found: it was edited or moved there.
+    /// A record failed authentication because it was modified or moved, or a snapshot chunk has the wrong
+    /// checksum.
     #[error("{0} failed its integrity check: it was damaged, modified or moved")]
     Tampered(String),
-    /// The data folder was written by a newer version of this program.
+    /// The data was written in a newer format than this binary supports.
     #[error(
         "data format version {found} is newer than version {supported}, the newest that this binary reads"
     )]
     NewerFormat {
         /// The version found on disk.
         found: u32,
-        /// The newest version this program reads.
+        /// The newest version that this binary reads.
         supported: u32,
     },
     /// The data folder belongs to another cluster, region or node.
@@ -41,65 +42,67 @@ pub enum StorageError {
     IdentityMismatch {
         /// `cluster`, `region` or `node`.
         what: &'static str,
-        /// What the configuration says.
+        /// The configured value.
         expected: String,
-        /// What is on disk.
+        /// The value found on disk.
         found: String,
     },
     /// Another process has the data folder open.
     #[error("data folder is in use by another process: {0}; stop that process or use a different folder")]
     Locked(PathBuf),
-    /// The folder was never formatted and formatting was not asked for.
+    /// The folder is not formatted, and the caller did not request formatting.
     #[error("data folder is not formatted: {0}")]
     NotFormatted(PathBuf),
-    /// The folder was to get a state from elsewhere, and that broke off.
+    /// A restore into the folder was interrupted.
     #[error("a restore into data folder {0} was interrupted: run `kmsd restore` again")]
     RestoreUnfinished(PathBuf),
-    /// The folder is to get a state from elsewhere, and has one.
+    /// The target folder of a restore already contains data.
     #[error("data folder {0} is not empty: a restore needs an empty folder")]
     NotEmpty(PathBuf),
-    /// The storage key does not come out of its wrapping: wrong root key or edited identity.
+    /// The storage key cannot be unwrapped, because the root key is wrong or the stored identity was
+    /// modified.
     #[error(
         "this data folder was created with a different root key than the configured one ({0}); configure \
          the region's root key, or give the node a new id and an empty data folder"
     )]
     RootKey(String),
-    /// A peer has seen a newer life of this node: the folder is an old copy of a disk, or was written before a newer
-    /// disk took the node's place. What it forgot may have been promised, so it must never speak for its node again.
+    /// A peer has seen a newer boot of this node, so the folder is an old copy of its disk or has been
+    /// replaced by another disk. It may lack votes or entries that the node acknowledged, so it must never be
+    /// used again.
     #[error(
         "this data folder is superseded: node {by_node} identified it as an old copy of this node's disk \
          ({reason}), so it cannot be used again; reattach the newest disk, or remove this node and let it \
          rejoin as a new node with a new id and an empty data folder"
     )]
     Superseded {
-        /// The peer that refused it.
+        /// The peer that rejected this disk.
         by_node: u64,
-        /// What the peer knows.
+        /// The peer's explanation.
         reason: String,
     },
-    /// An earlier write failed, so that nothing more is acknowledged until the process restarts.
+    /// An earlier write failed. No further write is acknowledged until the process restarts.
     #[error("storage accepts no writes after an earlier failure: {0}")]
     Poisoned(String),
-    /// A limit of this layer was exceeded.
+    /// A size limit was exceeded.
     #[error("{what} is {bytes} bytes, which exceeds the limit of {bytes_max}")]
     TooLarge {
-        /// What is too large.
+        /// The kind of item that is too large.
         what: &'static str,
         /// Its size in bytes.
         bytes: usize,
         /// The limit in bytes.
         bytes_max: usize,
     },
-    /// An append would leave a hole in the log or overwrite entries.
+    /// An append would leave a gap in the log or overwrite entries.
     #[error("cannot append log entry {found}: the next index must be {expected}")]
     OutOfOrder {
-        /// The index that would have followed.
+        /// The next index of the log.
         expected: u64,
-        /// The index that was offered.
+        /// The index of the rejected entry.
         found: u64,
     },
-    /// The snapshot is unreadable and the log before it is gone, so this disk can no longer
-    /// speak for its node.
+    /// The snapshot is unreadable and the log entries that it covers were purged, so the state cannot be
+    /// recovered from this disk.
     #[error(
         "snapshot is unreadable ({reason}) and the log is purged up to index {purged_index}: remove this \
          node and let it rejoin as a new node"
@@ -112,7 +115,7 @@ pub enum StorageError {
     },
 }
 
-/// What an operator can do about an error of the operating system; nothing where the error says it all.
+/// Returns advice for the operator to append to an I/O error, or an empty string if there is none.
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
@@ -129,24 +132,24 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 impl StorageError {
-    /// Whether the disk is full, or what this user may use of it.
+    /// Returns whether the disk is full or the user's quota is exhausted.
     pub fn is_full_disk(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_full(source))
     }
 
-    /// Whether the cause may be gone in a moment: too many open files, no memory.
+    /// Returns whether a retry may succeed: the call was interrupted, or memory or file descriptors ran out.
     pub fn passes(&self) -> bool {
-        // EINTR, ENOMEM, ENFILE, EMFILE: the standard library has no names for most of them.
+        // EINTR, ENOMEM, ENFILE and EMFILE. `io::ErrorKind` does not cover all of them.
         matches!(self, Self::Io { source, .. } if matches!(source.raw_os_error(), Some(4 | 12 | 23 | 24)))
     }
 
-    /// Wraps an operating-system error with what was being done.
+    /// Returns a function that adds the description `what` to an I/O error.
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source }
     }
 
-    /// Wraps any error of the log's engine.
+    /// Converts a redb error.
     pub(crate) fn engine<E: Into<redb::Error>>(error: E) -> Self {
         match error.into() {
             redb::Error::Corrupted(reason) => Self::Corrupt(reason),

@@ -1,5 +1,5 @@
-//! Doors for `kms-fuzz` to what a node reads back from its own disk. From outside it is reached only through a redb
-//! file, and then redb's format would be fuzzed in place of ours.
+//! Exposes the decoders of on-disk records to `kms-fuzz`. The public API reaches them only through a redb
+//! file, so a fuzzer would otherwise mostly exercise redb's format.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
@@ -8,25 +8,25 @@ use crate::encryption::StorageCipher;
 use crate::log::table;
 use crate::{LogMark, LogRecord, SnapshotInfo, StateHash, StorageError};
 
-/// The same key in every run, so that a corpus of sealed bytes stays readable.
+/// Returns a cipher with a fixed key, so that the encrypted corpus stays readable across runs.
 fn cipher() -> StorageCipher {
     StorageCipher::new(Zeroizing::new([0x5f; 32]), 1)
 }
 
-/// A log entry as it lies on disk.
+/// Encodes and encrypts a log entry as it is stored on disk.
 pub fn seal_log_entry(record: &LogRecord) -> Vec<u8> {
     table::encrypt_entry(&cipher(), record)
 }
 
-/// Reads the log entry that lies at `index`.
+/// Decrypts and decodes `value` as the log entry at `index`.
 ///
 /// # Errors
-/// [`StorageError::Corrupt`], [`StorageError::Tampered`].
+/// [`StorageError::Corrupt`] or [`StorageError::Tampered`].
 pub fn open_log_entry(index: u64, value: &[u8]) -> Result<LogRecord, StorageError> {
     table::decrypt_entry(&cipher(), index, value)
 }
 
-/// Reads a log entry whose seal is right, whatever it holds.
+/// Decodes arbitrary plaintext as a log entry, by encrypting it correctly first.
 ///
 /// # Errors
 /// [`StorageError::Corrupt`].
@@ -35,12 +35,12 @@ pub fn open_log_plaintext(index: u64, term: u64, plaintext: &[u8]) -> Result<Log
     table::decrypt_entry(&cipher(), index, &value)
 }
 
-/// What is written for the log mark that was read; `None` when it does not read.
+/// Decodes and re-encodes a log mark. Returns `None` if it cannot be decoded.
 pub fn rewrite_log_mark(bytes: &[u8]) -> Option<Bytes> {
     LogMark::decode(bytes).ok().map(|mark| mark.encode())
 }
 
-/// The index row of a snapshot up to `last`.
+/// Returns a sample index row for a snapshot that ends at `last`.
 pub fn snapshot_index(last: LogMark) -> Bytes {
     let info = SnapshotInfo {
         last,
@@ -53,7 +53,7 @@ pub fn snapshot_index(last: LogMark) -> Bytes {
     info.encode()
 }
 
-/// What is written for the snapshot index row that was read; `None` when it does not read.
+/// Decodes and re-encodes a snapshot index row. Returns `None` if it cannot be decoded.
 pub fn rewrite_snapshot_index(bytes: &[u8]) -> Option<Bytes> {
     SnapshotInfo::decode(bytes).ok().map(|info| info.encode())
 }

@@ -1,13 +1,13 @@
-//! The disposable image of the applied state, so that a restart need not replay everything.
+//! The image: a rebuildable on-disk copy of the applied state, which saves a restart from replaying the log.
 //!
-//! It is in sled, which is not durable by itself and may panic on what a power cut leaves behind, so
-//! nothing depends on it: it never holds apply back, its errors never reach apply, and whatever does
-//! not fit when it is opened is wiped and rebuilt from snapshot and log.
+//! The image is stored in sled, which is not durable by default and may panic on files left by a power
+//! failure. Nothing therefore depends on it. It never blocks or fails the state machine, and an image that is
+//! unusable at startup is deleted and rebuilt from the snapshot and the log.
 //!
-//! One tree. A row lies under `HMAC(row key)`, 32 bytes, so that key names are private too; its
-//! value is sealed(field(row key) || value), bound to (node, "image", that name, 0). The row named
-//! `meta` is written in the same atomic batch as the rows it speaks for: applied log id, membership,
-//! state hash and number of rows. An image without it is incomplete.
+//! The image is a single sled tree. Each row is stored under the 32-byte HMAC of its key, so keys are
+//! confidential too. The value is `encrypt(field(row key) || value)` with the additional data (node, "image",
+//! hashed name, 0). A row named `meta` holds the applied log id, the membership and the state hash, and is
+//! written in the same atomic batch as the rows that it describes. An image without it is incomplete.
 
 mod load;
 mod tree;
@@ -26,18 +26,19 @@ use load::Loaded;
 use tree::ImageFolder;
 use writer::{Shared, WriterState};
 
-/// Limits of the image.
+/// Limits and timing of the image.
 #[derive(Clone, Debug)]
 pub struct ImageOptions {
-    /// Page cache of the engine, in bytes.
+    /// The size of sled's page cache, in bytes.
     pub cache_bytes: u64,
-    /// Row bytes waiting for the image before it gives up following and asks to be rebuilt.
+    /// The maximum size of queued changes, in bytes. Beyond it, the image drops the queue and requests a
+    /// rebuild.
     pub queue_bytes_max: usize,
-    /// Value bytes of one row; sled's larger values are not crash-safe.
+    /// The maximum size of one row's key and value, in bytes. Larger values are not crash-safe in sled.
     pub row_bytes_max: usize,
-    /// How long changes are gathered before they are written, in milliseconds.
+    /// How long changes are batched before they are written, in milliseconds.
     pub gather_ms: u64,
-    /// The least time between two rebuilds of a running node, in milliseconds.
+    /// The minimum time between two rebuilds on a running node, in milliseconds.
     pub rebuild_interval_ms_min: u64,
 }
 
@@ -59,47 +60,48 @@ impl ImageOptions {
     }
 }
 
-/// What the applied state is besides its rows.
+/// The part of the applied state that is not stored in rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageMeta {
     /// The last applied log entry.
     pub applied: LogMark,
-    /// Opaque: the membership as of that entry.
+    /// The encoded Raft membership as of that entry. It is opaque to this crate.
     pub membership: Bytes,
     /// The state hash as of that entry.
     pub state_hash: StateHash,
 }
 
-/// What one or more applied entries changed.
+/// The changes made by one or more applied entries.
 #[derive(Clone, Debug)]
 pub struct ImageBatch {
-    /// Row key and its new value, or `None` if the row is gone.
+    /// Each changed row's key and new value, or `None` if the row was deleted.
     pub changes: Vec<(Bytes, Option<Bytes>)>,
-    /// What holds after the changes.
+    /// The metadata after these changes.
     pub meta: ImageMeta,
 }
 
-/// All rows of a state, taken from an O(1) copy of it and encoded while the image is written.
+/// All rows of a state. The iterator reads a cheap copy of the state and encodes rows while they are written.
 pub type ImageRows = Box<dyn Iterator<Item = (Bytes, Bytes)> + Send>;
 
-/// Takes a row (key, value) of an image that is being opened; an error says why it does not decode.
+/// A callback that receives each `(key, value)` of an image being opened. It returns a description of the
+/// problem if the row cannot be decoded.
 pub type OnRow<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), String> + 'a;
 
-/// How an image was found.
+/// The result of opening an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImageOutcome {
-    /// Complete and matching; its rows were handed over.
+    /// The image is complete and consistent with the log. All its rows were passed to the callback.
     Usable(ImageMeta),
-    /// Wiped. Rows that were handed over must be forgotten; use snapshot and log, then call
-    /// [`ImageStore::rebuild`].
+    /// The image was unusable and has been deleted. The caller must discard any rows that it received,
+    /// recover from the snapshot and the log, and then call [`ImageStore::rebuild`].
     Rebuild {
-        /// Why.
+        /// Why the image was unusable.
         reason: String,
     },
 }
 
-/// The image and its background writer. Cheap to clone; the writer ends with the last clone, after
-/// it has written what may be written.
+/// A handle to the image and its background writer. Cloning is cheap. Dropping the last clone writes the
+/// queued changes whose log entries are durable, then stops the writer.
 #[derive(Clone)]
 pub struct ImageStore {
     owner: Arc<Owner>,
@@ -111,10 +113,11 @@ struct Owner {
 }
 
 impl ImageStore {
-    /// Opens the image, hands all its rows to `on_row` and checks that it fits between `snapshot`
-    /// (the current one) and the end of the log. Blocks on the disk. Never fails: an image that
-    /// cannot be used is wiped, with a warning, and made again when there is room for it. An error of
-    /// `on_row` means that a row does not decode.
+    /// Opens the image, checks that it lies between the current `snapshot` and the end of the log, and passes
+    /// every row to `on_row`. Blocks on disk I/O.
+    ///
+    /// This never fails. An unusable image, including one with a row that `on_row` rejects, is deleted with a
+    /// warning and rebuilt once there is enough disk space.
     pub fn open(
         disk: &DataFolder,
         snapshot: Option<&LogMark>,
@@ -132,7 +135,7 @@ impl ImageStore {
                 ImageOutcome::Usable(meta),
             ),
             Err(reason) => {
-                // A new node has had none.
+                // A new node has no image yet, which is not worth a warning.
                 if snapshot.is_some() || disk.log().last().is_some() {
                     metrics::counter!("kms_image_rebuilds_total").increment(1);
                     tracing::warn!(%reason, "rebuilding the state image from the snapshot and the log");
@@ -160,30 +163,29 @@ impl ImageStore {
         )
     }
 
-    /// Queues a change; returns at once. It is written after its log entry is durable here. When the
-    /// image cannot keep up, it stops following and [`ImageStore::needs_rebuild`] says so.
+    /// Queues changes without blocking. They are written once their log entry is durable on this node. If the
+    /// queue overflows, the image stops accepting changes and [`ImageStore::needs_rebuild`] reports it.
     pub fn persist(&self, batch: ImageBatch) {
         self.owner.shared.persist(batch);
     }
 
-    /// Whether the image has stopped following and the next apply should call
-    /// [`ImageStore::rebuild`] with a copy of the state.
+    /// Returns whether the state machine should call [`ImageStore::rebuild`] with a copy of the state.
     pub fn needs_rebuild(&self) -> bool {
         self.owner.shared.needs_rebuild()
     }
 
-    /// Writes the image anew from a whole state, in the background; changes queued later come after
-    /// it. Returns at once.
+    /// Rewrites the image from a complete state in the background. Changes queued afterwards are applied on
+    /// top of it.
     pub fn rebuild(&self, rows: ImageRows, meta: ImageMeta) {
         self.owner.shared.rebuild(rows, meta);
     }
 
-    /// Stops following, for example because a snapshot was installed.
+    /// Stops accepting changes until the next rebuild, for example because a snapshot was installed.
     pub fn mark_for_rebuild(&self, reason: &str) {
         self.owner.shared.mark_for_rebuild(reason);
     }
 
-    /// The log index up to which the image was last written; `None` while it is incomplete.
+    /// Returns the last log index written to the image, or `None` while the image is incomplete.
     pub fn persisted_index(&self) -> Option<u64> {
         self.owner.shared.persisted_index()
     }
@@ -196,7 +198,7 @@ impl Drop for Owner {
             Ok(writer) => writer.take(),
             Err(poisoned) => poisoned.into_inner().take(),
         };
-        // The rows of a rebuild may hold the last handle; then this is the writer's own thread.
+        // A rebuild's row iterator may own the last handle. The writer thread must not join itself.
         if let Some(writer) = writer
             && writer.thread().id() != std::thread::current().id()
             && writer.join().is_err()

@@ -1,12 +1,13 @@
-//! Durable, sealed rows behind a small door; the only crate that names a storage engine.
+//! Durable, encrypted storage for one Raft node. This is the only crate that uses a storage engine directly.
 //!
-//! What cannot be lost (log, vote, purge point, snapshot index) is in one redb file behind one
-//! ordered writer; what can be rebuilt (the image of the applied state) is in sled and never holds
-//! anything back. Everything on disk is sealed under a storage key that the root key wraps.
+//! Data that must not be lost (the log, vote, purge point and snapshot index) lives in one redb file with a
+//! single ordered writer. Snapshots are separate files. The image, a rebuildable copy of the applied state,
+//! lives in sled and never blocks other work. Records are encrypted with a per-node storage key, which the
+//! root key wraps.
 //!
-//! This crate works on bytes: it must not know commands, rows or key states.
+//! The crate handles opaque bytes and must not depend on commands, row types or key states.
 
-// In tests a panic is how an expectation fails.
+// Tests report failures by panicking.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod disk;

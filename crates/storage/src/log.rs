@@ -1,13 +1,12 @@
-//! The Raft log and everything else that cannot be lost: vote, committed, purge point, snapshot
-//! index, boot counts, peers. One redb file, one ordered writer.
+//! The Raft log and the other data that must not be lost: the vote, committed log id, purge point, snapshot
+//! index, boot count and peer table. All of it lives in one redb file.
 //!
-//! Every write enters one queue; a single thread groups what is waiting into one durable commit
-//! (one fdatasync). Readers see an append as soon as it is queued; its callback runs after the sync,
-//! in order. The entries are opaque bytes: this module must not know openraft, commands or rows.
+//! Every write enters one queue, and a single thread commits the waiting writes together with one fdatasync
+//! (group commit). An appended entry is readable as soon as it is queued. Its callback runs after the sync,
+//! in append order. Entries are opaque bytes, and this module must not depend on openraft.
 //!
-//! A failed commit poisons the store: the fatal hook is called, everything waiting is told of the
-//! failure, and nothing is acknowledged again. There is no retry, since after a failed fsync nobody
-//! knows what the disk holds.
+//! A failed commit poisons the store: the fatal hook runs, all waiting writes fail, and no later write is
+//! accepted. There is no retry, because the disk's contents are unknown after a failed fsync.
 
 mod file;
 mod options;
@@ -36,21 +35,21 @@ use crate::error::StorageError;
 use queue::{Done, FlushCallback, Operation, Shared};
 use view::View;
 
-/// The durable log of one node. Cheap to clone; all clones are one store. The writer thread ends,
-/// after it has written what was queued, when the last clone is dropped (which waits for it).
+/// A handle to a node's durable log. Cloning is cheap. Dropping the last clone blocks until the writer thread
+/// has committed all queued writes and exited.
 #[derive(Clone)]
 pub struct LogStore {
     owner: Arc<Owner>,
 }
 
-/// Ends the writer thread with the last handle.
+/// Stops the writer thread when the last handle is dropped.
 struct Owner {
     shared: Arc<Shared>,
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl LogStore {
-    /// Starts the store on an opened database whose tables exist, and its writer thread.
+    /// Loads the log's state and starts the writer thread. The database's tables must already exist.
     pub(crate) fn start(
         database: Arc<Database>,
         cipher: Arc<StorageCipher>,
@@ -72,14 +71,15 @@ impl LogStore {
         &self.owner.shared
     }
 
-    /// Appends entries. Returns when they are readable, which is before they are durable; waits only
-    /// while `queue_bytes_max` is exceeded. `on_flushed` runs on the writer thread after the sync,
-    /// in the order of the appends; it must not block.
+    /// Appends entries and returns once they are readable, which is before they are durable. Waits only while
+    /// the queue exceeds `queue_bytes_max`.
+    ///
+    /// `on_flushed` runs on the writer thread after the sync, in append order, and must not block.
     ///
     /// # Errors
-    /// [`StorageError::OutOfOrder`] if the entries would leave a hole, [`StorageError::TooLarge`]
-    /// if one exceeds `entry_bytes_max`, [`StorageError::Poisoned`]. Nothing is appended then and
-    /// `on_flushed` is dropped without being called.
+    /// [`StorageError::OutOfOrder`] if the entries do not continue the log, [`StorageError::TooLarge`] if one
+    /// exceeds `entry_bytes_max`, or [`StorageError::Poisoned`]. On error nothing is appended and
+    /// `on_flushed` is never called.
     pub async fn append(
         &self,
         records: Vec<LogRecord>,
@@ -114,13 +114,12 @@ impl LogStore {
         Ok(())
     }
 
-    /// Reads the part of `range` that the log holds, in order, until `bytes_max` payload bytes are
-    /// read; the first entry always comes, however large. May read the disk: see
-    /// [`LogStore::read`] for async callers.
+    /// Reads the entries in `range` that the log holds, up to `bytes_max` payload bytes. The first entry is
+    /// returned regardless of its size. May block on disk I/O, so async callers should use
+    /// [`LogStore::read`].
     ///
     /// # Errors
-    /// [`StorageError::Tampered`] or [`StorageError::Corrupt`] if an entry that must be there is
-    /// not, or is not what was written.
+    /// [`StorageError::Corrupt`] if an entry is missing, or [`StorageError::Tampered`] if one was modified.
     pub fn read_blocking(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogRecord>, StorageError> {
         match self.plan(range, bytes_max)? {
             (plan, None) => Ok(plan.memory),
@@ -128,10 +127,10 @@ impl LogStore {
         }
     }
 
-    /// Like [`LogStore::read_blocking`], but leaves the async worker when the disk is needed.
+    /// Like [`LogStore::read_blocking`], but performs any disk I/O on a blocking thread.
     ///
     /// # Errors
-    /// As [`LogStore::read_blocking`].
+    /// The same as [`LogStore::read_blocking`].
     pub async fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogRecord>, StorageError> {
         let (plan, transaction) = self.plan(range, bytes_max)?;
         let Some(transaction) = transaction else {
@@ -144,7 +143,8 @@ impl LogStore {
             .map_err(|error| StorageError::Engine(format!("log reader: {error}")))?
     }
 
-    /// The plan and, if the disk is needed, a transaction of the same instant.
+    /// Plans a read. If it needs the disk, also starts a transaction under the same lock, so that both see
+    /// the same log.
     fn plan(
         &self,
         range: Range<u64>,
@@ -185,10 +185,10 @@ impl LogStore {
         Ok(records)
     }
 
-    /// Forgets all entries after `kept` (all of them for `None`). Returns when that is durable.
+    /// Durably deletes all entries after `kept`, or all entries if it is `None`.
     ///
     /// # Errors
-    /// When the store is poisoned.
+    /// [`StorageError::Poisoned`] if a write has failed.
     pub async fn truncate_after(&self, kept: Option<LogMark>) -> Result<(), StorageError> {
         let keep_index = kept.as_ref().map(|mark| mark.index);
         let (done, waiting) = Self::completion_channel();
@@ -198,38 +198,39 @@ impl LogStore {
         waiting.await
     }
 
-    /// Forgets all entries up to and including `mark`. Returns at once; the disk follows step by step, and lets other
-    /// writes pass in between. Purging beyond the last entry leaves an empty log that continues after
-    /// `mark`.
+    /// Deletes all entries up to and including `mark`, without waiting for the disk. The writer deletes them
+    /// in steps, so other writes are not delayed. Purging beyond the last entry leaves an empty log that
+    /// continues after `mark`.
     ///
     /// # Errors
-    /// When the store is poisoned.
+    /// [`StorageError::Poisoned`] if a write has failed.
     pub fn purge_upto(&self, mark: LogMark) -> Result<(), StorageError> {
         self.enqueue(Operation::PurgeUpto { mark: mark.clone() }, |view| {
             view.purge_upto(mark)
         })
     }
 
-    /// Saves the vote, after everything queued before it. Returns when it is durable and [`LogStore::vote`] shows it.
+    /// Saves the vote after all writes queued before it. Returns once the vote is durable and visible through
+    /// [`LogStore::vote`].
     ///
     /// # Errors
-    /// When the store is poisoned.
+    /// [`StorageError::Poisoned`] if a write has failed.
     pub async fn save_vote(&self, vote: Bytes) -> Result<(), StorageError> {
         let (done, waiting) = Self::completion_channel();
         self.enqueue(Operation::SaveVote { vote, done }, |_| ())?;
         waiting.await
     }
 
-    /// The last durable vote.
+    /// Returns the last durable vote.
     pub fn vote(&self) -> Option<Bytes> {
         self.shared().lock().view.vote.clone()
     }
 
-    /// Saves the committed log id with the next durable commit: it causes no sync of its own and can
-    /// never become durable before the entries queued before it.
+    /// Queues the committed log id for the next commit. It causes no sync of its own, and never becomes
+    /// durable before the entries queued ahead of it.
     ///
     /// # Errors
-    /// When the store is poisoned.
+    /// [`StorageError::Poisoned`] if a write has failed.
     pub fn save_committed(&self, committed: Option<Bytes>) -> Result<(), StorageError> {
         let shown = committed.clone();
         self.enqueue(Operation::SaveCommitted { committed }, |view| {
@@ -237,42 +238,43 @@ impl LogStore {
         })
     }
 
-    /// The last saved committed log id.
+    /// Returns the last saved committed log id, which may not be durable yet.
     pub fn committed(&self) -> Option<Bytes> {
         self.shared().lock().view.committed.clone()
     }
 
-    /// The last entry, or the purge point if there are no entries after it.
+    /// Returns the position of the last entry, or the purge point if the log is empty.
     pub fn last(&self) -> Option<LogMark> {
         self.shared().lock().view.last().cloned()
     }
 
-    /// The index of the first entry that can be read.
+    /// Returns the index of the first readable entry.
     pub fn first_index(&self) -> Option<u64> {
         self.shared().lock().view.first_index()
     }
 
-    /// The last purged entry.
+    /// Returns the position of the last purged entry.
     pub fn purged(&self) -> Option<LogMark> {
         self.shared().lock().view.purged.clone()
     }
 
-    /// The highest index whose entry is on this disk (or purged from it). The image follows it.
+    /// Returns the highest index that is durable or purged. The image never advances beyond it.
     pub fn flushed_index(&self) -> Option<u64> {
         *self.shared().flushed_index.borrow()
     }
 
-    /// Tells of every change of [`LogStore::flushed_index`].
+    /// Subscribes to changes of [`LogStore::flushed_index`].
     pub fn subscribe_flushed_index(&self) -> watch::Receiver<Option<u64>> {
         self.shared().flushed_index.subscribe()
     }
 
-    /// What may still be written to this log. Nothing here refuses anything: whoever appends asks first.
+    /// Returns which writes the disk still has space for. The store does not enforce this, so callers must
+    /// check before they append.
     pub fn writable(&self) -> Writable {
         self.shared().reserve.writable()
     }
 
-    /// The data folder, for words about its disk.
+    /// Returns the data folder's path, for use in messages.
     pub fn folder(&self) -> &Path {
         self.shared().reserve.folder()
     }
@@ -281,24 +283,24 @@ impl LogStore {
         &self.shared().reserve
     }
 
-    /// Waits until everything queued so far is durable, `save_committed` included.
+    /// Waits until all writes queued so far are durable, including the committed log id.
     ///
     /// # Errors
-    /// When the store is poisoned.
+    /// [`StorageError::Poisoned`] if a write has failed.
     pub async fn flush(&self) -> Result<(), StorageError> {
         let (done, waiting) = Self::completion_channel();
         self.enqueue(Operation::Flush { done }, |_| ())?;
         waiting.await
     }
 
-    /// Writes a named row through the ordered writer; returns when it is durable.
+    /// Durably writes a named row, or deletes it if `value` is `None`.
     pub(crate) async fn put_row(&self, name: String, value: Option<Bytes>) -> Result<(), StorageError> {
         let (done, waiting) = Self::completion_channel();
         self.enqueue(Operation::PutRow { name, value, done }, |_| ())?;
         waiting.await
     }
 
-    /// As [`LogStore::put_row`], but blocks the thread; for opening a folder, which blocks anyway.
+    /// Like [`LogStore::put_row`], but blocks the calling thread.
     pub(crate) fn put_row_blocking(&self, name: String, value: Option<Bytes>) -> Result<(), StorageError> {
         let (sender, waiting) = mpsc::channel();
         let done = Box::new(move |result| drop(sender.send(result)));
@@ -306,7 +308,7 @@ impl LogStore {
         waiting.recv().unwrap_or_else(|_| Err(Self::writer_gone()))
     }
 
-    /// Reads a named row as it is on disk.
+    /// Reads a named row from disk. Queued writes are not visible.
     pub(crate) fn row(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
         let transaction = self
             .shared()
@@ -326,8 +328,8 @@ impl LogStore {
         table::read_rows(&transaction, &self.shared().cipher, prefix)
     }
 
-    /// Puts an operation into the queue and changes the view in the same instant, so that the queue
-    /// has the order in which readers see the changes.
+    /// Queues an operation and updates the view under one lock, so that the disk receives changes in the
+    /// order in which readers see them.
     fn enqueue(&self, operation: Operation, change: impl FnOnce(&mut View)) -> Result<(), StorageError> {
         let shared = self.shared();
         let mut state = shared.lock();
@@ -339,7 +341,8 @@ impl LogStore {
         Ok(())
     }
 
-    /// The two ends of an answer: nobody minds if the one who waited is gone.
+    /// Returns a completion callback for the writer and a future for its result. The caller may drop the
+    /// future.
     fn completion_channel() -> (Done, impl Future<Output = Result<(), StorageError>>) {
         let (sender, waiting) = oneshot::channel();
         let done = Box::new(move |result| drop(sender.send(result)));
@@ -360,7 +363,7 @@ impl Drop for Owner {
             Ok(writer) => writer.take(),
             Err(poisoned) => poisoned.into_inner().take(),
         };
-        // A callback may hold the last handle; then this is the writer's own thread.
+        // A callback may own the last handle. The writer thread must not join itself.
         if let Some(writer) = writer
             && writer.thread().id() != std::thread::current().id()
             && writer.join().is_err()

@@ -1,19 +1,20 @@
-//! Snapshots of the applied state: the one thing besides the log that cannot be lost.
+//! Snapshots of the applied state. Like the log, the current snapshot must not be lost.
 //!
-//! A snapshot, built here or received from a peer, is a temporary file, then fdatasync, rename,
-//! directory fsync, and last the durable index row written through the log's writer. Only the file
-//! that the index row names counts; everything else in the folder is left over from a crash and is
-//! deleted at start. The caller purges the log only after a snapshot has been published.
+//! A snapshot, whether built locally or received from a peer, is published in these steps: write a temporary
+//! file, fdatasync, rename, fsync the directory, and durably write the index row to the log's database. Only
+//! the file named by the index row is valid. Any other file is left over from a crash and is deleted at
+//! startup. The caller may purge the log only after the snapshot is published.
 //!
 //! ```text
 //! file    = "CKMSSNAP" | format version u32be | frame 0 (header) | frames 1..=n (rows) | frame n+1 (trailer)
-//! frame   = length u32be | first 8 bytes of SHA-256(body) | body = sealed(plaintext)
-//! header  = cluster, region, log id, meta          rows = field(key) field(value) ..., at most 1 MiB
+//! frame   = length u32be | first 8 bytes of SHA-256(body) | body = encrypt(plaintext)
+//! header  = cluster, region, log id, meta
+//! rows    = field(key) field(value) ..., at most 1 MiB
 //! trailer = state hash, number of rows, number of row frames
 //! AAD     = (region, kind, log index, frame number)
 //! ```
 //!
-//! All functions here block on the disk: call them from a blocking thread.
+//! The functions in this module block on disk I/O, so call them from a blocking thread.
 
 mod build;
 mod frame;
@@ -38,15 +39,15 @@ use crate::state_hash::StateHash;
 
 const ROW_SNAPSHOT: &str = "snapshot";
 
-/// The newest snapshot format this program reads and the one it writes.
+/// The snapshot format version that this binary writes, and the newest that it reads.
 pub const SNAPSHOT_FORMAT_VERSION: u32 = 1;
 
-/// Limits of snapshots.
+/// Size limits for snapshots.
 #[derive(Clone, Debug)]
 pub struct SnapshotOptions {
-    /// Plaintext bytes of one chunk of rows. One row must fit.
+    /// The maximum plaintext size of one chunk of rows. The largest row must fit.
     pub chunk_bytes_max: usize,
-    /// Bytes of one snapshot file, built or received.
+    /// The maximum size of a snapshot file, whether built or received.
     pub snapshot_bytes_max: u64,
 }
 
@@ -59,16 +60,16 @@ impl Default for SnapshotOptions {
     }
 }
 
-/// What the index row says about the current snapshot.
+/// The description of a snapshot, as stored in the index row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotInfo {
-    /// The last log entry it contains.
+    /// The last log entry that the snapshot includes.
     pub last: LogMark,
-    /// Opaque: membership and whatever else belongs to the state but is no row.
+    /// The membership and any other state that is not stored in rows. It is opaque to this crate.
     pub meta: Bytes,
-    /// The hash of the state in it.
+    /// The hash of the snapshot's rows.
     pub state_hash: StateHash,
-    /// How many rows it has.
+    /// The number of rows.
     pub rows: u64,
     /// Size of the file in bytes.
     pub size_bytes: u64,
@@ -76,13 +77,13 @@ pub struct SnapshotInfo {
 }
 
 impl SnapshotInfo {
-    /// A name that no other snapshot of this disk has.
+    /// Returns the file name, which is unique among this disk's snapshots.
     pub fn name(&self) -> &str {
         &self.file_name
     }
 }
 
-/// The index row. Field numbers only grow.
+/// The stored form of [`SnapshotInfo`]. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 struct IndexRow {
     #[prost(string, tag = "1")]
@@ -126,7 +127,7 @@ impl SnapshotInfo {
     }
 }
 
-/// The snapshots of one data folder: at most one that counts. Cheap to clone.
+/// Manages a data folder's current snapshot. Cloning is cheap.
 #[derive(Clone)]
 pub struct SnapshotStore {
     shared: Arc<Shared>,
@@ -138,17 +139,16 @@ struct Shared {
     cipher: Arc<StorageCipher>,
     log: LogStore,
     options: SnapshotOptions,
-    /// Held while a snapshot is published, so that a newer one is never replaced by an older one.
+    /// Locked during publishing, so that an older snapshot never replaces a newer one.
     current: Mutex<Option<SnapshotInfo>>,
 }
 
 impl SnapshotStore {
-    /// Opens the snapshots of a folder: deletes what crashes left behind and reads the current
-    /// snapshot from end to end. An unreadable snapshot that the log can replace is dropped with a
-    /// warning.
+    /// Verifies the whole current snapshot and deletes files left over from crashes. An unreadable snapshot
+    /// is discarded with a warning if the log has never been purged.
     ///
     /// # Errors
-    /// [`StorageError::RejoinAsNewNode`] if the state before the purge point cannot be had any more,
+    /// [`StorageError::RejoinAsNewNode`] if no readable snapshot covers the purged entries, or
     /// [`StorageError::Io`].
     pub fn open(disk: &DataFolder, options: SnapshotOptions) -> Result<Self, StorageError> {
         let log = disk.log().clone();
@@ -177,28 +177,27 @@ impl SnapshotStore {
         Ok(store)
     }
 
-    /// What the current snapshot is.
+    /// Returns the description of the current snapshot.
     pub fn current(&self) -> Option<SnapshotInfo> {
         self.lock().clone()
     }
 
-    /// Opens the current snapshot for reading. The reader stays valid when a newer snapshot takes
-    /// its place.
+    /// Opens the current snapshot for reading. The reader stays valid if a newer snapshot replaces it.
     ///
     /// # Errors
-    /// [`StorageError::Io`], [`StorageError::Corrupt`], [`StorageError::Tampered`].
+    /// [`StorageError::Io`], [`StorageError::Corrupt`] or [`StorageError::Tampered`].
     pub fn read_current(&self) -> Result<Option<SnapshotReader>, StorageError> {
         let current = self.lock();
         current.as_ref().map(|info| self.reader(info)).transpose()
     }
 
-    /// Builds and publishes a snapshot of `rows`, whose last applied entry is `last`. Returns the
-    /// snapshot that counts afterwards, which is another one if a newer one came in meanwhile.
+    /// Builds and publishes a snapshot of `rows`, whose last applied entry is `last`. Returns the current
+    /// snapshot, which is a different one if a newer snapshot was published in the meantime.
     ///
     /// # Errors
-    /// [`StorageError::TooLarge`] for a row or snapshot above the limits, [`StorageError::Io`] (a full disk among it: see
-    /// [`StorageError::is_full_disk`]),
-    /// [`StorageError::Corrupt`] if the rows do not have the `state_hash` given.
+    /// [`StorageError::TooLarge`] if a row or the file exceeds its limit, [`StorageError::Corrupt`] if the
+    /// rows do not match `state_hash`, or [`StorageError::Io`]. Use [`StorageError::is_full_disk`] to detect
+    /// a full disk.
     pub fn build<Key: AsRef<[u8]>, Value: AsRef<[u8]>>(
         &self,
         last: LogMark,
@@ -206,7 +205,7 @@ impl SnapshotStore {
         state_hash: StateHash,
         rows: impl IntoIterator<Item = (Key, Value)>,
     ) -> Result<SnapshotInfo, StorageError> {
-        // About as large as the last one, which stays until this one is whole.
+        // Estimate the size from the previous snapshot, which stays on disk until this one is complete.
         let last_bytes = self.current().map_or(0, |info| info.size_bytes);
         self.check_disk_space(last_bytes + last_bytes / 4)?;
         let mut builder = build::Builder::create(&self.shared, last, meta)?;
@@ -224,7 +223,7 @@ impl SnapshotStore {
         self.publish(temporary, info)
     }
 
-    /// Refuses at once what would only fill the disk, as far as that can be known.
+    /// Fails early if the disk is known to have no space for `bytes`, instead of filling it.
     fn check_disk_space(&self, bytes: u64) -> Result<(), StorageError> {
         let folder = &self.shared.folder;
         match self.shared.log.reserve().free_bytes() {
@@ -239,12 +238,13 @@ impl SnapshotStore {
         }
     }
 
-    /// Starts receiving a snapshot from a peer. Nothing counts until [`SnapshotReceiver::finish`].
+    /// Starts receiving a snapshot from a peer. It takes effect only with [`SnapshotReceiver::finish`].
     pub fn receive(&self) -> SnapshotReceiver {
         SnapshotReceiver::new(self.clone())
     }
 
-    /// Of a file that is synced: rename, directory fsync, durable index row, and then the old files may go.
+    /// Makes a synced temporary file the current snapshot, unless a newer one exists, and deletes older
+    /// files.
     fn publish(
         &self,
         temporary: frame::TemporaryFile,
@@ -295,8 +295,9 @@ impl SnapshotStore {
         self.reader(info)?.verify()
     }
 
-    /// An unreadable snapshot: the log alone may do, if it was never purged. A disk that refuses and
-    /// a snapshot of a newer program say nothing about the snapshot.
+    /// Discards an unreadable snapshot if the log can replace it, which requires that the log was never
+    /// purged. Errors that do not indicate damage, such as a permission error or a newer format, are returned
+    /// unchanged.
     fn discard_unreadable(&self, info: &SnapshotInfo, error: StorageError) -> Result<(), StorageError> {
         let lost = match &error {
             StorageError::Io { source, .. } => {
@@ -318,7 +319,7 @@ impl SnapshotStore {
                 purged_index: purged.index,
             });
         }
-        tracing::warn!(snapshot = info.name(), %error, "snapshot is unreadable; recovering from the log instead");
+        tracing::warn!(snapshot = info.name(), %error, "snapshot is unreadable; using the log instead");
         self.shared.log.put_row_blocking(ROW_SNAPSHOT.to_owned(), None)
     }
 
@@ -337,10 +338,10 @@ impl SnapshotStore {
         })
     }
 
-    /// Old files after a newer snapshot is durable. What cannot be deleted now is deleted at the
-    /// next start.
+    /// Deletes the snapshots that `info` replaces. Any that cannot be deleted now are deleted at the next
+    /// start.
     fn delete_old(&self, info: &SnapshotInfo) {
-        // Temporary files are other snapshots being written at this moment.
+        // Keep temporary files: they belong to snapshots that are still being written.
         let old = |path: &Path| {
             path.extension()
                 .is_some_and(|extension| extension == frame::EXTENSION)

@@ -1,5 +1,5 @@
-//! The incremental hash over all rows of the applied state, in plaintext: equal on all nodes of a
-//! region that applied the same log, and kept up to date in constant time per changed row.
+//! An incremental hash of the plaintext rows of the applied state. Nodes that applied the same log have the
+//! same hash, and updating it costs the same regardless of the size of the state.
 
 use std::fmt;
 
@@ -10,15 +10,16 @@ use crate::field;
 
 const LANES: usize = 4;
 
-/// The sum of SHA-256(field(key) || field(value)) over all rows, as four u64 lanes that wrap.
-/// Independent of the order of changes. It finds divergence and damage; forgery is kept out by the
-/// sealing of the rows, not by this sum.
+/// The sum of `SHA-256(field(key) || field(value))` over all rows, in four wrapping u64 lanes.
+///
+/// The sum does not depend on the order of changes. It detects divergence and corruption but not forgery,
+/// which the authenticated encryption of the rows prevents.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct StateHash([u64; LANES]);
 
 impl StateHash {
-    /// Replaces the row at `key`: `old` is the value it had, `new` the value it has now; `None` is
-    /// no row.
+    /// Updates the hash for a change of the row at `key` from `old` to `new`. `None` means that the row is
+    /// absent.
     pub fn apply(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         if let Some(old) = old {
             for (lane, part) in self.0.iter_mut().zip(row_hash(key, old)) {
@@ -32,7 +33,7 @@ impl StateHash {
         }
     }
 
-    /// The 32 bytes of the hash, lanes in big-endian order.
+    /// Returns the hash as 32 bytes, with each lane in big-endian order.
     pub fn to_bytes(self) -> [u8; 8 * LANES] {
         let mut bytes = [0; 8 * LANES];
         for (out, lane) in bytes.chunks_exact_mut(8).zip(self.0) {
@@ -41,10 +42,10 @@ impl StateHash {
         bytes
     }
 
-    /// Reads what [`StateHash::to_bytes`] wrote.
+    /// Parses the output of [`StateHash::to_bytes`].
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] for any other length than 32 bytes.
+    /// [`StorageError::Corrupt`] unless the input is 32 bytes long.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, StorageError> {
         let (parts, rest) = bytes.as_chunks::<8>();
         match <&[[u8; 8]; LANES]>::try_from(parts) {

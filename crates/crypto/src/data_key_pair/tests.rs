@@ -1,4 +1,4 @@
-//! What data key pairs promise.
+//! Tests of data key pair generation.
 
 use super::generate;
 use crate::encapsulation::{decapsulate, encapsulate};

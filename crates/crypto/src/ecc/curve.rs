@@ -1,25 +1,25 @@
-//! The four Weierstrass curves, with what AWS-LC and DER call them.
+//! The four Weierstrass curves, with their AWS-LC algorithms and object identifiers.
 
 use crate::error::CryptoError;
 use aws_lc_rs::{agreement, digest, signature};
 use kms_domain::vocabulary::KeySpec;
 use pkcs8::ObjectIdentifier;
 
-/// One curve, with the one digest that the service offers on it.
+/// A curve and the one digest that the service supports with it.
 pub(crate) struct Curve {
     /// The key spec.
     pub(super) spec: KeySpec,
     /// The named curve of RFC 5480.
     pub(super) oid: ObjectIdentifier,
-    /// Length of a scalar and of a coordinate, in bytes: for these curves they are the same.
+    /// The length in bytes of a scalar, and also of a coordinate.
     pub(super) scalar_bytes: usize,
-    /// How a key of this curve signs; signatures are DER (RFC 3279).
+    /// The signing algorithm. Signatures are DER-encoded (RFC 3279).
     pub(super) signing: &'static signature::EcdsaSigningAlgorithm,
-    /// How its signatures are verified.
+    /// The verification algorithm.
     pub(super) verification: &'static signature::EcdsaVerificationAlgorithm,
-    /// The digest of both.
+    /// The digest for signing and verification.
     pub(super) digest: &'static digest::Algorithm,
-    /// How a key derives shared secrets, where the service offers it.
+    /// The ECDH algorithm, if the service supports key agreement on this curve.
     pub(super) agreement: Option<&'static agreement::Algorithm>,
 }
 

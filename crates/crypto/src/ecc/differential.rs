@@ -1,4 +1,4 @@
-//! The same keys and messages by AWS-LC and by RustCrypto, both ways, on random inputs.
+//! Differential tests that compare AWS-LC with RustCrypto on random keys and messages.
 
 use super::EccMaterial;
 use super::curve::Curve;
@@ -16,7 +16,7 @@ use proptest::test_runner::TestCaseError;
 
 const CASES: u32 = 48;
 
-/// Random bytes as a scalar of a curve: the first ones, without the bits that P-521 has not.
+/// Truncates random bytes to the curve's scalar length, clearing the unused top bits for P-521.
 fn scalar(spec: KeySpec, bytes: &[u8; 66]) -> Vec<u8> {
     let curve = Curve::of(spec).expect("a curve");
     let mut scalar = bytes[..curve.scalar_bytes].to_vec();
@@ -26,7 +26,8 @@ fn scalar(spec: KeySpec, bytes: &[u8; 66]) -> Vec<u8> {
     scalar
 }
 
-/// ECDSA of one curve. The types of four crates have the same names and nothing else in common.
+/// Defines the ECDSA test for one curve. It is a macro because the four curve crates have distinct types with
+/// the same names.
 macro_rules! ecdsa_agrees {
     ($name:ident, $curve:ident, $spec:expr) => {
         mod $name {
@@ -58,7 +59,7 @@ macro_rules! ecdsa_agrees {
                         sign(&ours, algorithm, message_type, bytes, &mut test_rng()).expect("signs");
                     let read = DerSignature::try_from(generated.as_slice()).expect("DER");
                     let mut read = Signature::try_from(read).expect("a signature");
-                    // k256 demands the lower of two values of s, as Bitcoin does and FIPS 186-5 does not.
+                    // k256 requires a low s value, as Bitcoin does. FIPS 186-5 does not.
                     if $spec == KeySpec::EccSecgP256k1 {
                         read = read.normalize_s();
                     }
@@ -96,7 +97,7 @@ ecdsa_agrees!(p384_ecdsa, p384, KeySpec::EccNistP384);
 ecdsa_agrees!(p521_ecdsa, p521, KeySpec::EccNistP521);
 ecdsa_agrees!(k256_ecdsa, k256, KeySpec::EccSecgP256k1);
 
-/// ECDH of one curve, against a peer of RustCrypto.
+/// Checks ECDH on one curve against RustCrypto.
 macro_rules! ecdh_agrees {
     ($curve:ident, $spec:expr, $ours:expr, $theirs:expr) => {{
         let (own, peer) = (scalar($spec, $ours), scalar($spec, $theirs));
@@ -127,7 +128,7 @@ proptest! {
         ecdh_agrees!(p521, KeySpec::EccNistP521, &ours, &theirs);
     }
 
-    /// Ed25519 is deterministic, so that the signatures are the same.
+    /// Ed25519 is deterministic, so the signatures must be identical.
     #[test]
     fn ed25519_signatures_match_ed25519_dalek(
         seed in any::<[u8; 32]>(),
@@ -148,7 +149,8 @@ proptest! {
 
         let algorithm = SigningAlgorithm::Ed25519PhSha512;
         let hashed = digest::digest(&digest::SHA512, &message);
-        let generated = sign(&ours, algorithm, MessageType::Digest, hashed.as_ref(), &mut test_rng()).expect("signs");
+        let generated =
+            sign(&ours, algorithm, MessageType::Digest, hashed.as_ref(), &mut test_rng()).expect("signs");
         let hashing = ed25519_dalek::Digest::new_with_prefix(hashed.as_ref());
         let expected = theirs.sign_prehashed::<ed25519_dalek::Sha512>(hashing, None).expect("signs");
         prop_assert_eq!(generated, expected.to_bytes().to_vec());

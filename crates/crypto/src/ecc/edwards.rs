@@ -1,7 +1,7 @@
 //! Ed25519 and Ed25519ph (RFC 8032).
 //!
-//! AWS-LC signs whole messages. It has no Ed25519ph through its Rust interface, which ed25519-dalek does, from the same
-//! seed, with an empty context. Its message is the digest that the caller sends, as with AWS KMS.
+//! AWS-LC handles Ed25519. Its Rust API lacks Ed25519ph, so `ed25519-dalek` handles that, with the same seed
+//! and an empty context. As in AWS KMS, the caller's digest is the message of Ed25519ph.
 
 use super::encoding::{self, ED25519_SEED_BYTES};
 use crate::SecretBytes;
@@ -22,7 +22,7 @@ pub(super) struct Ed25519Key {
 }
 
 impl Ed25519Key {
-    /// Takes a seed; any 32 bytes are one.
+    /// Creates a key from a seed. Any 32 bytes are a valid seed.
     pub(super) fn from_seed(seed: &[u8]) -> Result<Self, CryptoError> {
         let seed =
             SecretKey256::copy_of(seed).ok_or(CryptoError::Library("an Ed25519 seed must be 32 bytes"))?;
@@ -64,8 +64,8 @@ impl Ed25519Key {
                 Ok(signature.as_ref().to_vec())
             }
             SigningAlgorithm::Ed25519PhSha512 => {
-                // The verifying key enters the signature's hash: it is the one of this seed, computed above, without
-                // which two signatures would give the private key away.
+                // The verifying key must be the one derived from this seed. Signing the same message with two
+                // different verifying keys would reveal the private key.
                 let expanded = ExpandedSecretKey::from(self.seed.expose());
                 let verifying_key = &self.verifying.prehashed;
                 let signature =
@@ -78,14 +78,14 @@ impl Ed25519Key {
     }
 }
 
-/// A public key for Ed25519, parsed, and a point on the curve.
+/// A parsed Ed25519 public key, validated to be on the curve.
 pub(crate) struct Ed25519VerifyingKey {
     whole: ParsedPublicKey,
     prehashed: VerifyingKey,
 }
 
 impl Ed25519VerifyingKey {
-    /// Takes the 32 bytes of RFC 8032. An error says what is wrong.
+    /// Parses a 32-byte public key (RFC 8032).
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, &'static str> {
         let bytes: &[u8; ED25519_SEED_BYTES] = bytes
             .try_into()
@@ -95,7 +95,7 @@ impl Ed25519VerifyingKey {
         Ok(Self { whole, prehashed })
     }
 
-    /// Checks a signature over a message, or for Ed25519ph over a digest as the message.
+    /// Verifies a signature. For Ed25519ph, `message` is the caller's digest.
     pub(crate) fn verify(
         &self,
         algorithm: SigningAlgorithm,
@@ -114,7 +114,7 @@ impl Ed25519VerifyingKey {
         }
     }
 
-    /// Strictly: a signature whose R has a small order is none that a signer makes, and is refused.
+    /// Verifies strictly, which rejects a small-order R. An honest signer never produces one.
     fn verify_prehashed(&self, message: &[u8], signature: &[u8]) -> bool {
         Signature::from_slice(signature).is_ok_and(|signature| {
             self.prehashed
@@ -124,8 +124,8 @@ impl Ed25519VerifyingKey {
     }
 }
 
-/// What Ed25519ph signs of a message. AWS KMS gives it the digest that its caller sends as the message, which is so hashed
-/// twice: once by the caller and once here.
+/// Computes the prehash of Ed25519ph. As in AWS KMS, `message` is already a digest, so the original data is
+/// hashed twice: once by the caller and once here.
 fn hashed(message: &[u8]) -> Sha512 {
     Sha512::new().chain_update(message)
 }

@@ -1,15 +1,16 @@
-//! DER of elliptic-curve keys: what is accepted, and the one encoding that is written.
+//! Parses elliptic-curve keys from DER, and writes them in a canonical encoding.
 //!
 //! ```text
-//! P-256, P-384, P-521, secp256k1: PKCS#8 v1 (RFC 5958) { id-ecPublicKey, named curve },
-//!                                 ECPrivateKey (RFC 5915) { scalar, no parameters, uncompressed public key }
-//! Edwards25519:                   PKCS#8 v1 (RFC 8410) { id-Ed25519 }, CurvePrivateKey { seed }
+//! P-256, P-384, P-521, secp256k1:
+//!     PKCS#8 v1 (RFC 5958) { id-ecPublicKey, named curve },
+//!     ECPrivateKey (RFC 5915) { scalar, no parameters, uncompressed public key }
+//! Edwards25519:
+//!     PKCS#8 v1 (RFC 8410) { id-Ed25519 }, CurvePrivateKey { seed }
 //! ```
 //!
-//! These are what OpenSSL's `genpkey` writes. Read is also: PKCS#8 v2 with a public key, curve parameters repeated in
-//! ECPrivateKey, a public key left out or compressed. Attributes are ignored. Everything read is DER; refused
-//! are curves that are described by parameters instead of named: whoever describes a curve may describe a weak
-//! one (CVE-2020-0601).
+//! These match the output of OpenSSL's `genpkey`. The parser also accepts PKCS#8 v2 with a public key, the
+//! curve repeated in ECPrivateKey, and an omitted or compressed public key. It ignores attributes. It rejects
+//! explicit curve parameters, because they could describe a weak curve (CVE-2020-0601).
 
 use super::curve::Curve;
 use crate::SecretBytes;
@@ -33,14 +34,14 @@ const UNNAMED_CURVE: &str = "its curve is not named by an object identifier";
 const ANOTHER_CURVE: &str = "the key is on a different curve";
 const BAD_PUBLIC_KEY: &str = "its public key is not a whole number of bytes";
 
-/// An elliptic-curve private key as it was read; nothing about its numbers is checked.
+/// A parsed private key whose values have not been validated.
 pub(super) struct ReadPrivateKey<'a> {
     pub(super) scalar: &'a [u8],
     /// The public key inside ECPrivateKey, and the one of PKCS#8 v2.
     pub(super) public_points: [Option<&'a [u8]>; 2],
 }
 
-/// Reads PKCS#8 DER of a key of this curve. An error says what is wrong.
+/// Parses a PKCS#8 DER private key on `curve`.
 pub(super) fn read_private_key<'a>(curve: &Curve, der: &'a [u8]) -> Result<ReadPrivateKey<'a>, &'static str> {
     let info = PrivateKeyInfoRef::from_der(der).map_err(|_| NOT_PKCS8)?;
     check_named_curve(curve, &info.algorithm)?;
@@ -57,7 +58,7 @@ pub(super) fn read_private_key<'a>(curve: &Curve, der: &'a [u8]) -> Result<ReadP
     })
 }
 
-/// Writes the one encoding of a key. `point` is uncompressed (SEC 1, 2.3.3).
+/// Writes a key in the canonical encoding. `point` must be uncompressed (SEC 1, 2.3.3).
 pub(super) fn write_private_key(
     curve: &Curve,
     scalar: &[u8],
@@ -75,13 +76,13 @@ pub(super) fn write_private_key(
     write_pkcs8(algorithm, &encode(&key)?)
 }
 
-/// An Ed25519 private key as it was read.
+/// A parsed Ed25519 private key.
 pub(super) struct ReadEd25519PrivateKey<'a> {
     pub(super) seed: &'a [u8],
     pub(super) public_key: Option<&'a [u8]>,
 }
 
-/// Reads PKCS#8 DER of an Ed25519 key (RFC 8410). An error says what is wrong.
+/// Parses a PKCS#8 DER Ed25519 key (RFC 8410).
 pub(super) fn read_ed25519_private_key(der: &[u8]) -> Result<ReadEd25519PrivateKey<'_>, &'static str> {
     let info = PrivateKeyInfoRef::from_der(der).map_err(|_| NOT_PKCS8)?;
     if info.algorithm.oid != ID_ED25519 {
@@ -101,7 +102,7 @@ pub(super) fn read_ed25519_private_key(der: &[u8]) -> Result<ReadEd25519PrivateK
     })
 }
 
-/// Writes the one encoding of an Ed25519 key.
+/// Writes an Ed25519 key in the canonical encoding.
 pub(super) fn write_ed25519_private_key(seed: &[u8]) -> Result<SecretBytes, CryptoError> {
     let algorithm = AlgorithmIdentifier {
         oid: ID_ED25519,
@@ -111,8 +112,8 @@ pub(super) fn write_ed25519_private_key(seed: &[u8]) -> Result<SecretBytes, Cryp
     write_pkcs8(algorithm, &encode(&seed)?)
 }
 
-/// Reads the point of a public key of this curve from DER of SubjectPublicKeyInfo. An error says what is wrong; whether
-/// the point is on the curve is not checked.
+/// Extracts the point from a DER-encoded SubjectPublicKeyInfo for `curve`. Does not check that the point is
+/// on the curve.
 pub(super) fn read_public_point<'a>(curve: &Curve, der: &'a [u8]) -> Result<&'a [u8], &'static str> {
     let info = SubjectPublicKeyInfoRef::from_der(der)
         .map_err(|_| "it is not a single DER-encoded SubjectPublicKeyInfo")?;
@@ -148,7 +149,7 @@ fn write_pkcs8(
     encode(&info)
 }
 
-/// DER in a buffer of the right size from the start, so that no growing one leaves copies behind.
+/// Encodes into a buffer of the exact size, so that reallocation leaves no copies of the key in memory.
 fn encode(value: &impl Encode) -> Result<SecretBytes, CryptoError> {
     let failed = |_| CryptoError::Library("DER encoding failed");
     let length = value.encoded_len().and_then(usize::try_from).map_err(failed)?;

@@ -1,5 +1,4 @@
-//! What elliptic-curve material promises when it is imported, stored and read. Signatures and shared secrets are tested
-//! with `signing` and `key_agreement`.
+//! Tests of importing and storing elliptic-curve keys. `signing` and `key_agreement` test their use.
 
 use super::EccMaterial;
 use super::curve::Curve;
@@ -54,7 +53,7 @@ fn refusal(spec: KeySpec, der: &[u8]) -> &'static str {
     }
 }
 
-/// The parts of a private key in PKCS#8, to be written in any combination.
+/// The parts of a PKCS#8 private key, which tests combine freely.
 struct Parts<'a> {
     algorithm: ObjectIdentifier,
     curve: AnyRef<'a>,
@@ -86,7 +85,7 @@ impl Parts<'_> {
     }
 }
 
-/// A key with the least that an encoding must have.
+/// Returns a key with only the mandatory parts.
 fn parts<'a>(curve: &'a Curve, scalar: &'a [u8]) -> Parts<'a> {
     Parts {
         algorithm: ID_EC_PUBLIC_KEY,
@@ -98,7 +97,7 @@ fn parts<'a>(curve: &'a Curve, scalar: &'a [u8]) -> Parts<'a> {
     }
 }
 
-/// A scalar, and its point uncompressed and compressed.
+/// Returns the curve, a scalar, and its public point in uncompressed and compressed form.
 fn a_key(spec: KeySpec) -> (&'static Curve, Vec<u8>, Vec<u8>, Vec<u8>) {
     let curve = Curve::of(spec).expect("a curve");
     let mut scalar = vec![0x5a; curve.scalar_bytes];
@@ -135,7 +134,7 @@ fn all_encodings_of_a_key_import_to_the_same_bytes() {
     }
 }
 
-/// So that the stored encoding, which this crate writes, is one that others know.
+/// This crate writes the stored encoding itself, so check that it is the standard one.
 #[test]
 fn stored_encoding_matches_aws_lc() {
     for spec in WEIERSTRASS {
@@ -179,7 +178,7 @@ fn stored_key_in_a_non_canonical_encoding_is_rejected() {
     }
 }
 
-/// Every byte is bound: by DER, by the curve, or by the public key that must belong to the private one.
+/// Every byte is constrained by the DER structure, the curve, or the match between public and private key.
 #[test]
 fn altered_or_truncated_stored_key_is_rejected() {
     for spec in WEIERSTRASS {
@@ -322,7 +321,7 @@ fn invalid_or_mismatched_public_key_is_rejected() {
     }
 }
 
-/// PKCS#8 of Ed25519: the seed, and what else is said of the key.
+/// Builds an Ed25519 PKCS#8 key with optional parameters and public key.
 fn ed25519_der(private_key: &[u8], parameters: Option<AnyRef<'_>>, public_key: Option<&[u8]>) -> Vec<u8> {
     let algorithm = AlgorithmIdentifier {
         oid: ID_ED25519,

@@ -1,4 +1,4 @@
-//! Keys of P-256, P-384, P-521 and secp256k1: ECDSA (FIPS 186-5) and ECDH (SP 800-56A), by AWS-LC.
+//! ECDSA (FIPS 186-5) and ECDH (SP 800-56A) on P-256, P-384, P-521 and secp256k1, implemented with AWS-LC.
 
 use super::curve::Curve;
 use super::encoding;
@@ -20,14 +20,15 @@ pub(super) struct WeierstrassKey {
     curve: &'static Curve,
     signing: EcdsaKeyPair,
     verifying: EcdsaVerifyingKey,
-    /// The same key, as AWS-LC wants it for ECDH. Made when it is first used: most keys sign, and none does both.
+    /// The same key as AWS-LC's ECDH type. It is created on first use, because most keys are used only for
+    /// signing.
     agreement: OnceLock<agreement::PrivateKey>,
 }
 
 impl WeierstrassKey {
-    /// Takes a scalar of the curve's length, from 1 to the order less 1. An error says what is wrong.
+    /// Creates a key from a scalar of the curve's length, in the range 1 to the order minus 1.
     pub(super) fn from_scalar(curve: &'static Curve, scalar: &[u8]) -> Result<Self, &'static str> {
-        // RFC 5915 fixes the length. AWS-LC takes any, so that it is checked here.
+        // RFC 5915 fixes the length, but AWS-LC does not check it.
         if scalar.len() != curve.scalar_bytes {
             return Err("its private key does not have the length of the curve's order");
         }
@@ -50,7 +51,7 @@ impl WeierstrassKey {
         })
     }
 
-    /// Checks a public key that came with the private one. An error says what is wrong.
+    /// Checks that an imported public key matches the private key.
     pub(super) fn check_public_point(&self, point: &[u8]) -> Result<(), &'static str> {
         let given = EcdsaVerifyingKey::from_point(self.curve, point)?;
         match (given.key_der(), self.verifying.key_der()) {
@@ -84,7 +85,7 @@ impl WeierstrassKey {
         message: &[u8],
     ) -> Result<Vec<u8>, CryptoError> {
         let signature = match message_type {
-            // AWS-LC takes its nonces from its own generator and ignores the one it is given.
+            // AWS-LC ignores this generator and takes nonces from its own.
             MessageType::Raw => self.signing.sign(&SystemRandom::new(), message),
             MessageType::Digest => {
                 let digest = Digest::import_less_safe(message, self.curve.digest)
@@ -98,7 +99,7 @@ impl WeierstrassKey {
             .map_err(|_| CryptoError::Library("ECDSA signing failed"))
     }
 
-    /// The x coordinate of the shared point, as long as the curve's field.
+    /// Returns the x coordinate of the shared point, with the length of a field element.
     pub(super) fn derive_shared_secret(
         &self,
         peer_public_key_der: &[u8],
@@ -110,8 +111,8 @@ impl WeierstrassKey {
             .and_then(|point| check_form(self.curve, point))
             .map_err(CryptoError::PublicKey)?;
         let peer = agreement::UnparsedPublicKey::new(algorithm, point);
-        // AWS-LC checks that the point is on the curve. These curves have cofactor 1, so that no point on them but
-        // infinity has a low order, and infinity has neither of the two forms.
+        // AWS-LC checks that the point is on the curve. With cofactor 1, the only low-order point is
+        // infinity, which `check_form` has rejected.
         agreement::agree(
             self.agreement_key(algorithm)?,
             peer,
@@ -140,28 +141,28 @@ impl WeierstrassKey {
     }
 }
 
-/// A public key for ECDSA, parsed and on its curve.
+/// A parsed ECDSA public key, validated to be on its curve.
 pub(crate) struct EcdsaVerifyingKey {
     curve: &'static Curve,
     key: ParsedPublicKey,
 }
 
 impl EcdsaVerifyingKey {
-    /// Takes a point, compressed or not (SEC 1, 2.3.3). An error says what is wrong.
+    /// Parses a compressed or uncompressed point (SEC 1, 2.3.3).
     pub(super) fn from_point(curve: &'static Curve, point: &[u8]) -> Result<Self, &'static str> {
         let point = check_form(curve, point)?;
         let key = ParsedPublicKey::new(curve.verification, point).map_err(|_| NOT_ON_CURVE)?;
         Ok(Self { curve, key })
     }
 
-    /// Takes DER of SubjectPublicKeyInfo. An error says what is wrong.
+    /// Parses a DER-encoded SubjectPublicKeyInfo.
     #[cfg(test)]
     pub(crate) fn from_spki(spec: kms_domain::vocabulary::KeySpec, der: &[u8]) -> Result<Self, &'static str> {
         let curve = Curve::of(spec).map_err(|_| "not an ECDSA curve")?;
         Self::from_point(curve, encoding::read_public_point(curve, der)?)
     }
 
-    /// Checks a DER signature over a message, or over a message that is its digest.
+    /// Verifies a DER-encoded signature over a message or its digest.
     pub(crate) fn verify(
         &self,
         message_type: MessageType,
@@ -183,8 +184,8 @@ impl EcdsaVerifyingKey {
     }
 }
 
-/// Lets compressed and uncompressed points through. AWS-LC would also take hybrid ones, which RFC 5480 does not permit,
-/// and infinity.
+/// Accepts only compressed and uncompressed points. AWS-LC would also accept infinity and the hybrid form,
+/// which RFC 5480 forbids.
 fn check_form<'a>(curve: &Curve, point: &'a [u8]) -> Result<&'a [u8], &'static str> {
     let coordinates = match point.first() {
         Some(0x04) => 2,
@@ -198,8 +199,8 @@ fn check_form<'a>(curve: &Curve, point: &'a [u8]) -> Result<&'a [u8], &'static s
     }
 }
 
-/// ECPrivateKey (RFC 5915) of nothing but a scalar, from which AWS-LC computes the public key. All lengths are below
-/// 128, so that each takes one byte.
+/// Encodes an ECPrivateKey (RFC 5915) that holds only the scalar, from which AWS-LC computes the public key.
+/// All lengths are below 128, so each takes one byte.
 fn ec_private_key(scalar: &[u8]) -> SecretBytes {
     const VERSION_1: [u8; 3] = [0x02, 0x01, 0x01];
     let length = scalar.len() as u8;

@@ -1,4 +1,4 @@
-//! What HMAC material promises.
+//! Tests of HMAC keys.
 
 use super::{HmacMaterial, key_bytes};
 use crate::SecretBytes;

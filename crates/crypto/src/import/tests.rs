@@ -1,4 +1,4 @@
-//! What wrapped key material promises: bytes that are not what they should be are refused.
+//! Tests of unwrapping imported key material.
 
 use super::ImportKeyPair;
 use crate::error::{CryptoError, Fault};
@@ -98,7 +98,8 @@ fn key_wrap_requires_a_256_bit_aes_key() {
     }
 }
 
-/// The second unwrapping then runs with a key of zeros, which must not become a key that anyone can wrap with.
+/// If the RSA step fails, the AES step runs with an all-zero dummy key. Material wrapped with that key must
+/// not be accepted.
 #[test]
 fn material_wrapped_with_the_dummy_zero_key_is_rejected() {
     let key = key_pair(&VECTORS[0]);

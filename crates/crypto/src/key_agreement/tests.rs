@@ -1,4 +1,4 @@
-//! What shared secrets promise: none is made with a point that is not on the curve. Wycheproof's vectors have many more.
+//! Tests of ECDH, mainly the rejection of invalid points. The Wycheproof tests cover many more cases.
 
 use super::derive_shared_secret;
 use crate::error::CryptoError;
@@ -6,7 +6,7 @@ use crate::material::KeyMaterial;
 use crate::testing::test_rng;
 use kms_domain::vocabulary::KeySpec;
 
-/// Spec, bytes of a coordinate, and of what stands before the point in a SubjectPublicKeyInfo.
+/// For each curve: the spec, the coordinate length, and the offset of the point in a SubjectPublicKeyInfo.
 const CURVES: [(KeySpec, usize, usize); 3] = [
     (KeySpec::EccNistP256, 32, 26),
     (KeySpec::EccNistP384, 48, 23),
@@ -42,7 +42,7 @@ fn both_sides_derive_the_same_field_sized_secret() {
     }
 }
 
-/// Every point that differs in one bit: hardly any is on the curve, and none that is gives the same secret.
+/// Flips each bit of a valid point. The result is almost certainly not on the curve.
 #[test]
 fn points_off_the_curve_are_refused() {
     for (spec, coordinate_bytes, point_at) in CURVES {
@@ -61,7 +61,7 @@ fn points_off_the_curve_are_refused() {
     }
 }
 
-/// Infinity, the only point of low order on these curves; the hybrid form; and coordinates of nothing.
+/// Covers infinity (the only low-order point on these curves), the hybrid form and invalid coordinates.
 #[test]
 fn infinity_and_invalid_point_encodings_are_rejected() {
     for (spec, coordinate_bytes, point_at) in CURVES {
@@ -98,7 +98,7 @@ fn infinity_and_invalid_point_encodings_are_rejected() {
     }
 }
 
-/// The same SubjectPublicKeyInfo with another point, lengths included. All lengths are below 256.
+/// Replaces the point in a SubjectPublicKeyInfo and updates the lengths, which must be below 256.
 fn with_point(der: &[u8], point_at: usize, point: &[u8]) -> Vec<u8> {
     let algorithm_at = if der[1] == 0x81 { 3 } else { 2 };
     let algorithm_bytes = 2 + usize::from(der[algorithm_at + 1]);

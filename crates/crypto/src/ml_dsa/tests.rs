@@ -1,4 +1,4 @@
-//! What ML-DSA material promises. Signatures in general are tested with `signing`.
+//! Tests specific to ML-DSA. `signing` has the general signature tests.
 
 use super::{MlDsaMaterial, MlDsaVerifyingKey};
 use crate::error::CryptoError;
@@ -56,7 +56,8 @@ fn seed_must_be_32_bytes() {
     }
 }
 
-/// RFC 9881: the object identifier 2.16.840.1.101.3.4.3.17, 18 or 19, no parameters, and the key as it is.
+/// RFC 9881 specifies the object identifier 2.16.840.1.101.3.4.3.17, 18 or 19, no parameters, and the raw
+/// key.
 #[test]
 fn public_key_encoding_follows_rfc_9881() {
     let prefixes = [
@@ -71,7 +72,6 @@ fn public_key_encoding_follows_rfc_9881() {
     }
 }
 
-/// A signature over the representative is one over the message, and the other way round.
 #[test]
 fn raw_and_external_mu_signatures_are_interchangeable() {
     for (spec, _, signature_bytes) in SPECS {

@@ -1,4 +1,4 @@
-//! What ML-KEM material promises.
+//! Tests of ML-KEM keys.
 
 use super::{MlKemMaterial, ParameterSet};
 use crate::encapsulation::{decapsulate, encapsulate};
@@ -23,7 +23,7 @@ fn refusal(spec: KeySpec, bytes: &[u8]) -> CryptoError {
     MlKemMaterial::from_stored(spec, bytes).err().expect("refused")
 }
 
-/// Hashes the encapsulation key anew, after a test has changed it in both places.
+/// Recomputes the embedded hash after a test has changed both copies of the encapsulation key.
 fn hash_again(parameters: &ParameterSet, bytes: &mut [u8]) {
     let (dk, ek) = bytes.split_at_mut(parameters.decapsulation_key_bytes());
     let hash_at = parameters.encoded_vector_bytes() + parameters.encapsulation_key_bytes();
@@ -45,7 +45,7 @@ fn shared_secrets_agree_and_have_32_bytes() {
     }
 }
 
-/// FIPS 203 rejects implicitly: a changed ciphertext gives another secret, the same one each time, and no error.
+/// Under FIPS 203, an altered ciphertext yields a different but deterministic secret instead of an error.
 #[test]
 fn altered_ciphertext_is_rejected_implicitly() {
     for (spec, ciphertext_bytes) in SPECS {
@@ -111,7 +111,7 @@ fn mismatched_stored_keys_are_rejected_with_a_reason() {
     }
 }
 
-/// FIPS 203, section 7.2, for a key that is otherwise a pair: each coefficient of a triple of bytes.
+/// Checks FIPS 203, section 7.2, on an otherwise valid pair, for both coefficients of a three-byte group.
 #[test]
 fn coefficient_above_the_modulus_is_rejected() {
     for (spec, _) in SPECS {
@@ -138,7 +138,7 @@ fn coefficient_above_the_modulus_is_rejected() {
     }
 }
 
-/// RFC 9935: the object identifier 2.16.840.1.101.3.4.4.1, 2 or 3, no parameters, and the key as it is.
+/// RFC 9935 specifies the object identifier 2.16.840.1.101.3.4.4.1, 2 or 3, no parameters, and the raw key.
 #[test]
 fn public_key_encoding_follows_rfc_9935() {
     let prefixes = [
@@ -155,7 +155,7 @@ fn public_key_encoding_follows_rfc_9935() {
     }
 }
 
-/// One side by AWS-LC, the other by ml-kem, from the same seed.
+/// One side uses AWS-LC and the other `ml-kem`, with keys from the same seed.
 #[test]
 fn shared_secrets_agree_with_another_implementation_both_ways() {
     fn agree(material: &MlKemMaterial, theirs: &impl Decapsulate) {

@@ -1,5 +1,5 @@
-//! The secret of an access key on its way to another region. The frame is that of key material; ct seals the secret
-//! alone, and the labels tell it from everything else (docs/reference/formats.md, "Between regions").
+//! Encrypts secret access keys for replication to a peer region. The frame has the same layout as for key
+//! material, with its own labels. See "Between regions" in docs/reference/formats.md.
 
 use super::hpke_key::suite_id;
 use super::shipment::{HpkeRecipient, PayloadKind, hpke_open, hpke_seal};
@@ -10,20 +10,20 @@ use crate::fields::Fields;
 use crate::{CryptoRng, SecretBytes};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, HpkeKeyId};
 
-/// Everything that a sealed secret is bound to, as both ends know it from their own records.
+/// The data that a replicated secret is bound to. Both regions derive it from their own records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessKeyShipmentPlace<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
-    /// The region that seals and signs.
+    /// The sending region, which encrypts and signs.
     pub source: &'a RegionLife,
-    /// The region that opens.
+    /// The receiving region.
     pub destination: &'a RegionLife,
     /// The account of the access key's principal.
     pub account: AccountId,
-    /// The access key.
+    /// The access key's id.
     pub id: AccessKeyId,
-    /// The revision of the record that the secret travels with.
+    /// The revision of the record that carries the secret.
     pub revision: u64,
 }
 
@@ -42,7 +42,7 @@ impl AccessKeyShipmentPlace<'_> {
     }
 }
 
-/// Seals the secret of an access key to another region and signs it.
+/// Encrypts a secret access key for a peer region and signs the frame.
 ///
 /// # Errors
 /// [`CryptoError::Library`].
@@ -65,11 +65,10 @@ pub fn seal_access_key_secret(
     )
 }
 
-/// Checks the source's signature and opens the secret of an access key.
+/// Verifies the sender's signature and decrypts a secret access key.
 ///
 /// # Errors
-/// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`]. A secret sealed for another place fails on its
-/// signature already.
+/// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`]. A wrong context causes the latter.
 pub fn open_access_key_secret(
     frame: &[u8],
     context: &AccessKeyShipmentPlace<'_>,

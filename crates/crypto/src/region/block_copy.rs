@@ -1,4 +1,4 @@
-//! Authenticates the copies of its blocks that a region stores in its peers.
+//! Authenticates the copies of its blocks (deny list entries) that a region stores in its peers.
 
 use super::RegionLife;
 use crate::envelope::derive;
@@ -23,7 +23,7 @@ impl BlockCopyKey {
         Ok(Self(hmac::Key::new(hmac::HMAC_SHA256, key.expose())))
     }
 
-    /// The tag of an encoded block that is in force in the incarnation `owner`.
+    /// Computes the MAC of an encoded block that is in force in the incarnation `owner`.
     pub fn tag(&self, owner: &RegionLife, row: &[u8]) -> [u8; 32] {
         let mut tag = [0; 32];
         tag.copy_from_slice(hmac::sign(&self.0, fields(owner, row).as_bytes()).as_ref());

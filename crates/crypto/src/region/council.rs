@@ -1,4 +1,4 @@
-//! What a region signs when it votes for a motion of the council.
+//! The data that a region signs when it votes in the council, which decides membership and region loss.
 
 use crate::fields::Fields;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -8,7 +8,8 @@ const MOTION_LABEL: &str = "concord.kms/motion/v1";
 const CONSENT_LABEL: &str = "concord.kms/council-consent/v1";
 const VOTE_LABEL: &str = "concord.kms/council-vote/v1";
 
-/// SHA-256 over a motion, its number, and through the resolution before it over all that were ever decided.
+/// Returns the SHA-256 digest of a proposed resolution (`motion`) and its number. It includes the previous
+/// resolution's digest, and so covers the council's whole history.
 pub fn motion_digest(cluster: &str, number: u64, motion: &Motion) -> [u8; 32] {
     let fields = Fields::new(MOTION_LABEL)
         .text(cluster)
@@ -24,11 +25,11 @@ pub fn motion_digest(cluster: &str, number: u64, motion: &Motion) -> [u8; 32] {
             .incarnation(&member.incarnation)
             .bytes(&member.signing_public)
     });
-    // A motion of before there were any has no such fields.
+    // Empty lists add no bytes, so resolutions without losses keep the digest that older releases computed.
     let losses = motion.lost.iter().map(|region| ("lost", region));
     let losses = losses.chain(motion.order.iter().map(|region| ("order", region)));
     let fields = losses.fold(fields, |fields, (list, region)| fields.text(list).region(region));
-    // Nor has one that a majority decides.
+    // The same holds for the second operator, which a resolution decided by a majority does not have.
     let second = motion.second_operator.iter();
     let fields = second.fold(fields, |fields, operator| {
         fields.text("second operator").text(operator)
@@ -42,12 +43,13 @@ pub fn motion_digest(cluster: &str, number: u64, motion: &Motion) -> [u8; 32] {
     bytes
 }
 
-/// The fields of a region's consent to being admitted by the motion of this digest, in whatever ballot.
+/// Returns the fields that a region signs to consent to its admission by the resolution with this digest. The
+/// consent is valid in any ballot.
 pub fn consent_fields(cluster: &str, digest: &[u8; 32]) -> Fields {
     Fields::new(CONSENT_LABEL).text(cluster).bytes(digest)
 }
 
-/// The fields of a vote: for the motion of this digest, in this ballot.
+/// Returns the fields that a region signs to vote for the resolution with this digest in `ballot`.
 pub fn vote_fields(cluster: &str, digest: &[u8; 32], ballot: &BallotId) -> Fields {
     Fields::new(VOTE_LABEL)
         .text(cluster)

@@ -1,11 +1,12 @@
-//! What a region signs when it hands over the primary role of a multi-Region key.
+//! The data that a region signs when it hands over the primary role of a multi-Region key.
 
 use crate::fields::Fields;
 use kms_domain::vocabulary::{AccountId, Epoch, KeyId};
 
 const LABEL: &str = "concord.kms/handover/v1";
 
-/// The fields of a hand-over proof: the holder of epoch `from` says that `to` follows it for this key.
+/// Returns the fields of a handover proof, in which the primary of epoch `from` names `to` as the key's next
+/// epoch.
 pub fn handover_fields(
     cluster: &str,
     account: &AccountId,

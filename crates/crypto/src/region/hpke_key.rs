@@ -1,6 +1,8 @@
-//! The keys to which other regions seal key material, and the region's signature over them.
+//! The HPKE keys that peer regions encrypt key material to, and the signed form in which a region publishes
+//! them.
 //!
-//! HPKE suite: X-Wing (0x647A), HKDF-SHA256 (0x0001), AES-256-GCM (0x0002). X-Wing's private key is a 32-byte seed.
+//! The suite is X-Wing (0x647A), HKDF-SHA256 (0x0001) and AES-256-GCM (0x0002). An X-Wing private key is a
+//! 32-byte seed.
 
 use super::{RegionIdentity, RegionLife, RegionSigningKey, Signature};
 use crate::error::CryptoError;
@@ -19,7 +21,7 @@ pub(super) type SuiteKem = XWing;
 pub(super) type SuiteKdf = HkdfSha256;
 pub(super) type SuiteAead = AesGcm256;
 
-/// The suite as RFC 9180 names it: KEM, KDF and AEAD id, each u16be.
+/// Returns the suite's RFC 9180 identifiers: the KEM, KDF and AEAD ids, each as u16be.
 pub(super) fn suite_id() -> [u8; 6] {
     let mut suite = [0; 6];
     let ids = [SuiteKem::KEM_ID, SuiteKdf::KDF_ID, SuiteAead::AEAD_ID];
@@ -29,8 +31,8 @@ pub(super) fn suite_id() -> [u8; 6] {
     suite
 }
 
-/// A public key to which material may be sealed. It exists only for a region's own pair, after
-/// [`SignedHpkeKey::verify`], or from the row of a pinned region.
+/// A trusted HPKE public key. It comes from the region's own key pair, from [`SignedHpkeKey::verify`], or
+/// from the row of a pinned region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HpkePublicKey {
     id: HpkeKeyId,
@@ -41,20 +43,20 @@ impl HpkePublicKey {
     /// Length of the key in bytes.
     pub const BYTES: usize = 1_216;
 
-    /// The public key that an administrator pinned, as its row holds it: the 1,216 bytes of the X-Wing encoding. Its
-    /// statement was verified ([`SignedHpkeKey::verify`]) before it was pinned, and is not kept.
+    /// Parses the 1,216-byte X-Wing key stored in a pinned region's row. Its signature was checked with
+    /// [`SignedHpkeKey::verify`] before pinning and is not stored.
     pub fn pinned(id: HpkeKeyId, bytes: &[u8]) -> Result<Self, CryptoError> {
         let key = <SuiteKem as Kem>::PublicKey::from_bytes(bytes)
             .map_err(|_| CryptoError::PeerKey("it is malformed"))?;
         Ok(Self { id, key })
     }
 
-    /// The key's counter.
+    /// Returns the key's id, which increases with each rotation.
     pub const fn id(&self) -> HpkeKeyId {
         self.id
     }
 
-    /// The 1,216 bytes of X-Wing.
+    /// Returns the 1,216-byte X-Wing encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.key.to_bytes().to_vec()
     }
@@ -67,7 +69,7 @@ pub struct HpkeKeyPair {
 }
 
 impl HpkeKeyPair {
-    /// Makes a key pair with the counter that its row will have.
+    /// Generates a key pair with the given id.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -75,10 +77,10 @@ impl HpkeKeyPair {
         Self::from_seed(id, SecretKey256::random(rng))
     }
 
-    /// Takes the private half that [`HpkeKeyPair::private_bytes`] gave.
+    /// Parses the output of [`HpkeKeyPair::private_bytes`].
     ///
     /// # Errors
-    /// [`CryptoError::StoredFormat`] when it is not 32 bytes.
+    /// [`CryptoError::StoredFormat`] if it is not 32 bytes long.
     pub fn from_private_bytes(id: HpkeKeyId, bytes: &SecretBytes) -> Result<Self, CryptoError> {
         let seed = SecretKey256::copy_of(bytes.expose())
             .ok_or(CryptoError::StoredFormat("an HPKE private key must be 32 bytes"))?;
@@ -94,22 +96,22 @@ impl HpkeKeyPair {
         })
     }
 
-    /// The 32-byte seed of X-Wing, to be wrapped and stored. Secret.
+    /// Returns the 32-byte X-Wing seed. It is secret and must be wrapped before it is stored.
     pub fn private_bytes(&self) -> &[u8] {
         self.seed.expose()
     }
 
-    /// The key's counter.
+    /// Returns the key's id, which increases with each rotation.
     pub const fn id(&self) -> HpkeKeyId {
         self.public.id
     }
 
-    /// The public half.
+    /// Returns the public key.
     pub const fn public(&self) -> &HpkePublicKey {
         &self.public
     }
 
-    /// The private half for one use: it is expanded from the seed and zeroized by its library when dropped.
+    /// Expands the seed into a private key for one use. The library zeroizes it on drop.
     pub(super) fn private(&self) -> Result<<SuiteKem as Kem>::PrivateKey, CryptoError> {
         expand(&self.seed)
     }
@@ -120,14 +122,14 @@ fn expand(seed: &SecretKey256) -> Result<<SuiteKem as Kem>::PrivateKey, CryptoEr
         .map_err(|_| CryptoError::Library("X-Wing refused a seed"))
 }
 
-/// An HPKE public key as its region publishes it.
+/// An HPKE public key with its validity period and its region's signature.
 ///
 /// ```text
 /// version 0x01 | u64be id | u64be not before | u64be not after | public key 1216 | signature 64
 /// ```
 ///
-/// The signature covers cluster, region and incarnation too. They are not carried, because the verifier takes
-/// them from the identity it has pinned.
+/// The signature also covers the cluster, region and incarnation. They are not encoded, because the verifier
+/// takes them from the pinned identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedHpkeKey {
     public: HpkePublicKey,
@@ -140,7 +142,7 @@ impl SignedHpkeKey {
     /// Length of the encoding, in bytes.
     pub const BYTES: usize = 1 + 3 * 8 + HpkePublicKey::BYTES + Signature::BYTES;
 
-    /// Signs a region's own public key for the time from `not_before` to `not_after`, both included.
+    /// Signs the region's own public key as valid from `not_before` to `not_after`, inclusive.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -160,10 +162,11 @@ impl SignedHpkeKey {
         })
     }
 
-    /// Puts together what a row or a message holds in parts; nothing is verified yet.
+    /// Assembles a signed key from the fields of a row or message, without verifying it.
     ///
     /// # Errors
-    /// [`CryptoError::PeerKey`] when the public key is not 1,216 bytes of X-Wing, or the signature not 64.
+    /// [`CryptoError::PeerKey`] if the public key is not a 1,216-byte X-Wing key or the signature is not 64
+    /// bytes long.
     pub fn from_parts(
         id: HpkeKeyId,
         public: &[u8],
@@ -181,32 +184,32 @@ impl SignedHpkeKey {
         })
     }
 
-    /// The validity of a key of which a row keeps the end only: a beginning would have peers whose clocks lag refuse
-    /// a new key.
+    /// Returns a validity period with no start time. With a start time, peers whose clocks lag would reject a
+    /// new key.
     pub const fn validity_until(not_after: Timestamp) -> (Timestamp, Timestamp) {
         (Timestamp(0), not_after)
     }
 
-    /// The end of its validity as it claims it; nothing is verified yet.
+    /// Returns the unverified expiry time.
     pub const fn claimed_not_after(&self) -> Timestamp {
         self.not_after
     }
 
-    /// The key's counter as it claims it; nothing is verified yet.
+    /// Returns the unverified key id.
     pub const fn claimed_id(&self) -> HpkeKeyId {
         self.public.id
     }
 
-    /// The region's signature, to be kept or published beside the other parts.
+    /// Returns the region's signature.
     pub const fn signature(&self) -> &Signature {
         &self.signature
     }
 
-    /// Checks that the pinned region signed this key, that `now` is within its validity, and that its counter is
-    /// not below `id_min`, the highest one accepted before.
+    /// Checks that the pinned region signed this key, that it is valid at `now`, and that its id is at least
+    /// `id_min`, the highest id accepted so far.
     ///
     /// # Errors
-    /// [`CryptoError::PeerSignature`] and [`CryptoError::PeerKey`].
+    /// [`CryptoError::PeerSignature`] or [`CryptoError::PeerKey`].
     pub fn verify(
         &self,
         cluster: &str,
@@ -236,7 +239,7 @@ impl SignedHpkeKey {
         Ok(self.public.clone())
     }
 
-    /// The bytes to publish.
+    /// Encodes the signed key for publication.
     pub fn to_bytes(&self) -> Vec<u8> {
         [
             [VERSION].as_slice(),
@@ -249,10 +252,10 @@ impl SignedHpkeKey {
         .concat()
     }
 
-    /// Reads published bytes; nothing is verified yet.
+    /// Parses a published key without verifying it.
     ///
     /// # Errors
-    /// [`CryptoError::PeerKey`] when they are not a key of this version.
+    /// [`CryptoError::PeerKey`] if it is malformed or has an unknown version.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CryptoError> {
         const MALFORMED: CryptoError = CryptoError::PeerKey("it is malformed or has an unknown version");
         if bytes.len() != Self::BYTES {

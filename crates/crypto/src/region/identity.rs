@@ -1,4 +1,4 @@
-//! Who a region is: what two administrators compare and pin.
+//! A region's identity, which administrators compare and pin when they pair regions.
 
 use super::RegionVerifyingKey;
 use crate::fields::Fields;
@@ -7,12 +7,12 @@ use kms_domain::vocabulary::{Incarnation, RegionName};
 
 const IDENTITY_LABEL: &str = "concord.kms/region-identity/v1";
 
-/// A region in one of its lives.
+/// One incarnation of a region. Restoring a region from a backup starts a new incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegionLife {
     /// The region's name.
     pub region: RegionName,
-    /// Its present life.
+    /// The random id of the incarnation.
     pub incarnation: Incarnation,
 }
 
@@ -22,19 +22,20 @@ impl RegionLife {
     }
 }
 
-/// A region as another one pins it.
+/// The identity of a region, as its peers pin it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegionIdentity {
-    /// The region and its present life.
+    /// The region's name and current incarnation.
     pub life: RegionLife,
     /// The DER SubjectPublicKeyInfo of the CA that issues its nodes' certificates.
     pub issuer_spki: Vec<u8>,
-    /// The key that signs for the region.
+    /// The region's public signing key.
     pub signing_key: RegionVerifyingKey,
 }
 
 impl RegionIdentity {
-    /// SHA-256 over cluster and identity: what two administrators read to each other before they pin.
+    /// Returns a SHA-256 digest of the cluster name and the identity. Administrators compare it out of band
+    /// before pinning.
     pub fn fingerprint(&self, cluster: &str) -> [u8; 32] {
         let fields = self
             .life

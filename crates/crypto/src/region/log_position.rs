@@ -1,11 +1,12 @@
-//! What a region signs when it tells another one how far its log goes.
+//! The data that a region signs when it reports its log position to a peer, for rollback detection.
 
 use super::RegionLife;
 use crate::fields::Fields;
 
 const LABEL: &str = "concord.kms/log-reach/v1";
 
-/// The fields of a region's word that in this life its log had this entry, of a term that began at that one.
+/// Returns the fields of a statement that this incarnation's log reached `log_index` in `term`, whose first
+/// entry is at `term_start_index`.
 pub fn reach_fields(
     cluster: &str,
     life: &RegionLife,

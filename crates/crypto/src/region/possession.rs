@@ -1,4 +1,4 @@
-//! How a region shows another one that it holds a key's material, without telling it anything.
+//! Lets a region prove to a peer that it holds a key's material, without revealing the material.
 
 use super::RegionLife;
 use crate::fields::Fields;
@@ -7,8 +7,8 @@ use aws_lc_rs::hmac;
 
 const LABEL: &str = "concord.kms/possession/v1";
 
-/// What only those can say who hold the material, or the commitment to it: `holder` says it to `verifier` under one resolution of the
-/// council. Another region cannot repeat it as its own.
+/// Computes a proof that `holder` has the key material or its commitment. The proof is bound to both regions
+/// and to one council resolution, so another region cannot replay it as its own.
 pub fn possession(
     commitment: &MaterialCommitment,
     cluster: &str,

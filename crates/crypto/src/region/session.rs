@@ -1,5 +1,6 @@
-//! The key to a session of a caller, on its way to another region inside the session's token. The frame is that of key material; ct seals the
-//! key alone, and the labels tell it from everything else (docs/reference/formats.md, "Between regions").
+//! Session keys, which encrypt the contents of session tokens. A token carries its key encrypted for each
+//! peer region, in the same frame layout as key material but with its own labels. See "Between regions" in
+//! docs/reference/formats.md.
 
 use super::hpke_key::suite_id;
 use super::shipment::{HpkeRecipient, PayloadKind, hpke_open, hpke_seal};
@@ -13,19 +14,19 @@ use kms_domain::vocabulary::{AccessKeyId, HpkeKeyId};
 const PURPOSE: &str = "session";
 const CONTEXT_LABEL: &str = "concord.kms/session-place/v1";
 
-/// What seals one session, and nothing else.
+/// A key that encrypts exactly one session.
 pub struct SessionKey(WrappingKey);
 
-/// The regions between which a session's key travels, and the session's access key.
+/// The data that a session key is bound to when it is encrypted for a peer region.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionKeyPlace<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
-    /// The region that began the session, and signs.
+    /// The region that issued the session and signs the frame.
     pub source: &'a RegionLife,
-    /// The region that opens.
+    /// The receiving region.
     pub destination: &'a RegionLife,
-    /// The session's access key.
+    /// The session's access key id.
     pub id: AccessKeyId,
 }
 
@@ -41,26 +42,26 @@ impl SessionKeyPlace<'_> {
 }
 
 impl SessionKey {
-    /// A new one.
+    /// Generates a session key.
     pub fn generate(rng: &mut dyn CryptoRng) -> Self {
         Self(WrappingKey::generate(0, rng))
     }
 
-    /// Takes what [`SessionKey::bytes`] gave.
+    /// Parses the output of [`SessionKey::bytes`].
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`] when it is not 32 bytes.
+    /// [`CryptoError::Unwrap`] if it is not 32 bytes long.
     pub fn from_bytes(bytes: &SecretBytes) -> Result<Self, CryptoError> {
         let key = SecretKey256::copy_of(bytes.expose()).ok_or(CryptoError::Unwrap)?;
         Ok(Self(WrappingKey::from_parts(0, key)))
     }
 
-    /// The 32 bytes, to be sealed. Secret.
+    /// Returns the 32 secret bytes.
     pub fn bytes(&self) -> &[u8] {
         self.0.key.expose()
     }
 
-    /// Seals what a session is, for its access key.
+    /// Encrypts a serialized session, binding it to its access key id.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -73,15 +74,15 @@ impl SessionKey {
         self.0.wrap(PURPOSE, context(id).as_bytes(), session, rng)
     }
 
-    /// Opens what [`SessionKey::seal`] made for the same access key.
+    /// Decrypts a session that was encrypted for the same access key id.
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`], whatever is wrong.
+    /// [`CryptoError::Unwrap`] for every failure.
     pub fn open(&self, id: AccessKeyId, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
         self.0.unwrap(PURPOSE, context(id).as_bytes(), encrypted)
     }
 
-    /// Seals the key to another region and signs it.
+    /// Encrypts this key for a peer region and signs the frame.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -97,7 +98,7 @@ impl SessionKey {
         hpke_seal(PayloadKind::SessionKey, body, &info, recipient, signing_key, rng)
     }
 
-    /// Checks the source's signature and opens what [`SessionKey::seal_to`] made for the same place.
+    /// Verifies the sender's signature and decrypts the output of [`SessionKey::seal_to`].
     ///
     /// # Errors
     /// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`].

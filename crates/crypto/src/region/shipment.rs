@@ -1,12 +1,12 @@
-//! Key material on its way to another region.
-//! Layout: docs/reference/formats.md, "Between regions".
+//! Encrypts key material for replication to a peer region. See "Between regions" in
+//! docs/reference/formats.md.
 //!
-//! Of imported material only the commitment travels, because each region is given the bytes by their owner. Its frame
-//! differs in three places, so that neither kind opens as the other: ct seals the commitment alone, and the labels are
-//! "concord.kms/hpke-commitment/v1" in info and "concord.kms/hpke-commitment-shipment/v1" in what is signed.
+//! HPKE's base mode does not authenticate the sender and X-Wing has no authenticated mode, so the sender also
+//! signs the frame. The payload includes the material's commitment, which lets the receiver check the bytes
+//! against their name.
 //!
-//! HPKE's Base mode does not say who sealed, and X-Wing has no authenticated mode, so the source signs. The
-//! commitment tells the receiver that the bytes are those that the name stands for everywhere.
+//! Imported material is never replicated, because its owner imports it into each region. Only its commitment
+//! is sent. Each kind of payload has its own labels, so one kind cannot be decrypted as another.
 
 use super::hpke_key::{SuiteAead, SuiteKdf, SuiteKem, suite_id};
 use super::{HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, RegionVerifyingKey, Signature};
@@ -26,19 +26,19 @@ const HEADER_BYTES: usize = 1 + 6 + 8;
 const ENC_BYTES: usize = 1_120;
 const TAG_BYTES: usize = 16;
 
-/// Longest frame that is looked at, in bytes. The longest material, an RSA-4096 private key, is below 2,500.
+/// The maximum accepted frame size. The largest material, an RSA-4096 private key, is under 2,500 bytes.
 pub const SHIPMENT_BYTES_MAX: usize = 8_192;
 
-/// What travels, as the labels tell.
+/// The kind of secret in a frame, which selects the labels for HPKE and for the signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PayloadKind {
-    /// A commitment, then the material that it commits to.
+    /// A commitment followed by its key material.
     Material,
     /// A commitment alone.
     Commitment,
     /// The secret of an access key.
     AccessKeySecret,
-    /// The key to a session.
+    /// A session key.
     SessionKey,
 }
 
@@ -62,20 +62,20 @@ impl PayloadKind {
     }
 }
 
-/// Everything that a shipment is bound to, as both ends know it from their own records.
+/// The data that replicated key material is bound to. Both regions derive it from their own records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShipmentPlace<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
-    /// The region that seals and signs.
+    /// The sending region, which encrypts and signs.
     pub source: &'a RegionLife,
-    /// The region that opens.
+    /// The receiving region.
     pub destination: &'a RegionLife,
     /// Account, key and material.
     pub name: MaterialName,
     /// The key's spec.
     pub spec: KeySpec,
-    /// The epoch of the shared record that the material travels with.
+    /// The epoch of the shared record that carries the material.
     pub epoch: &'a Epoch,
     /// The shared revision of that record.
     pub revision: u64,
@@ -96,18 +96,18 @@ impl ShipmentPlace<'_> {
     }
 }
 
-/// What a shipment says of itself before it is opened.
+/// The unencrypted header of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShipmentHeader {
-    /// The destination's key pair it was sealed to. Old pairs are kept until no shipment names them.
+    /// The id of the receiver's HPKE key. The receiver keeps old key pairs while frames may still use them.
     pub hpke_key_id: HpkeKeyId,
 }
 
 impl ShipmentHeader {
-    /// Reads the header. Nothing is authenticated yet: use it only to find the key pair.
+    /// Parses the header. It is not authenticated yet, so use it only to look up the key pair.
     ///
     /// # Errors
-    /// [`CryptoError::PeerFrame`] when it is no frame of this version and suite.
+    /// [`CryptoError::PeerFrame`] if the frame is malformed or has an unknown version or suite.
     pub fn parse(frame: &[u8]) -> Result<Self, CryptoError> {
         Frame::parse(frame).map(|frame| Self {
             hpke_key_id: frame.hpke_key_id,
@@ -115,10 +115,11 @@ impl ShipmentHeader {
     }
 }
 
-/// Seals material to another region and signs it.
+/// Encrypts key material for a peer region and signs the frame.
 ///
 /// # Errors
-/// [`CryptoError::Library`]; [`CryptoError::SpecNotSupported`] when the place names another spec than the material's.
+/// [`CryptoError::SpecNotSupported`] if the material does not have the context's spec, or
+/// [`CryptoError::Library`].
 pub fn seal_material(
     material: &KeyMaterial,
     context: &ShipmentPlace<'_>,
@@ -133,7 +134,7 @@ pub fn seal_material(
     encrypt(PayloadKind::Material, body, context, recipient, signing_key, rng)
 }
 
-/// Seals the commitment to imported material to another region and signs it.
+/// Encrypts the commitment to imported material for a peer region and signs the frame.
 ///
 /// # Errors
 /// [`CryptoError::Library`].
@@ -167,7 +168,7 @@ pub(super) fn encrypt(
     hpke_seal(kind, body, &info, recipient, signing_key, rng)
 }
 
-/// Seals `body`, bound to `info`, and signs both.
+/// Encrypts `body` with HPKE under `info`, signs the result together with `info`, and returns the frame.
 pub(super) fn hpke_seal(
     kind: PayloadKind,
     mut body: SecretBytes,
@@ -199,11 +200,11 @@ pub(super) fn hpke_seal(
     .concat())
 }
 
-/// Checks the source's signature, opens a shipment, and checks that the bytes are those that the name stands for.
+/// Verifies the sender's signature, decrypts key material, and checks it against its commitment.
 ///
 /// # Errors
-/// [`CryptoError::PeerFrame`], [`CryptoError::PeerSignature`] or [`CryptoError::PeerCommitment`]. A shipment made for
-/// another place fails on its signature already.
+/// [`CryptoError::PeerFrame`], [`CryptoError::PeerCommitment`] or [`CryptoError::PeerSignature`]. A wrong
+/// context causes the last.
 pub fn open_material(
     frame: &[u8],
     context: &ShipmentPlace<'_>,
@@ -226,11 +227,10 @@ pub fn open_material(
     Ok(material)
 }
 
-/// Checks the source's signature and opens the commitment to imported material.
+/// Verifies the sender's signature and decrypts the commitment to imported material.
 ///
 /// # Errors
-/// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`]. A commitment made for another place fails on its
-/// signature already.
+/// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`]. A wrong context causes the latter.
 pub fn open_commitment(
     frame: &[u8],
     context: &ShipmentPlace<'_>,
@@ -259,13 +259,13 @@ fn decrypt(
     hpke_open(kind, frame, &recipient, source)
 }
 
-/// The key pair that opens, and what it must have been sealed for.
+/// The receiver's key pair and the HPKE `info` that it expects.
 pub(super) struct HpkeRecipient<'a> {
     pub(super) pair: &'a HpkeKeyPair,
     pub(super) info: &'a Fields,
 }
 
-/// Checks the source's signature and opens what [`hpke_seal`] made.
+/// Verifies the sender's signature and decrypts the output of [`hpke_seal`].
 pub(super) fn hpke_open(
     kind: PayloadKind,
     frame: &[u8],
@@ -307,7 +307,7 @@ fn decrypt_frame(
     Ok(body)
 }
 
-/// commitment || material, in a buffer that is encrypted in place.
+/// Returns `commitment || material` in a buffer that can be encrypted in place.
 pub(super) fn committed(commitment: &MaterialCommitment, material: &KeyMaterial) -> SecretBytes {
     let bytes = material.bytes();
     let mut body = SecretBytes::new(vec![0; MaterialCommitment::BYTES + bytes.len()].into_boxed_slice());

@@ -1,4 +1,5 @@
-//! A region's signatures: Ed25519 (RFC 8032) over labelled fields, so that no signature serves two purposes.
+//! Region signatures: Ed25519 (RFC 8032) over labelled fields. The label prevents a signature from being
+//! reused for another purpose.
 
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -22,7 +23,7 @@ impl RegionVerifyingKey {
     /// Length in bytes.
     pub const BYTES: usize = 32;
 
-    /// Takes the 32 bytes of RFC 8032. Bytes that are no point verify nothing.
+    /// Wraps a 32-byte public key (RFC 8032). If it is not a valid point, every verification fails.
     pub const fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
         Self(bytes)
     }
@@ -32,7 +33,7 @@ impl RegionVerifyingKey {
         &self.0
     }
 
-    /// Checks that this key signed exactly these fields, label included.
+    /// Verifies a signature over `fields`, including their label.
     ///
     /// # Errors
     /// [`CryptoError::PeerSignature`].
@@ -43,7 +44,8 @@ impl RegionVerifyingKey {
     }
 }
 
-/// A region's signing key. The private half lives twice: as the seed here, to be wrapped, and inside AWS-LC.
+/// A region's signing key. It keeps the seed next to AWS-LC's key object, so that the seed can be wrapped for
+/// storage.
 pub struct RegionSigningKey {
     seed: SecretKey256,
     key_pair: Ed25519KeyPair,
@@ -51,7 +53,7 @@ pub struct RegionSigningKey {
 }
 
 impl RegionSigningKey {
-    /// Makes a signing key.
+    /// Generates a signing key.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -59,17 +61,17 @@ impl RegionSigningKey {
         Self::from_seed(SecretKey256::random(rng))
     }
 
-    /// Takes the private half that [`RegionSigningKey::private_bytes`] gave.
+    /// Parses the output of [`RegionSigningKey::private_bytes`].
     ///
     /// # Errors
-    /// [`CryptoError::StoredFormat`] when it is not 32 bytes.
+    /// [`CryptoError::StoredFormat`] if it is not 32 bytes long.
     pub fn from_private_bytes(bytes: &SecretBytes) -> Result<Self, CryptoError> {
         let seed = SecretKey256::copy_of(bytes.expose())
             .ok_or(CryptoError::StoredFormat("a region signing key must be 32 bytes"))?;
         Self::from_seed(seed)
     }
 
-    /// The public key is derived from the seed here and nowhere stored beside it, so there is none to disagree.
+    /// Derives the public key from the seed instead of loading it, so the two cannot disagree.
     fn from_seed(seed: SecretKey256) -> Result<Self, CryptoError> {
         let key_pair = Ed25519KeyPair::from_seed_unchecked(seed.expose())
             .map_err(|_| CryptoError::Library("Ed25519 refused a seed"))?;
@@ -85,17 +87,17 @@ impl RegionSigningKey {
         })
     }
 
-    /// The 32-byte seed of RFC 8032, to be wrapped and stored. Secret.
+    /// Returns the 32-byte seed (RFC 8032). It is secret and must be wrapped before it is stored.
     pub fn private_bytes(&self) -> &[u8] {
         self.seed.expose()
     }
 
-    /// The public half.
+    /// Returns the public key.
     pub const fn verifying_key(&self) -> RegionVerifyingKey {
         self.public
     }
 
-    /// Signs labelled fields. The label must belong to one purpose only.
+    /// Signs labelled fields. Each label must be used for only one purpose.
     ///
     /// # Errors
     /// [`CryptoError::Library`].

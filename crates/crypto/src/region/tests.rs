@@ -1,5 +1,5 @@
-//! What regions may rely on: another region's message is refused, and so is what a compromised region sends to another
-//! destination, of an old epoch, or under a name that its bytes have not.
+//! Tests of frames between regions. A frame must be rejected if it has the wrong sender, destination or
+//! epoch, or if its material does not match its name, even when a compromised region signed it.
 
 mod published_keys;
 
@@ -99,7 +99,7 @@ impl Fixture {
             .map(|commitment| *commitment.as_bytes())
     }
 
-    /// Signs enc and ct again for `context`: what a region can do that sends something else than it should.
+    /// Re-signs a frame's `enc` and `ct` for `context`, as a compromised sender could.
     fn signed_again(&self, kind: PayloadKind, frame: &[u8], context: &ShipmentPlace<'_>) -> Vec<u8> {
         let info = context.info(kind, self.recipient.id());
         let body = &frame[15..frame.len() - Signature::BYTES];
@@ -124,7 +124,7 @@ fn material_round_trips_with_1136_bytes_of_hpke_overhead() {
     assert_eq!(decrypted.bytes(), f.material.bytes());
 }
 
-/// Each way runs twice: as replayed, and signed again by a source that lies about the place.
+/// Each case runs twice: once replayed unchanged, and once re-signed by the sender for the wrong context.
 #[test]
 fn shipment_for_another_context_fails_even_if_re_signed() {
     let f = Fixture::new();
@@ -207,7 +207,8 @@ fn commitment_round_trips_without_material() {
     assert_eq!(decrypted, Ok(*f.commitment().as_bytes()));
 }
 
-/// Runs three times: as replayed, signed again as the other kind, and with the body of the other kind sealed afresh.
+/// Tries three attacks: replaying a frame, re-signing it as the other kind, and encrypting the other kind's
+/// payload.
 #[test]
 fn material_and_commitment_frames_are_not_interchangeable() {
     let f = Fixture::new();
@@ -299,8 +300,7 @@ fn altered_or_truncated_shipment_is_rejected() {
     assert!(f.decrypt(&f.context(), &[frame, vec![0]].concat()).is_err());
 }
 
-/// The commitment is what a source cannot fake for a name whose bytes it does not know: here it seals other bytes
-/// beside a commitment made for the right ones.
+/// The sender encrypts different material next to the commitment of the real material.
 #[test]
 fn material_that_mismatches_its_commitment_is_rejected() {
     let f = Fixture::new();

@@ -1,8 +1,8 @@
-//! What is checked of an RSA private key before it is imported, and how it becomes the one encoding that is stored.
+//! Validates an imported RSA private key and converts it to the canonical encoding.
 //!
-//! AWS-LC checks that the numbers belong together, but not that the factors are prime, that none is tiny or near the
-//! other (FIPS 186-5, A.1.1), or which public exponent it is. The factors pass through the `rsa` and `crypto-bigint`
-//! crates here, once for each import: they zeroize the key they build, but not every number on the way to it.
+//! AWS-LC checks that the key's numbers are consistent. It does not check the public exponent, or that the
+//! factors are prime, large enough and far enough apart (FIPS 186-5, A.1.1). Those checks use the `rsa` and
+//! `crypto-bigint` crates, once per import. They zeroize the final key but not every intermediate value.
 
 use crate::error::CryptoError;
 use aws_lc_rs::rsa::KeyPair;
@@ -15,14 +15,14 @@ use rsa::{BoxedUint, PrivateKey};
 /// 65537, as the big-endian bytes of an INTEGER.
 const PUBLIC_EXPONENT: [u8; 3] = [1, 0, 1];
 
-/// How far below half the modulus the difference of the factors must not fall, in bits (FIPS 186-5, A.1.1).
+/// The factors must differ by more than 2^(modulus bits / 2 - this value) (FIPS 186-5, A.1.1).
 const FACTORS_APART_BITS: usize = 100;
 
 const fn refused(reason: &'static str) -> CryptoError {
     CryptoError::ImportedMaterial(reason)
 }
 
-/// Checks DER of PKCS#8 (RFC 5958) and makes the key pair of its factors.
+/// Validates a PKCS#8 DER key (RFC 5958) and rebuilds the key pair from its factors.
 pub(super) fn checked_key_pair(modulus_bits: usize, pkcs8: &[u8]) -> Result<KeyPair, CryptoError> {
     let info = PrivateKeyInfoRef::try_from(pkcs8)
         .map_err(|_| refused("it is not DER of a PKCS#8 PrivateKeyInfo"))?;
@@ -37,7 +37,7 @@ pub(super) fn checked_key_pair(modulus_bits: usize, pkcs8: &[u8]) -> Result<KeyP
     KeyPair::from_der(numbers_der).map_err(|_| refused("its numbers do not belong together"))?;
 
     let key_pair = key_pair_of_factors(modulus_bits / 2, &numbers)?;
-    // RFC 5958 lets the public half travel beside the private one.
+    // RFC 5958 allows the public key to be included.
     let public_half = info.public_key.map(|bits| bits.as_bytes());
     if public_half.is_some_and(|public_half| public_half != Some(key_pair.public_key().as_ref())) {
         return Err(refused("its public half is another key's"));
@@ -72,7 +72,8 @@ fn bit_length(number: &UintRef<'_>) -> usize {
     bytes.len() * 8 - leading_zeros
 }
 
-/// Everything but the factors is computed anew, because d and the order of the factors are not unique.
+/// Checks the factors and recomputes all other values from them, because d and the order of the factors are
+/// not unique.
 fn key_pair_of_factors(factor_bits: usize, numbers: &RsaPrivateKeyRef<'_>) -> Result<KeyPair, CryptoError> {
     let number = |bytes: &[u8]| {
         let precision = u32::try_from(factor_bits).ok()?;

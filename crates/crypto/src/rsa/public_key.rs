@@ -1,4 +1,4 @@
-//! The public half of an RSA key, parsed once.
+//! Parsed RSA public keys.
 
 use super::modulus_bits;
 use super::scheme::{SCHEMES, Scheme};
@@ -11,19 +11,22 @@ use rsa::pkcs1;
 use rsa::pkcs8::SubjectPublicKeyInfoRef;
 use std::sync::OnceLock;
 
-/// A public key. Signatures of this service's keys and those of test vectors are checked by the same code.
+/// An RSA public key. Tests use the same type to verify external vectors.
 pub(crate) struct RsaPublicKey {
     spec: KeySpec,
     der: Vec<u8>,
     encrypting: OaepPublicEncryptingKey,
-    /// AWS-LC parses a key for one scheme; most keys only ever meet one. Boxed, so that material of every kind is small.
+    /// AWS-LC needs one parsed key per signature scheme. They are created lazily, because most keys use one
+    /// scheme, and boxed to keep `KeyMaterial` small.
     verifying: Box<[OnceLock<ParsedPublicKey>; SCHEMES]>,
 }
 
 impl RsaPublicKey {
-    /// Reads DER of SubjectPublicKeyInfo; `None` unless it is an RSA key whose modulus is exactly as long as the spec
-    /// says. A key of the algorithm id-RSASSA-PSS is refused too: it can carry parameters, and AWS-LC would follow them
-    /// instead of the signing algorithm that was asked for.
+    /// Parses a DER-encoded SubjectPublicKeyInfo. Returns `None` unless it is an RSA key with exactly the
+    /// spec's modulus length.
+    ///
+    /// id-RSASSA-PSS keys are rejected too. They can carry parameters, which AWS-LC would use instead of the
+    /// requested signing algorithm.
     pub(crate) fn from_der(spec: KeySpec, der: &[u8]) -> Option<Self> {
         let info = SubjectPublicKeyInfoRef::try_from(der).ok()?;
         if info.algorithm != pkcs1::ALGORITHM_ID {
@@ -42,7 +45,7 @@ impl RsaPublicKey {
         })
     }
 
-    /// DER of SubjectPublicKeyInfo (RFC 5280).
+    /// Returns the DER-encoded SubjectPublicKeyInfo (RFC 5280).
     pub(crate) fn as_der(&self) -> &[u8] {
         &self.der
     }
@@ -52,7 +55,7 @@ impl RsaPublicKey {
         self.encrypting.key_size_bytes()
     }
 
-    /// Checks a signature over a message, or over a digest of the algorithm's length.
+    /// Verifies a signature over a message or its digest.
     pub(crate) fn verify(
         &self,
         algorithm: SigningAlgorithm,
@@ -67,7 +70,7 @@ impl RsaPublicKey {
             .map_err(|_| CryptoError::InvalidSignature)
     }
 
-    /// RSA-OAEP with an empty label. The plaintext must be no longer than
+    /// Encrypts with RSA-OAEP and an empty label. The plaintext must not exceed
     /// [`plaintext_bytes_max`](crate::rsa_oaep::plaintext_bytes_max).
     pub(crate) fn encrypt(&self, digest: OaepDigest, plaintext: &[u8]) -> Result<Vec<u8>, CryptoError> {
         let mut ciphertext = vec![0; self.encrypting.ciphertext_size()];

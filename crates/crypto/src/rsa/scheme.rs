@@ -1,4 +1,4 @@
-//! The six RSA signature schemes as AWS-LC names their parts.
+//! Maps the six RSA signature schemes to AWS-LC's algorithms.
 
 use crate::error::CryptoError;
 use aws_lc_rs::digest::{self, Digest, SHA256, SHA384, SHA512};
@@ -10,13 +10,13 @@ use aws_lc_rs::signature::{
 };
 use kms_domain::vocabulary::{KeySpec, MessageType, SigningAlgorithm};
 
-/// How many schemes there are.
+/// The number of schemes.
 pub(super) const SCHEMES: usize = 6;
 
 /// RSASSA-PSS with MGF1 of the same digest and a salt as long as the digest, or RSASSA-PKCS1-v1_5 (RFC 8017).
 pub(super) struct Scheme {
     algorithm: SigningAlgorithm,
-    /// Its place among the [`SCHEMES`].
+    /// The scheme's index, below [`SCHEMES`].
     pub(super) index: usize,
     digest: &'static digest::Algorithm,
     pub(super) signing: &'static RsaSignatureEncoding,
@@ -24,7 +24,7 @@ pub(super) struct Scheme {
 }
 
 impl Scheme {
-    /// `None` for an algorithm that is not RSA's.
+    /// Returns the scheme, or `None` for a non-RSA algorithm.
     pub(super) fn of(algorithm: SigningAlgorithm) -> Option<Self> {
         use SigningAlgorithm as A;
         type Parts = (
@@ -51,7 +51,7 @@ impl Scheme {
         })
     }
 
-    /// The digest that is signed. `spec` is the key's, for the error.
+    /// Returns the digest to sign. `spec` is used only in errors.
     pub(super) fn digest(
         &self,
         spec: KeySpec,

@@ -1,5 +1,4 @@
-//! What an RSA key promises: signatures of another digest, salt, message or key are refused, and so are private keys that are
-//! malformed or weak.
+//! Tests of RSA key generation, import and signatures.
 
 use super::{RsaMaterial, generate_pair};
 use crate::error::{CryptoError, Fault};
@@ -16,7 +15,7 @@ use std::sync::LazyLock;
 
 const SPECS: [KeySpec; 3] = [KeySpec::Rsa2048, KeySpec::Rsa3072, KeySpec::Rsa4096];
 
-/// Keys that OpenSSL made, one of each spec, parsed once for all tests.
+/// One OpenSSL-generated key per spec, parsed once for all tests.
 static KEYS: LazyLock<Vec<KeyMaterial>> = LazyLock::new(|| {
     let vectors = Vector::all(include_str!("../../tests/vectors/rsa_material.json"));
     let parsed = vectors
@@ -38,7 +37,7 @@ fn test_material(spec: KeySpec) -> &'static RsaMaterial {
     }
 }
 
-/// The same key as the second implementation holds it.
+/// Returns the test key parsed by the `rsa` crate, which serves as an independent implementation.
 pub(crate) fn second_implementation(spec: KeySpec) -> rsa::PrivateKey {
     rsa::PrivateKey::from_pkcs8_der(test_material(spec).bytes()).expect("reads")
 }

@@ -1,4 +1,4 @@
-//! What a ciphertext of an RSA key promises: a flipped bit or a truncation is refused, and nobody learns at which step.
+//! Tests of RSA-OAEP. Every invalid ciphertext must produce the same error.
 
 use super::{decrypt, encrypt, plaintext_bytes_max};
 use crate::error::CryptoError;
@@ -20,7 +20,7 @@ fn assert_refused(key: &KeyMaterial, algorithm: EncryptionAlgorithm, ciphertext:
     assert_eq!(error, Some(CryptoError::InvalidCiphertext));
 }
 
-/// The numbers are those of the AWS KMS documentation of Encrypt.
+/// The limits come from the AWS KMS documentation of Encrypt.
 #[test]
 fn plaintext_limits_match_aws_kms() {
     for (spec, sha_1, sha_256) in [

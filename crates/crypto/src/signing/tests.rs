@@ -1,4 +1,4 @@
-//! What signatures promise, for every key spec but RSA, whose own tests do the same.
+//! Signature tests for every key spec except RSA, which has its own.
 
 use super::{sign, verify};
 use crate::SecretBytes;
@@ -27,7 +27,7 @@ fn material(spec: KeySpec) -> KeyMaterial {
     KeyMaterial::generate(spec, &mut test_rng()).expect("generates")
 }
 
-/// What stands for [`MESSAGE`].
+/// Returns [`MESSAGE`] in the form that `message_type` requires.
 fn message(material: &KeyMaterial, algorithm: SigningAlgorithm, message_type: MessageType) -> Vec<u8> {
     match (message_type, algorithm.digest_bytes()) {
         (MessageType::Raw, _) => MESSAGE.to_vec(),
@@ -42,7 +42,7 @@ fn message(material: &KeyMaterial, algorithm: SigningAlgorithm, message_type: Me
     }
 }
 
-/// Every pair of algorithm and message type that a spec has.
+/// Returns every combination of algorithm and message type that a spec supports.
 fn ways_to_sign(spec: KeySpec) -> Vec<(SigningAlgorithm, MessageType)> {
     let algorithms = spec.signing_algorithms(KeyUsage::SignVerify).iter();
     let pairs = algorithms.flat_map(|algorithm| MESSAGE_TYPES.map(|message_type| (*algorithm, message_type)));
@@ -75,7 +75,7 @@ fn signature_verifies_only_under_its_own_key() {
     assert_eq!(ways, 4 * 2 + 2 + 3 * 2);
 }
 
-/// But for Ed25519, whose digest is another scheme on purpose.
+/// Ed25519 is the exception: its digest form uses Ed25519ph, which is deliberately a different scheme.
 #[test]
 fn signature_verifies_for_every_form_of_its_message() {
     for spec in SPECS {
@@ -103,7 +103,7 @@ fn altered_truncated_or_extended_signature_is_rejected() {
     for spec in SPECS {
         let material = material(spec);
         for (algorithm, message_type) in ways_to_sign(spec) {
-            // Verification of a representative is the slower one, and no different from one parameter set to the next.
+            // Verifying mu is slow and uses the same code for all parameter sets, so test only one.
             if message_type == MessageType::ExternalMu && spec != KeySpec::MlDsa44 {
                 continue;
             }
@@ -149,7 +149,7 @@ fn signature_is_rejected_for_an_altered_message() {
     }
 }
 
-/// All algorithms with all message types, for every spec that has a key of this crate's.
+/// Tries every algorithm with every message type, including on keys that cannot sign.
 #[test]
 fn unsupported_algorithm_or_message_type_is_rejected() {
     let without = [KeySpec::SymmetricDefault, KeySpec::Hmac256, KeySpec::MlKem512];
@@ -196,8 +196,8 @@ fn wrong_digest_or_mu_length_error_names_the_algorithm() {
     );
 }
 
-/// The digest is the message of Ed25519ph, as with AWS KMS: made by Python's PyNaCl 1.6 (libsodium) from the seed of RFC
-/// 8032, section 7.3, over SHA-512("abc") as the message.
+/// As in AWS KMS, the digest is the message of Ed25519ph. The expected signature was produced by PyNaCl 1.6
+/// (libsodium) with the seed of RFC 8032, section 7.3, and SHA-512("abc") as the message.
 #[test]
 fn ed25519ph_signs_the_digest_as_its_message() {
     let seed = from_hex("833fe62409237b9d62ec77587520911e9a759cec1d19755b7da901b96dca3d42");

@@ -1,5 +1,5 @@
-//! What a ciphertext promises: it opens for nobody after a flipped bit or a truncation, with another key's or material's id,
-//! in another account, or with an encryption context that only looks the same.
+//! Tests of symmetric encryption. Decryption must fail if the ciphertext is altered, or if the key, material,
+//! account or encryption context differs.
 
 use super::{
     CIPHERTEXT_BYTES_MAX, CIPHERTEXT_OVERHEAD_BYTES, CiphertextHeader, PLAINTEXT_BYTES_MAX, decrypt, encrypt,
@@ -114,7 +114,7 @@ fn every_single_bit_flip_is_refused_the_same_way() {
     }
 }
 
-/// Somebody who edits key id or material id and also presents the edited name gets no further.
+/// The attacker edits the key id or material id in the header and also presents the edited name.
 #[test]
 fn edited_header_is_rejected_even_with_a_matching_name() {
     let f = fixture();
@@ -244,7 +244,7 @@ proptest! {
     }
 
     #[test]
-    fn header_parser_never_panics_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+    fn header_parser_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         let _ = CiphertextHeader::parse(&bytes);
     }
 }

@@ -1,4 +1,4 @@
-//! Secrets of access keys, made, wrapped and sealed.
+//! Vectors for generating, wrapping and replicating secret access keys.
 
 use super::{Vector, envelope_by_hand, fields_by_hand};
 use crate::access_key::{AccessKeyPlace, generate_access_key_secret};

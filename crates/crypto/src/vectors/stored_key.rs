@@ -1,5 +1,6 @@
-//! Stored encodings of keys. The vectors were made by OpenSSL 4.0 through Python's cryptography, but for the stored bytes of
-//! ML-KEM and all of ML-KEM-512, which are Wycheproof's: so that the encodings are ones that others know.
+//! Vectors for the stored encodings of keys. They come from other implementations, which shows that the
+//! encodings are standard. The stored ML-KEM bytes and all ML-KEM-512 data are from Wycheproof, and the rest
+//! from OpenSSL 4.0 through Python's `cryptography`.
 
 use super::Vector;
 use crate::material::KeyMaterial;
@@ -7,7 +8,7 @@ use crate::testing::test_rng;
 use crate::{encapsulation, mac, signing};
 use kms_domain::vocabulary::{KeySpec, MacAlgorithm, MessageType, SigningAlgorithm};
 
-/// The material, which must be the same bytes again when it is read.
+/// Parses the vector's material and checks that it encodes to the same bytes.
 fn material(vector: &Vector) -> KeyMaterial {
     let spec: KeySpec = vector.parsed("spec");
     let material = KeyMaterial::from_bytes(spec, &vector.secret("material")).expect("reads");

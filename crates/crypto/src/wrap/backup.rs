@@ -1,5 +1,5 @@
-//! The key of one backup of a region. It seals all that the backup holds, and lies in it wrapped by the root key: what opens the
-//! region opens its backup.
+//! The key that encrypts one backup. The backup's header stores it wrapped by the root key, so the root key
+//! is all that is needed to decrypt a backup.
 
 use super::{KIND_BACKUP, RootKey, decrypt_bound, encrypt_bound, prefix};
 use crate::error::CryptoError;
@@ -14,14 +14,14 @@ const FRAME_LABEL: &str = "concord.kms/backup-frame/v1";
 /// The id of a backup: 128 random bits.
 pub type BackupId = [u8; 16];
 
-/// What seals one backup.
+/// The key and id of one backup.
 pub struct BackupKey {
     id: BackupId,
     key: SecretKey256,
 }
 
 impl BackupKey {
-    /// Makes the key of a new backup, and its id.
+    /// Generates the key and id for a new backup.
     pub fn generate(rng: &mut dyn CryptoRng) -> Self {
         let mut id = [0; 16];
         rng.fill_bytes(&mut id);
@@ -36,7 +36,7 @@ impl BackupKey {
         &self.id
     }
 
-    /// Wraps the key for the head of its backup.
+    /// Wraps the key for storage in the backup's header.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -51,10 +51,10 @@ impl BackupKey {
         root.wrap(PURPOSE, context.as_bytes(), self.key.expose(), rng)
     }
 
-    /// The key of a backup, from its head.
+    /// Unwraps the key from a backup's header.
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`] under another root key, or when any byte was changed.
+    /// [`CryptoError::Unwrap`] if the root key is wrong or the header was modified.
     pub fn unwrap(
         root: &RootKey,
         cluster: &str,
@@ -68,7 +68,7 @@ impl BackupKey {
         Ok(Self { id, key })
     }
 
-    /// Seals what a frame holds, for that place in the backup.
+    /// Encrypts the contents of a frame, binding them to the backup id and the frame number.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -81,10 +81,10 @@ impl BackupKey {
         encrypt_bound(&self.key, &self.prefix(), &self.bound(frame), plaintext, rng)
     }
 
-    /// Opens what [`BackupKey::seal`] made for the same place.
+    /// Decrypts the contents of the frame with this number.
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`], whatever is wrong.
+    /// [`CryptoError::Unwrap`] for every failure.
     pub fn open(&self, frame: u64, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
         decrypt_bound(&self.key, &self.prefix(), &self.bound(frame), encrypted)
     }

@@ -1,4 +1,5 @@
-//! The root key: one per region, the same on all its nodes, held by a seal provider and never by Raft.
+//! The root key. Each region has one, shared by all its nodes. A seal provider holds it, and it never enters
+//! Raft.
 
 use super::{KIND_ROOT, WrappingKey, decrypt_bound, encrypt_bound, parse_key_id, prefix};
 use crate::error::CryptoError;
@@ -12,7 +13,7 @@ const DERIVE_LABEL: &str = "concord.kms/root-derive/v1";
 const WRAPPING_KEY_PURPOSE: &str = "wrapping-key";
 const WRAPPING_KEY_LABEL: &str = "concord.kms/wrapping-key/v1";
 
-/// The id of a root key: 128 random bits, not secret, stored beside what the key wrapped.
+/// The id of a root key: 128 random bits. It is not secret, and prefixes every value that the key wraps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RootKeyId(pub [u8; 16]);
 
@@ -28,21 +29,21 @@ impl fmt::Debug for RootKeyId {
     }
 }
 
-/// 256 random bits under which a region's wrapping keys, storage keys and private keys are kept.
+/// The 256-bit key that wraps a region's wrapping keys, storage keys and private keys.
 pub struct RootKey {
     id: RootKeyId,
     pub(crate) key: SecretKey256,
 }
 
 impl RootKey {
-    /// Makes a root key; `seal init` does so once in a region's life.
+    /// Generates a root key. `seal init` does this once per region.
     pub fn generate(rng: &mut dyn CryptoRng) -> Self {
         let mut id = [0; 16];
         rng.fill_bytes(&mut id);
         Self::from_parts(RootKeyId(id), SecretKey256::random(rng))
     }
 
-    /// A root key that a seal provider kept.
+    /// Creates a root key from the parts that a seal provider unsealed.
     pub const fn from_parts(id: RootKeyId, key: SecretKey256) -> Self {
         Self { id, key }
     }
@@ -52,7 +53,8 @@ impl RootKey {
         self.id
     }
 
-    /// Wraps bytes for one purpose, such as `storage-key`, bound to `aad`: the encoded [`Fields`] of their place.
+    /// Wraps `bytes`, binding them to `purpose` (such as `backup-key`) and to `aad`, the encoded [`Fields`]
+    /// of their context.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -66,15 +68,15 @@ impl RootKey {
         encrypt_bound(&self.key, &self.prefix(), &self.bound(purpose, aad), bytes, rng)
     }
 
-    /// Unwraps what [`RootKey::wrap`] made for the same purpose and place.
+    /// Unwraps the output of [`RootKey::wrap`], given the same `purpose` and `aad`.
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`], whatever is wrong.
+    /// [`CryptoError::Unwrap`] for every failure.
     pub fn unwrap(&self, purpose: &str, aad: &[u8], wrapped: &[u8]) -> Result<SecretBytes, CryptoError> {
         decrypt_bound(&self.key, &self.prefix(), &self.bound(purpose, aad), wrapped)
     }
 
-    /// Wraps a wrapping key for its row in a region of a cluster.
+    /// Wraps a wrapping key, binding it to its cluster, region and id.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -90,10 +92,10 @@ impl RootKey {
         self.wrap(WRAPPING_KEY_PURPOSE, aad.as_bytes(), bytes, rng)
     }
 
-    /// Unwraps the wrapping key with this id of a region.
+    /// Unwraps the region's wrapping key with this id.
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`] under another root key, for another place, or when any byte was changed.
+    /// [`CryptoError::Unwrap`] if the root key, cluster, region or id differs, or the bytes were modified.
     pub fn unwrap_wrapping_key(
         &self,
         cluster: &str,
@@ -108,8 +110,8 @@ impl RootKey {
         Ok(WrappingKey::from_parts(id, key))
     }
 
-    /// Derives a key for one purpose under which nothing lasting is kept, such as the tags of pagination markers.
-    /// All nodes of a region derive the same.
+    /// Derives a key for short-lived data, such as the MACs of pagination markers. All nodes of a region
+    /// derive the same key for a given purpose.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -118,10 +120,10 @@ impl RootKey {
         crate::envelope::derive(&self.key, DERIVE_LABEL.as_bytes(), context.as_bytes())
     }
 
-    /// Which root key wrapped these bytes, before they are opened.
+    /// Returns the unauthenticated id of the root key that wrapped these bytes.
     ///
     /// # Errors
-    /// [`CryptoError::StoredFormat`] for bytes that no root key of this format wrapped.
+    /// [`CryptoError::StoredFormat`] if they do not have a root key's prefix.
     pub fn id_of(wrapped: &[u8]) -> Result<RootKeyId, CryptoError> {
         parse_key_id(KIND_ROOT, wrapped).map(RootKeyId)
     }

@@ -1,4 +1,4 @@
-//! What wrapped bytes promise: they open under their key, in their place, for their purpose, or not at all.
+//! Tests of key wrapping. Unwrapping must fail unless the key, purpose and context all match.
 
 use super::{MaterialPlace, RootKey, RootKeyId, WrappingKey};
 use crate::error::{CryptoError, Fault};
@@ -125,7 +125,7 @@ fn commitment_unwraps_only_in_its_own_context() {
     }
 }
 
-/// Both are 32 bytes of the same material in the same place: a commitment is no secret, material is.
+/// Both values are 32 bytes and have the same context, so only their labels keep them apart.
 #[test]
 fn wrapped_material_and_commitment_are_not_interchangeable() {
     let rng = &mut test_rng();
@@ -274,7 +274,7 @@ fn prefix_distinguishes_root_key_from_wrapping_key() {
     );
 }
 
-/// The same key bytes wrap material and other things: neither opens as the other.
+/// One wrapping key protects both key material and other data.
 #[test]
 fn generic_wrapped_bytes_never_unwrap_as_material() {
     let rng = &mut test_rng();
@@ -297,7 +297,7 @@ fn generic_wrapped_bytes_never_unwrap_as_material() {
     );
 }
 
-/// RSA takes seconds to make, and its stored form is one of the vectors.
+/// RSA is skipped, because generation takes seconds and the vectors cover its stored form.
 #[test]
 fn material_of_every_non_rsa_spec_round_trips() {
     let rng = &mut test_rng();

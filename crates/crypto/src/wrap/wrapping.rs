@@ -1,4 +1,4 @@
-//! Wrapping keys: a region's own keys, under which key material rests in rows, log and snapshots.
+//! Wrapping keys, which protect a region's key material in rows, the log and snapshots.
 
 use super::{KIND_WRAPPING, decrypt_bound, encrypt_bound, parse_key_id, prefix};
 use crate::error::CryptoError;
@@ -13,12 +13,12 @@ const COMMITMENT_LABEL: &str = "concord.kms/material-commitment-place/v1";
 const COMMITMENT_PURPOSE: &str = "material-commitment";
 const OTHER_LABEL: &str = "concord.kms/wrap-other/v1";
 
-/// Where wrapped key material belongs. Every part is bound; bytes moved to another place do not open.
+/// The row that wrapped key material belongs to. Unwrapping fails if any field differs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MaterialPlace<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
-    /// The region whose row this is.
+    /// The region that stores the row.
     pub region: &'a RegionName,
     /// Account, key and material.
     pub name: MaterialName,
@@ -37,7 +37,7 @@ pub struct WrappingKey {
 }
 
 impl WrappingKey {
-    /// Makes a wrapping key with the id that its row will have.
+    /// Generates a wrapping key with the given id.
     pub fn generate(id: WrappingKeyId, rng: &mut dyn CryptoRng) -> Self {
         Self::from_parts(id, SecretKey256::random(rng))
     }
@@ -51,7 +51,7 @@ impl WrappingKey {
         self.id
     }
 
-    /// Wraps key material for its place.
+    /// Wraps key material, binding it to `context`.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -70,11 +70,11 @@ impl WrappingKey {
         )
     }
 
-    /// Unwraps what [`WrappingKey::wrap_material`] made for the same place.
+    /// Unwraps the output of [`WrappingKey::wrap_material`].
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`], whatever is wrong; [`CryptoError::SpecNotSupported`] and
-    /// [`CryptoError::StoredFormat`] when the bytes open but are no material of that spec.
+    /// [`CryptoError::Unwrap`] if decryption fails. [`CryptoError::StoredFormat`] or
+    /// [`CryptoError::SpecNotSupported`] if the plaintext is not valid material for the spec.
     pub fn unwrap_material(
         &self,
         context: &MaterialPlace<'_>,
@@ -84,7 +84,7 @@ impl WrappingKey {
         KeyMaterial::from_bytes(context.spec, &bytes)
     }
 
-    /// Wraps the commitment to key material for the material's place.
+    /// Wraps a commitment, binding it to the cluster, region and name of its material.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -98,10 +98,10 @@ impl WrappingKey {
         self.wrap(COMMITMENT_PURPOSE, context.as_bytes(), commitment.as_bytes(), rng)
     }
 
-    /// Unwraps what [`WrappingKey::wrap_commitment`] made for the same place.
+    /// Unwraps the output of [`WrappingKey::wrap_commitment`].
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`], whatever is wrong.
+    /// [`CryptoError::Unwrap`] for every failure.
     pub fn unwrap_commitment(
         &self,
         context: &MaterialPlace<'_>,
@@ -113,8 +113,8 @@ impl WrappingKey {
         Ok(MaterialCommitment::from_bytes(bytes))
     }
 
-    /// Wraps other bytes that belong in Raft, such as an HPKE private key, for one purpose, bound to `aad`:
-    /// the encoded [`Fields`] of their place.
+    /// Wraps another secret of the replicated state, such as an import's private key. It is bound to
+    /// `purpose` and to `aad`, the encoded [`Fields`] of its context.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
@@ -134,10 +134,10 @@ impl WrappingKey {
         )
     }
 
-    /// Unwraps what [`WrappingKey::wrap`] made for the same purpose and place.
+    /// Unwraps the output of [`WrappingKey::wrap`], given the same `purpose` and `aad`.
     ///
     /// # Errors
-    /// [`CryptoError::Unwrap`], whatever is wrong.
+    /// [`CryptoError::Unwrap`] for every failure.
     pub fn unwrap(&self, purpose: &str, aad: &[u8], wrapped: &[u8]) -> Result<SecretBytes, CryptoError> {
         decrypt_bound(
             &self.key,
@@ -147,10 +147,10 @@ impl WrappingKey {
         )
     }
 
-    /// Which wrapping key wrapped these bytes, before they are opened.
+    /// Returns the unauthenticated id of the wrapping key that wrapped these bytes.
     ///
     /// # Errors
-    /// [`CryptoError::StoredFormat`] for bytes that no wrapping key of this format wrapped.
+    /// [`CryptoError::StoredFormat`] if they do not have a wrapping key's prefix.
     pub fn id_of(wrapped: &[u8]) -> Result<WrappingKeyId, CryptoError> {
         parse_key_id(KIND_WRAPPING, wrapped).map(u64::from_be_bytes)
     }
@@ -178,7 +178,8 @@ impl WrappingKey {
     }
 }
 
-/// A commitment does not depend on how material is encoded, so it is bound to the material's name and region only.
+/// Returns a commitment's context. It omits the spec, origin and row format, because a commitment does not
+/// depend on how the row is encoded.
 fn commitment_context(context: &MaterialPlace<'_>) -> Fields {
     let fields = Fields::new(COMMITMENT_LABEL)
         .text(context.cluster)

@@ -1,4 +1,4 @@
-//! ECDH on the three curves. Public keys are DER of SubjectPublicKeyInfo.
+//! ECDH on the three NIST curves, with public keys as DER-encoded SubjectPublicKeyInfo.
 
 use super::tally::Tally;
 use crate::ecc::EccMaterial;
@@ -14,13 +14,13 @@ fn material(spec: KeySpec, integer: &[u8], scalar_bytes: usize) -> EccMaterial {
     EccMaterial::from_scalar(spec, &scalar).expect("a private key")
 }
 
-/// Whether an acceptable vector is accepted.
+/// Returns whether the service should accept a vector that Wycheproof marks as "acceptable".
 ///
-/// - A compressed point is accepted. RFC 5480 permits it, and AWS-LC computes the other coordinate, so that the point is
-///   on the curve or there is none.
-/// - A curve described by parameters is refused, even when they describe the right one but for what ECDH does not use
-///   (CVE-2020-0601).
-/// - What is not DER is refused: nobody needs it, and two readings of one key are one too many.
+/// - Compressed points are accepted. RFC 5480 permits them, and decompression either yields a point on the
+///   curve or fails.
+/// - Explicit curve parameters are rejected, even if they differ from the named curve only in values that
+///   ECDH does not use (CVE-2020-0601).
+/// - Encodings other than DER are rejected, because they are unnecessary and can be ambiguous.
 fn decision(test: &Test) -> bool {
     let flags = &test.flags;
     let decided = [

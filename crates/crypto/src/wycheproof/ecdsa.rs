@@ -1,4 +1,5 @@
-//! ECDSA on the four curves, each with its one digest, signatures in DER. There are no acceptable vectors.
+//! ECDSA on the four curves, each with its one digest and DER signatures. These suites have no "acceptable"
+//! vectors.
 
 use super::tally::Tally;
 use crate::ecc::EcdsaVerifyingKey;
@@ -60,8 +61,8 @@ fn ecdsa_passes_all_vectors() {
     );
 }
 
-/// Another digest, or r and s beside each other (IEEE P1363) instead of in DER. The Bitcoin suite is not run: it demands
-/// the lower of two values of s, which FIPS 186-5 does not, and is the suite above otherwise.
+/// Covers other digests and IEEE P1363 signatures (`r || s`). The Bitcoin suite is skipped: it only adds the
+/// requirement of a low s value, which FIPS 186-5 does not have.
 #[test]
 fn vectors_of_ecdsa_with_another_digest_or_encoding_are_refused() {
     use TestName as T;

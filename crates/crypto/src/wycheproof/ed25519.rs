@@ -1,4 +1,4 @@
-//! Ed25519 of whole messages. There are no vectors of Ed25519ph, and no acceptable ones.
+//! Ed25519. Wycheproof has no Ed25519ph vectors, and this suite has no "acceptable" ones.
 
 use super::tally::Tally;
 use crate::ecc::Ed25519VerifyingKey;
@@ -13,7 +13,7 @@ fn ed25519_passes_all_vectors() {
         for test in group.tests {
             let verified = key.verify(SigningAlgorithm::Ed25519Sha512, &test.msg, &test.sig);
             tally.record(test.tc_id, test.result, verified.is_ok());
-            // The domain of Ed25519ph is another one: no signature serves both.
+            // Ed25519ph is domain-separated, so no signature is valid for both schemes.
             let prehashed = key.verify(SigningAlgorithm::Ed25519PhSha512, &test.msg, &test.sig);
             assert!(prehashed.is_err(), "{}", test.tc_id);
         }

@@ -1,5 +1,5 @@
-//! HMAC with the four digests. A key is at least as long as its digest, and a code is whole: shorter keys, and truncated codes, are
-//! outside the service's parameters. There are no acceptable vectors.
+//! HMAC with the four digests. Keys shorter than the digest and truncated MACs are unsupported. These suites
+//! have no "acceptable" vectors.
 
 use super::tally::Tally;
 use crate::hmac::HmacMaterial;

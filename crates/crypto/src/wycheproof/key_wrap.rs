@@ -1,4 +1,4 @@
-//! AES-KWP with a 256-bit key: the second half of RSA_AES_KEY_WRAP. There are no acceptable vectors.
+//! AES-KWP with a 256-bit key, the second step of RSA_AES_KEY_WRAP. This suite has no "acceptable" vectors.
 
 use super::tally::Tally;
 use crate::SecretKey256;

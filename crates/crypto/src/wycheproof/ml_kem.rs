@@ -1,5 +1,5 @@
-//! ML-KEM. A vector's seed is expanded by ml-kem, which makes data key pairs, and used by AWS-LC, which does the rest.
-//! There are no acceptable vectors.
+//! ML-KEM. The `ml-kem` crate, which generates data key pairs, expands each seed, and AWS-LC does the rest.
+//! These suites have no "acceptable" vectors.
 
 use super::tally::Tally;
 use crate::ml_kem::{MlKemEncapsulationKey, MlKemMaterial};
@@ -14,7 +14,7 @@ fn tests(name: TestName) -> impl Iterator<Item = Test> {
     set.test_groups.into_iter().flat_map(|group| group.tests)
 }
 
-/// The shared secret that material of these bytes takes out of the vector's ciphertext.
+/// Decapsulates the vector's ciphertext with the `stored` key pair.
 fn decapsulated(spec: KeySpec, stored: &[u8], test: &Test) -> Option<Vec<u8>> {
     let material = MlKemMaterial::from_stored(spec, stored).ok()?;
     let ciphertext = test.ct.as_ref().expect("a ciphertext");
@@ -68,8 +68,8 @@ fn ml_kem_key_generation_passes_all_vectors() {
     }
 }
 
-/// The randomness m of a vector cannot be given to AWS-LC, so that a valid public key is accepted, and the vector's own
-/// ciphertext is left to the suite from a seed.
+/// AWS-LC does not accept the vector's randomness m, so this only checks which public keys are accepted. The
+/// seed-based suite checks ciphertexts.
 #[test]
 fn ml_kem_encapsulation_passes_all_vectors() {
     let names = [

@@ -1,5 +1,5 @@
-//! The boot count: a number that only grows on one disk. Peers remember the highest one, so an old
-//! copy of the disk, which has a lower one, is refused.
+//! The boot count, a durable counter that only increases. Peers remember the highest count that they have
+//! seen from a node, and so reject an old copy of its disk.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -12,17 +12,17 @@ use crate::random;
 
 const ROW_BOOT: &str = "boot";
 
-/// One life of a node, as it names itself in every internal call.
+/// The boot count and nonce that a node sends with every internal RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boot {
-    /// Raised durably at each start, and periodically once a peer has accepted it.
+    /// Raised durably at each start, and then periodically once a peer has accepted the current value.
     pub count: u64,
-    /// Random and new with every raise, so that two copies of one disk that reach the same count
-    /// are still told apart.
+    /// A random value generated with each new count. It distinguishes two copies of a disk that reach the
+    /// same count.
     pub nonce: [u8; 16],
 }
 
-/// The boot row. Field numbers only grow.
+/// The stored boot count. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 struct BootRow {
     #[prost(uint64, tag = "1")]
@@ -35,14 +35,14 @@ impl BootRow {
     }
 }
 
-/// The current boot count, and its only way up.
+/// Holds the current boot count and serializes its increments.
 pub(super) struct BootCounter {
     current: Mutex<Boot>,
     raising: tokio::sync::Mutex<()>,
 }
 
 impl BootCounter {
-    /// Raises the count of a folder that is being opened. Blocks until that is durable.
+    /// Loads the stored count and raises it. Blocks until the new count is durable.
     pub(super) fn open(log: &LogStore) -> Result<Self, StorageError> {
         let before = match log.row(ROW_BOOT)? {
             Some(row) => BootRow::decode(row)
@@ -71,7 +71,7 @@ impl BootCounter {
     }
 }
 
-/// A u64 raised once a minute does not end.
+/// Returns the next count with a new nonce. At one increment per minute, a u64 cannot overflow.
 fn next(count: u64) -> Boot {
     let mut nonce = [0u8; 16];
     random::fill(&mut nonce);

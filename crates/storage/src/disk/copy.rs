@@ -1,4 +1,4 @@
-//! The disk of a node that is left of a lost region. It is copied, and the copy is read: whatever comes of it, the disk stays as it is.
+//! Opens a copy of a data folder that survived the loss of its region, leaving the original unchanged.
 
 use std::fs::{self, File, TryLockError};
 use std::path::Path;
@@ -12,11 +12,11 @@ use crate::error::StorageError;
 use crate::log::LogOptions;
 
 impl DataFolder {
-    /// Copies what counts of the folder `survivor` to `copy`, in the place of an earlier copy, and opens that, whichever node's it was.
-    /// No node may run on it meanwhile.
+    /// Copies the log and snapshots of `survivor` to `copy` and opens the copy, regardless of which node
+    /// owned it. Anything already at `copy` is deleted. No node may be running on `survivor`.
     ///
     /// # Errors
-    /// [`StorageError::NotFormatted`], and as [`DataFolder::open_or_format`].
+    /// [`StorageError::NotFormatted`], or any error of [`DataFolder::open_or_format`].
     pub fn open_copy(
         survivor: &Path,
         copy: &Path,
@@ -54,7 +54,8 @@ impl DataFolder {
     }
 }
 
-/// Keeps nodes off the folder, without writing to it: it may be mounted to be read only.
+/// Locks the folder without writing to it, because it may be mounted read-only. Returns `None` if the lock
+/// file cannot be opened.
 fn lock_read_only(path: &Path) -> Result<Option<File>, StorageError> {
     let Ok(lock) = File::open(path.join(LOCK_FILE)) else {
         return Ok(None);

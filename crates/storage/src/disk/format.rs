@@ -1,7 +1,7 @@
-//! Formatting a data folder, and reading back who it was formatted for.
+//! Formats a data folder and reads back its identity.
 //!
-//! The identity lies in the clear, since it is needed before the storage key is known; it is the
-//! additional data of the wrapped storage key, so an edited identity does not unwrap.
+//! The identity is stored unencrypted, because it is needed before the storage key is available. It is also
+//! the additional data of the wrapped storage key, so unwrapping fails if it was modified.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -23,7 +23,7 @@ const ROW_IDENTITY: &str = "identity";
 const PURPOSE: &str = "storage";
 const FORMATTING_CACHE_BYTES: usize = 1 << 20;
 
-/// The identity row. Field numbers only grow.
+/// The stored identity of a data folder. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct IdentityRow {
     #[prost(string, tag = "1")]
@@ -47,7 +47,7 @@ fn storage_key_aad(identity: &FolderOwner, store_id: StoreId) -> Vec<u8> {
         .finish()
 }
 
-/// Formats a folder: the log file appears under its name only when it is complete and durable.
+/// Formats a folder atomically: the log file gets its final name only once it is complete and durable.
 pub(super) fn format(
     path: &Path,
     identity: &FolderOwner,
@@ -89,7 +89,7 @@ pub(super) fn format(
     Ok(())
 }
 
-/// Makes renames and creations in a folder durable.
+/// Syncs a directory, which makes the files created or renamed in it durable.
 pub(crate) fn sync_folder(path: &Path) -> Result<(), StorageError> {
     File::open(path)
         .and_then(|folder| folder.sync_all())
@@ -125,7 +125,7 @@ pub(super) fn read_identity_row(database: &Database) -> Result<IdentityRow, Stor
         .map_err(|error| StorageError::Corrupt(format!("cannot decode the identity row: {error}")))
 }
 
-/// Whom the folder belongs to, as it says itself.
+/// Reads the owner that is stored in the folder, without authenticating it.
 pub(super) fn owner_of(path: &Path) -> Result<FolderOwner, StorageError> {
     let log = path.join(LOG_FILE);
     let database = table::open_database(&log, FORMATTING_CACHE_BYTES, &Reserve::none(path))?;
@@ -137,7 +137,7 @@ pub(super) fn owner_of(path: &Path) -> Result<FolderOwner, StorageError> {
     })
 }
 
-/// Checks version and identity, and unwraps the storage key.
+/// Checks the format version and the identity, and unwraps the storage key.
 pub(super) fn read_identity(
     database: &Database,
     expected: &FolderOwner,

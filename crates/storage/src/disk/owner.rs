@@ -1,10 +1,10 @@
-//! Whom a data folder belongs to.
+//! Types that identify a data folder and its owner.
 
 use std::fmt;
 
 use crate::error::StorageError;
 
-/// The node a data folder belongs to, as its configuration says.
+/// The node that owns a data folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FolderOwner {
     /// Name of the cluster.
@@ -15,16 +15,16 @@ pub struct FolderOwner {
     pub node_id: u64,
 }
 
-/// 16 random bytes drawn when a disk is formatted. A disk that was emptied gets another one and is
-/// thereby another node to its peers.
+/// A random 16-byte id generated when a data folder is formatted. A wiped disk gets a new id, so peers do not
+/// mistake it for the original.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoreId(pub [u8; 16]);
 
 impl StoreId {
-    /// Reads a store id from its 16 bytes.
+    /// Parses a store id.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] for any other length.
+    /// [`StorageError::Corrupt`] unless the input is 16 bytes long.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, StorageError> {
         let bytes = bytes.try_into();
         bytes

@@ -1,5 +1,5 @@
-//! What this node remembers of its peers, durably: the disk each node id had and the highest boot
-//! count seen from it. This is what keeps an old disk image or an emptied disk from voting again.
+//! Durably records each peer's store id and highest boot count. This prevents a wiped disk or an old copy of
+//! a disk from voting again.
 
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
@@ -12,62 +12,63 @@ use crate::log::LogStore;
 
 const PREFIX: &str = "peer/";
 
-/// What a peer says about itself in an internal call.
+/// The disk identity that a peer presents in an internal RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerPresence {
-    /// The id of its disk.
+    /// The id of the peer's data folder.
     pub store_id: StoreId,
-    /// Its boot count.
+    /// The peer's boot count.
     pub boot_count: u64,
-    /// Its boot nonce.
+    /// The peer's boot nonce.
     pub boot_nonce: [u8; 16],
 }
 
-/// Why a peer must not be answered.
+/// The reason for rejecting a peer's request.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerRefused {
-    /// The node id is known with another disk.
+    /// The node is known to have a different store id.
     #[error("node {node_id} presented store id {found}, but its known store id is {expected}")]
     OtherStore {
-        /// Which node.
+        /// The peer's node id.
         node_id: u64,
-        /// The store it had.
+        /// The known store id.
         expected: StoreId,
-        /// The store it came with.
+        /// The store id that the peer presented.
         found: StoreId,
     },
-    /// It showed a boot count below the highest one seen: an old copy of its disk, or a call that
-    /// was overtaken by its next raise (the peer repeats that one with its new count).
+    /// The peer presented a lower boot count than before. Either it runs on an old copy of its disk, or the
+    /// request was overtaken by one with a newer count, in which case the peer retries.
     #[error("node {node_id} presented boot count {found}, but it previously presented {highest}")]
     OlderBoot {
-        /// Which node.
+        /// The peer's node id.
         node_id: u64,
         /// The highest count seen.
         highest: u64,
-        /// The count it came with.
+        /// The count that the peer presented.
         found: u64,
     },
-    /// Two different lives claim one boot count: copies of one disk are running.
+    /// The peer presented the current boot count with a different nonce, so two copies of its disk are
+    /// running.
     #[error(
         "node {node_id} reused boot count {count} with a different nonce: two copies of its disk are running"
     )]
     OtherNonce {
-        /// Which node.
+        /// The peer's node id.
         node_id: u64,
-        /// The count both claim.
+        /// The count that both copies use.
         count: u64,
     },
-    /// The change could not be remembered, so it must not be answered.
+    /// The peer's new boot count could not be stored.
     #[error("cannot store the boot count of node {node_id}: {source}")]
     Storage {
-        /// Which node.
+        /// The peer's node id.
         node_id: u64,
-        /// What failed.
+        /// The storage error.
         source: StorageError,
     },
 }
 
-/// A peer row. Field numbers only grow.
+/// The stored form of [`PeerPresence`]. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 struct PeerRow {
     #[prost(bytes = "vec", tag = "1")]
@@ -78,7 +79,7 @@ struct PeerRow {
     boot_nonce: Vec<u8>,
 }
 
-/// The table of all peers ever met.
+/// The latest presence of every peer that this node has ever seen.
 pub(super) struct PeerTable {
     known: RwLock<BTreeMap<u64, PeerPresence>>,
     changing: tokio::sync::Mutex<()>,
@@ -107,8 +108,8 @@ impl PeerTable {
         })
     }
 
-    /// Judges a peer; what changes is durable before it is answered, and one change is made at a
-    /// time so that the highest count on disk never goes back.
+    /// Validates a peer's presence and durably records it if it is new. Updates are serialized, so that the
+    /// stored count never decreases.
     pub(super) async fn check(
         &self,
         log: &LogStore,
@@ -138,8 +139,9 @@ impl PeerTable {
         Ok(())
     }
 
-    /// Whether the presence is new and must be remembered, or why it is refused. Membership is the
-    /// authority on a node's store; without it the first store met counts.
+    /// Returns whether the presence is new and must be stored, or an error if it is rejected. The
+    /// membership's store id (`expected`) takes precedence. Without one, the first store id seen stays in
+    /// force.
     fn validate(
         &self,
         node_id: u64,
@@ -165,7 +167,7 @@ impl PeerTable {
         }
         let Some(known) = known else { return Ok(true) };
         if known.store_id != found {
-            // Only membership can say that the node has another store now.
+            // Only the membership can assign a new store id to a node.
             return if expected.is_some() {
                 Ok(true)
             } else {

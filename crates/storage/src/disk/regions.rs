@@ -1,5 +1,5 @@
-//! What this node has seen of other regions' logs. It outlasts restarts, so that a region on old copies of its disks is found out also
-//! when everything was down. The bytes are the replicator's.
+//! Stores the last known log position of each peer region. It survives restarts, so a region restarted from
+//! old disks is detected even after a total outage. `kms-replication` defines the encoding.
 
 use bytes::Bytes;
 
@@ -11,18 +11,18 @@ fn row_name(region: &str) -> String {
 }
 
 impl DataFolder {
-    /// What was noted last of another region. Blocks on the disk, for one row.
+    /// Returns the last saved log position of a peer region. Blocks on disk I/O for one row.
     ///
     /// # Errors
-    /// When the row does not open.
+    /// If the row cannot be read or decrypted.
     pub fn seen_of(&self, region: &str) -> Result<Option<Bytes>, StorageError> {
         self.log.row(&row_name(region))
     }
 
-    /// Notes something else in its place, durably.
+    /// Durably replaces the saved log position of a peer region.
     ///
     /// # Errors
-    /// When the log's store is poisoned.
+    /// [`StorageError::Poisoned`] if a log write has failed.
     pub async fn note_seen(&self, region: &str, seen: Bytes) -> Result<(), StorageError> {
         self.log.put_row(row_name(region), Some(seen)).await
     }

@@ -1,5 +1,6 @@
-//! The end of a disk: a row that says that a newer life of this node has been seen elsewhere. A folder that has it is
-//! never opened again, so that an old copy cannot wait, or count, until nobody remembers better.
+//! The marker that permanently retires a data folder after a peer has seen a newer boot of its node. Without
+//! it, an old copy could keep restarting until its boot count caught up, or wait until no peer remembered the
+//! newer one.
 
 use prost::Message;
 
@@ -8,7 +9,7 @@ use crate::log::LogStore;
 
 const ROW_SUPERSEDED: &str = "superseded";
 
-/// The row. Field numbers only grow.
+/// The stored marker. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 struct SupersededRow {
     #[prost(uint64, tag = "1")]
@@ -17,7 +18,7 @@ struct SupersededRow {
     reason: String,
 }
 
-/// Refuses a folder that has been superseded.
+/// Fails if the folder is marked as superseded.
 pub(super) fn refuse_superseded(log: &LogStore) -> Result<(), StorageError> {
     let Some(row) = log.row(ROW_SUPERSEDED)? else {
         return Ok(());
@@ -30,7 +31,7 @@ pub(super) fn refuse_superseded(log: &LogStore) -> Result<(), StorageError> {
     })
 }
 
-/// Writes the row; durable when this returns.
+/// Durably writes the marker.
 pub(super) async fn mark(log: &LogStore, by_node: u64, reason: String) -> Result<(), StorageError> {
     let row = SupersededRow { by_node, reason };
     log.put_row(ROW_SUPERSEDED.to_owned(), Some(row.encode_to_vec().into()))

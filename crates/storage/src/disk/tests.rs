@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::encryption::RootKeyError;
 
-/// A root key that seals under a fixed key, bound to purpose and additional data.
+/// A root key made of one repeated byte.
 pub(crate) struct TestRootKey(pub(crate) u8);
 
 impl TestRootKey {
@@ -47,7 +47,7 @@ pub(crate) fn identity(node_id: u64) -> FolderOwner {
     }
 }
 
-/// Options whose failure does not end the test process.
+/// Returns log options whose fatal hook does not abort the test process.
 pub(crate) fn options() -> LogOptions {
     LogOptions {
         fatal: Arc::new(|_| ()),
@@ -234,7 +234,7 @@ fn corrupt_log_file_returns_an_error_without_panicking() {
         let mut damaged = sound.clone();
         let end = (start + 4096).min(damaged.len());
         damaged[start..end].fill(0xa5);
-        // A page that no tree uses may be damaged without harm, so only a panic would fail here.
+        // Damage to an unused page is harmless, so either result is fine as long as there is no panic.
         refused(&damaged);
     }
 }
@@ -373,7 +373,7 @@ fn restore_restarts_if_interrupted_but_not_if_finished() {
     let folder = TempDir::new().unwrap();
     let path = folder.path();
     let begin = || DataFolder::begin_restore(path, &identity(1), &TestRootKey(9), options());
-    // A new file system is not empty, and this is not the region's.
+    // The `lost+found` folder of a new file system must neither block the restore nor be deleted.
     let of_file_system = path.join("lost+found");
     fs::create_dir(&of_file_system).unwrap();
     let killed = begin().unwrap();

@@ -1,5 +1,5 @@
-//! How far the node's audit trail went. The trail is plain text beside the sealed log, so that it could be cut off or put back by
-//! somebody who has no key; from here the node knows better.
+//! Stores the position of the newest audit trail line. The trail is unencrypted, so an attacker without any
+//! key could truncate it or roll it back. This authenticated row lets the node detect that.
 
 use prost::Message;
 
@@ -8,7 +8,7 @@ use crate::log::LogStore;
 
 const ROW_TRAIL: &str = "trail";
 
-/// The row. Field numbers only grow.
+/// The stored head of the audit trail. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 struct TrailRow {
     #[prost(uint64, tag = "1")]

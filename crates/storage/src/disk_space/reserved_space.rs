@@ -1,4 +1,4 @@
-//! Room that is kept aside for files that only get longer.
+//! Disk space reserved so that append-only files can still grow when the disk is full.
 
 use super::{DiskCalls, DiskSpace, Reserve, ReserveRefiller, Writable, is_full};
 use crate::error::StorageError;
@@ -7,13 +7,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// What a file gets of the room at once, so that nobody else can take it.
+/// The space preallocated to a file each time the reserve is used, so that other processes cannot take it.
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// What is released beyond that: the file system's own notes about it.
+/// Extra space released for the file system's metadata.
 const SLACK_BYTES: u64 = 64 << 10;
 
-/// Room in a folder that only those use who write through it, once the disk is full.
+/// Reserved space in a folder. When the disk is full, writes through this type draw on it.
 pub struct KeptRoom {
     reserve: Arc<Reserve>,
     _refiller: ReserveRefiller,
@@ -26,8 +26,8 @@ impl std::fmt::Debug for KeptRoom {
 }
 
 impl KeptRoom {
-    /// Keeps room aside in a folder that is there, as far as the disk allows, and again whenever there is some. `disk_full_message` goes to the
-    /// log when the disk is full.
+    /// Reserves up to `bytes` in an existing folder, and refills the reserve in the background.
+    /// `disk_full_message` is logged when the disk becomes full.
     ///
     /// # Errors
     /// [`StorageError::Io`].
@@ -45,10 +45,10 @@ impl KeptRoom {
         })
     }
 
-    /// Writes all of `bytes` at `offset`, on a full disk with what was kept aside.
+    /// Writes all of `bytes` at `offset`, using the reserve if the disk is full.
     ///
     /// # Errors
-    /// What the operating system says, of a full disk once nothing is left.
+    /// Any operating system error. A full disk is reported only once the reserve is exhausted.
     pub fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         let calls = self.reserve.calls();
         loop {
@@ -58,7 +58,7 @@ impl KeptRoom {
                     if !self.reserve.release(chunk + SLACK_BYTES) {
                         return Err(full);
                     }
-                    // Whoever was faster has it: then the write finds out.
+                    // If another process took the space first, the next write fails and releases more.
                     if let Err(error) = calls.allocate_ahead(file, offset, chunk) {
                         tracing::debug!(%error, "cannot preallocate space for the next writes");
                     }
@@ -68,20 +68,20 @@ impl KeptRoom {
         }
     }
 
-    /// Waits until what was written is on the disk.
+    /// Waits until the file's data is durable.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     pub fn sync(&self, file: &File) -> io::Result<()> {
         self.reserve.calls().sync(file)
     }
 
-    /// Whether the disk is full, so that what was kept aside is in use.
+    /// Returns whether the disk is full and the reserve is being used.
     pub fn is_short(&self) -> bool {
         self.reserve.writable() != Writable::Everything
     }
 
-    /// How the disk stands.
+    /// Returns the disk's free and reserved space.
     pub fn space(&self) -> DiskSpace {
         self.reserve.space()
     }

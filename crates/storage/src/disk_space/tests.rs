@@ -12,12 +12,12 @@ use crate::log::{LogOptions, LogRecord};
 const BLOCK_BYTES: u64 = 4096;
 const RESERVE_BYTES: u64 = 16 << 20;
 
-/// A disk of a set size under one folder: a block is used up by the first write to it, and given back when its file becomes
-/// shorter.
+/// Simulates a disk of limited size. The first write to a block allocates it, and truncating the reserve file
+/// frees its blocks.
 #[derive(Debug)]
 struct SmallDisk {
     folder: PathBuf,
-    /// Inode and number.
+    /// The allocated blocks, as (inode, block number).
     used: Mutex<BTreeSet<(u64, u64)>>,
     bytes_max: AtomicU64,
 }
@@ -40,7 +40,7 @@ impl SmallDisk {
         used.len() as u64 * BLOCK_BYTES
     }
 
-    /// Somebody else takes whatever is free.
+    /// Simulates another process taking all free space.
     fn fill(&self) {
         self.bytes_max.store(self.used_bytes(), Ordering::Relaxed);
     }
@@ -137,7 +137,7 @@ async fn log_uses_the_reserve_on_a_full_disk_and_recovers() {
     }
     next += 100;
 
-    // A restart finds the disk as full as it was, and the log not closed.
+    // The disk is still full after a restart.
     drop(folder);
     let folder = open_on(&disk);
     assert_ne!(folder.log().writable(), Writable::Everything);
@@ -155,7 +155,7 @@ async fn log_uses_the_reserve_on_a_full_disk_and_recovers() {
     assert_eq!(count(&folder) as u64, next + 2);
 }
 
-/// The last that is refused is what the node cannot do without.
+/// The writes that keep the node in its Raft group are the last to be restricted.
 #[tokio::test]
 async fn writable_level_drops_in_steps_as_the_reserve_shrinks() {
     let path = TempDir::new().unwrap();
@@ -182,7 +182,7 @@ async fn writable_level_drops_in_steps_as_the_reserve_shrinks() {
             Writable::Membership
         ]
     );
-    // Votes take the place of older ones.
+    // Each vote overwrites the previous one, so votes do not exhaust the reserve.
     for number in 0..1_000 {
         folder
             .log()

@@ -1,19 +1,19 @@
-//! Deciding at start whether an image can be used: ARCHITECTURE.md, "Durability", the table.
+//! Decides at startup whether the image is usable. See docs/internals/durability.md.
 
 use super::tree::{ImageFolder, Tree};
 use super::{ImageMeta, OnRow};
 use crate::disk::DataFolder;
 use crate::log::{LogMark, LogStore};
 
-/// An image that can be used.
+/// A verified image.
 pub(super) struct Loaded {
     pub(super) tree: Tree,
     pub(super) meta: ImageMeta,
-    /// Bytes of all rows.
+    /// The total size of all rows, in bytes.
     pub(super) row_bytes: u64,
 }
 
-/// Opens and reads the whole image, or says why it cannot be used.
+/// Reads and verifies the whole image. The error describes why it is unusable.
 pub(super) fn load(
     disk: &DataFolder,
     location: &ImageFolder,
@@ -30,7 +30,7 @@ pub(super) fn load(
             meta.state_hash
         ));
     }
-    // Reading it all has filled the engine's memory with pages that nobody asks for again.
+    // Reopen to drop the pages that the full scan left in sled's cache.
     let tree = tree.close()?.open()?;
     Ok(Loaded {
         tree,
@@ -39,7 +39,8 @@ pub(super) fn load(
     })
 }
 
-/// The image must lie between the snapshot and the end of the log, on the same history.
+/// Checks that the image's last applied entry lies between the snapshot and the end of the log, and that the
+/// log has the same entry at that index.
 fn check_fits(applied: &LogMark, snapshot: Option<&LogMark>, log: &LogStore) -> Result<(), String> {
     let index = applied.index;
     let purged = log.purged();

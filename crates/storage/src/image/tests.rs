@@ -13,7 +13,7 @@ use crate::log::{LogOptions, LogRecord};
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A state machine that only knows rows: the applied state as the layer above would hold it.
+/// A minimal state machine that holds rows and their hash.
 struct Model {
     rows: Rows,
     hash: StateHash,
@@ -52,7 +52,7 @@ impl Model {
         }
     }
 
-    /// Applies the entry `index`: rows come, change and go.
+    /// Applies entry `index`, which inserts, updates or deletes some rows.
     fn apply(&mut self, index: u64) -> ImageBatch {
         let mut changes = Vec::new();
         for (key, value) in [
@@ -113,7 +113,7 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
     }
 }
 
-/// A folder with a log of 20 entries and an image of all of them; the model is what it holds.
+/// Writes a log of 20 entries and a matching image. Returns the expected state.
 async fn write_image(folder: &Path) -> Model {
     let disk = open_disk(folder);
     append(&disk, 0..20).await;
@@ -246,7 +246,7 @@ async fn truncated_image_is_used_only_if_consistent() {
     for part in 1..8 {
         let mut torn = sound.clone();
         torn.truncate(used * part / 8);
-        // One that was of no use is gone.
+        // The previous iteration may have deleted the image folder.
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, &torn).unwrap();
         let disk = open_disk(folder.path());
@@ -371,7 +371,7 @@ async fn unfinished_rebuild_leaves_the_old_image_usable() {
     write_image(folder.path()).await;
     let disk = open_disk(folder.path());
     let (image, _, _) = open(&disk, None);
-    // The log entry is not durable, so the rebuild never completes before the node goes down.
+    // The log entry is not durable, so the rebuild cannot run before shutdown.
     image.rebuild(Box::new(std::iter::empty()), meta(999, StateHash::default()));
     drop(image);
     let (_image, outcome, _) = open(&disk, None);
@@ -444,7 +444,7 @@ async fn oversized_row_only_disables_the_image() {
     );
 }
 
-/// A disk that says how much is free.
+/// A disk that reports a configurable amount of free space.
 #[derive(Debug)]
 struct FixedFreeSpaceDisk(AtomicU64);
 

@@ -1,5 +1,5 @@
-//! The sled tree of the image. Every call into sled is made here, under `catch_unwind`, and every
-//! failure is a reason in words: the only answer to any of them is to wipe.
+//! The image's sled tree. All sled calls are made here, under `catch_unwind`. Errors are plain strings,
+//! because callers handle all of them the same way, by deleting the image.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,13 +22,13 @@ use crate::state_hash::StateHash;
 const META: &[u8] = b"meta";
 const FLUSH_MS: u64 = 1_000;
 
-/// What sled says when its files are locked. Threads of an image that has just been closed may hold the lock for some moments
-/// more; another process never does, since the data folder has a lock of its own.
+/// The text of sled's error for locked files. The threads of a just-closed image may hold the lock briefly.
+/// Another process cannot hold it, because the data folder has its own lock.
 const LOCK_ERROR: &str = "could not acquire lock";
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The meta row. Field numbers only grow.
+/// The stored form of [`ImageMeta`]. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 struct MetaRow {
     #[prost(bytes = "vec", tag = "1")]
@@ -50,10 +50,10 @@ impl MetaRow {
     }
 }
 
-/// Changes that go to the image as one: the last value of each row.
+/// The changes of one atomic batch: the final value of each row, or `None` for a deletion.
 pub(super) type Changes = BTreeMap<Bytes, Option<Bytes>>;
 
-/// Where the image lies and how it is opened: what there is of it while it is closed.
+/// The image's location and the settings needed to open it.
 #[derive(Clone)]
 pub(super) struct ImageFolder {
     folder: PathBuf,
@@ -67,7 +67,7 @@ pub(super) struct Tree {
     database: sled::Db,
 }
 
-/// Runs something that calls into sled, which may panic on damaged files.
+/// Runs `work` and converts a panic into an error. sled may panic on damaged files.
 fn catch_sled_panic<T>(what: &str, work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(work))
         .unwrap_or_else(|_| Err(format!("sled panicked while trying to {what} the image")))
@@ -109,7 +109,7 @@ impl ImageFolder {
         })
     }
 
-    /// Removes the closed image from the disk.
+    /// Deletes the image, which must be closed.
     pub(super) fn wipe(&self) -> Result<(), String> {
         let cannot = |error| format!("cannot delete {}: {error}", self.folder.display());
         match fs::symlink_metadata(&self.folder) {
@@ -119,7 +119,7 @@ impl ImageFolder {
         }
     }
 
-    /// Bytes that the image takes on the disk.
+    /// Returns the disk space that the image occupies, in bytes.
     pub(super) fn disk_bytes(&self) -> u64 {
         folder_bytes(&self.folder)
     }
@@ -129,7 +129,7 @@ impl ImageFolder {
     }
 }
 
-/// Files come and go meanwhile; what is gone takes nothing.
+/// Returns the space that a folder occupies, skipping files that disappear during the scan.
 fn folder_bytes(folder: &Path) -> u64 {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let bytes = entries.filter_map(|entry| {
@@ -143,7 +143,7 @@ fn folder_bytes(folder: &Path) -> u64 {
 }
 
 impl Tree {
-    /// Closes the image. Dropping a database whose background thread met an error may panic as well.
+    /// Closes the image. Dropping a sled database can panic if its background thread failed.
     pub(super) fn close(self) -> Result<ImageFolder, String> {
         let Self { location, database } = self;
         catch_sled_panic("close", || {
@@ -153,7 +153,7 @@ impl Tree {
         Ok(location)
     }
 
-    /// The meta row, if the image is complete.
+    /// Reads the meta row. Returns `None` if the image is incomplete.
     pub(super) fn meta(&self) -> Result<Option<ImageMeta>, String> {
         catch_sled_panic("read", || {
             let Some(ciphertext) = self.database.get(META).map_err(|error| error.to_string())? else {
@@ -170,7 +170,7 @@ impl Tree {
         })
     }
 
-    /// Hands every row to `on_row` and returns the hash of them all, and their bytes.
+    /// Passes every row to `on_row`. Returns the state hash and the total stored size in bytes.
     pub(super) fn for_each_row(&self, on_row: &mut OnRow<'_>) -> Result<(StateHash, u64), String> {
         catch_sled_panic("read", || {
             let mut hash = StateHash::default();

@@ -1,4 +1,4 @@
-//! The background writer of the image: a queue bounded in bytes, a thread, and the state in between.
+//! The image's background writer thread and its size-limited queue.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,35 +11,38 @@ use super::{ImageBatch, ImageMeta, ImageOptions, ImageRows};
 use crate::disk_space::Writable;
 use crate::log::LogStore;
 
-/// About how many row bytes go into one batch.
+/// The approximate size of one write batch.
 const WRITE_BATCH_BYTES: usize = 1 << 20;
 
-/// What must be free on the disk for the image to be written. The log and snapshots need the disk more.
+/// The free space required to write the image. Below it, the space is left to the log and the snapshots.
 const FREE_BYTES_MIN: u64 = 32 << 20;
 
-/// The engine writes anew what changes and gives old places back slowly. An image that takes more than this many times
-/// its rows, and [`SURPLUS_BYTES`], is rebuilt.
+/// sled never updates in place and reclaims space slowly. The image is rebuilt when it exceeds this multiple
+/// of its row bytes plus [`SURPLUS_BYTES`].
 const DISK_PER_ROW_BYTE_MAX: u64 = 3;
 const SURPLUS_BYTES: u64 = 32 << 20;
 
-/// Rows written after which the image is opened anew, since the engine keeps some ten thousand pages in memory whatever its
-/// cache may hold. A large image takes long to open: this many times that long it stays open.
+/// The number of written rows after which the image is reopened to free memory. sled keeps tens of thousands
+/// of pages in memory regardless of its cache limit.
+///
+/// Reopening a large image is slow, so the image then stays open for [`REOPEN_PAUSE_FACTOR`] times as long as
+/// reopening took.
 const REOPEN_ROWS: usize = 8_192;
 const REOPEN_PAUSE_FACTOR: u32 = 200;
 const REOPEN_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
-/// How the image stands to the applied state.
+/// Whether the image is tracking the applied state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// There is no image on this disk; nothing is written.
+    /// The image is disabled until the node restarts.
     Off,
-    /// Changes are taken; a whole state may be on its way before them.
+    /// Changes are queued and written, after any pending rebuild.
     Following,
-    /// Changes are dropped until a whole state comes.
+    /// Changes are dropped until a rebuild supplies the complete state.
     NeedsRebuild,
 }
 
-/// What the writer is to do next.
+/// The writer's next task.
 enum Work {
     Changes(Changes, ImageMeta),
     Rebuild(ImageRows, ImageMeta),
@@ -50,10 +53,10 @@ struct State {
     queue: VecDeque<ImageBatch>,
     queue_bytes: usize,
     rebuild: Option<(ImageRows, ImageMeta)>,
-    /// Raised whenever the queue is given up, so that work taken before it is not written after it.
+    /// Incremented whenever the queue is reset, so that the writer can recognize work from before the reset.
     generation: u64,
     last_rebuild: Option<Instant>,
-    /// What must be free before the image is written from the beginning.
+    /// The free space required before a rebuild is requested.
     rebuild_free_bytes_min: u64,
     persisted_index: Option<u64>,
     closing: bool,
@@ -136,7 +139,8 @@ impl Shared {
             && self.has_free_space(state.rebuild_free_bytes_min)
     }
 
-    /// Whether the disk has this much to spare, as far as that can be known.
+    /// Returns whether the disk has `free_bytes_min` available and the log is not using its reserve. Unknown
+    /// free space counts as enough.
     fn has_free_space(&self, free_bytes_min: u64) -> bool {
         let free = self.log.reserve().free_bytes();
         self.log.writable() == Writable::Everything && free.is_none_or(|free| free >= free_bytes_min)
@@ -185,7 +189,7 @@ impl Shared {
             state = if state.is_idle() {
                 self.work.wait(state).expect(poisoned)
             } else {
-                // The entries are not durable yet; nobody wakes this thread when they are.
+                // The entries are not durable yet. The log does not wake this thread, so poll.
                 self.work
                     .wait_timeout(state, self.options.gather())
                     .expect(poisoned)
@@ -194,7 +198,7 @@ impl Shared {
         }
     }
 
-    /// Gathers further changes, unless the image is being closed.
+    /// Pauses so that changes accumulate into a larger batch. Closing the image ends the pause.
     fn gather(&self) {
         let state = self.lock();
         let gathered = self
@@ -230,7 +234,7 @@ impl State {
         self.queue.is_empty() && self.rebuild.is_none()
     }
 
-    /// Forgets what is queued.
+    /// Discards all queued work and switches to `mode`.
     fn reset(&mut self, mode: Mode) {
         self.mode = mode;
         self.generation += 1;
@@ -240,8 +244,8 @@ impl State {
         self.persisted_index = None;
     }
 
-    /// A rebuild comes before the changes that follow it; changes are merged as far as their log
-    /// entries are durable. A closing node does not begin to write a whole state.
+    /// Removes the next task whose log entries are durable. A pending rebuild comes first, but is not started
+    /// during shutdown. Otherwise queued changes are merged into one batch.
     fn take_work(&mut self, flushed: Option<u64>) -> Option<Work> {
         if let Some((_, meta)) = &self.rebuild {
             if self.closing || Some(meta.applied.index) > flushed {
@@ -273,17 +277,17 @@ fn size_bytes(batch: &ImageBatch) -> usize {
     size_of::<ImageBatch>() + batch.meta.membership.len() + rows.sum::<usize>()
 }
 
-/// The image as the writer has it.
+/// The writer thread's handle to the image, with its usage statistics.
 pub(super) struct WriterState {
     location: ImageFolder,
     /// `None` while there is no image on the disk.
     tree: Option<Tree>,
-    /// Bytes of all rows when they were last counted.
+    /// The total size of all rows at the last load or rebuild.
     row_bytes: u64,
-    /// Since the image was opened.
+    /// The number of rows written since the image was opened.
     rows_written: usize,
     opened_at: Instant,
-    /// How long the image is left open at least.
+    /// The minimum time before the image is reopened.
     reopen_interval: Duration,
 }
 
@@ -310,7 +314,7 @@ impl WriterState {
         }
     }
 
-    /// Gives the disk back what the image takes.
+    /// Closes and deletes the image.
     fn wipe(&mut self) -> Result<(), String> {
         let closed = self.tree.take().map(Tree::close);
         self.location.wipe()?;
@@ -323,7 +327,7 @@ impl WriterState {
         Ok(self.tree.insert(self.location.open()?))
     }
 
-    /// Opens the image anew, which empties its memory.
+    /// Closes and reopens the image to free sled's memory.
     fn reopen(&mut self) -> Result<(), String> {
         if let Some(tree) = self.tree.take() {
             let started = Instant::now();
@@ -334,7 +338,7 @@ impl WriterState {
         Ok(())
     }
 
-    /// Keeps what the image takes of memory and disk within bounds.
+    /// Reopens the image when that is due. Fails if the image has grown too large, which triggers a rebuild.
     fn limit_resource_use(&mut self) -> Result<(), String> {
         if self.rows_written < REOPEN_ROWS || self.opened_at.elapsed() < self.reopen_interval {
             return Ok(());
@@ -348,7 +352,7 @@ impl WriterState {
     }
 }
 
-/// Starts the writer thread. Without it there is no image, which is said and is no error.
+/// Starts the writer thread. If that fails, logs a warning and disables the image.
 pub(super) fn spawn(shared: Arc<Shared>, image: WriterState) -> Option<JoinHandle<()>> {
     let own = Arc::clone(&shared);
     let spawned = std::thread::Builder::new()
@@ -362,7 +366,7 @@ pub(super) fn spawn(shared: Arc<Shared>, image: WriterState) -> Option<JoinHandl
         .ok()
 }
 
-/// Why a write did not happen, and how the image stands afterwards.
+/// The reason why a write failed, and the mode to switch to.
 struct Failure {
     mode: Mode,
     reason: String,
@@ -388,7 +392,8 @@ impl Failure {
     }
 }
 
-/// Works until the image is closed or off. The rows of a rebuild come from outside and may panic.
+/// Writes until the image is closed or disabled. Catches panics, because a rebuild runs the caller's
+/// iterator.
 fn run(shared: &Shared, mut image: WriterState) {
     while let Some((work, generation)) = shared.next_work() {
         let done = catch_unwind(AssertUnwindSafe(|| write(shared, &mut image, work, generation)));
@@ -396,7 +401,7 @@ fn run(shared: &Shared, mut image: WriterState) {
         if let Err(Failure { mode, reason }) = done {
             let off = mode == Mode::Off;
             tracing::warn!(%reason, off_until_restart = off, "discarding the state image");
-            // An image that does not follow is of no use, and others may need its place.
+            // A stale image is useless, and the log may need its disk space.
             if let Err(reason) = image.wipe() {
                 tracing::warn!(%reason, "cannot delete the state image");
             }
@@ -431,8 +436,8 @@ fn write(shared: &Shared, image: &mut WriterState, work: Work, generation: u64) 
     }
 }
 
-/// Writes a whole state and gives its bytes; the meta row, which makes it complete, comes with the last rows. Stops when
-/// the rebuild is given up.
+/// Writes a complete state and returns its size in bytes. The meta row goes into the last batch and marks the
+/// image as complete. Returns early if the rebuild is cancelled.
 fn write_all(
     shared: &Shared,
     tree: &Tree,
@@ -454,7 +459,7 @@ fn write_all(
                 return Ok(all_bytes);
             }
             if !shared.has_free_space(FREE_BYTES_MIN) {
-                // All that was free did not do, so that more is waited for.
+                // The free space was not enough, so wait for more before the next attempt.
                 shared.lock().rebuild_free_bytes_min = free_before.unwrap_or(0) + FREE_BYTES_MIN;
                 return Err(Failure::no_space());
             }

@@ -1,9 +1,9 @@
-//! The log's file as the engine sees it: a plain file that goes on on a full disk.
+//! A redb storage backend that keeps working on a full disk.
 //!
-//! The engine writes to free pages only and grows its file with holes, so that a full disk shows when a hole is written
-//! to. The engine never recovers from a write that fails, so none may: room is taken from the reserve, and the write is
-//! repeated. It brings its surroundings with it: all of them have blocks afterwards, which nobody else can take, and the
-//! next writes there need nothing more.
+//! redb writes only to free pages and grows its file sparsely, so a full disk shows up when it writes into a
+//! hole. redb cannot recover from a failed write, so this backend releases space from the reserve and
+//! retries. The retry rewrites the whole aligned chunk around the write. That allocates the chunk's blocks
+//! before another process can take them, so later writes to it need no free space.
 
 use std::fs::File;
 use std::io;
@@ -17,10 +17,10 @@ use redb::{BackendError, DatabaseError, StorageBackend};
 
 use crate::disk_space::{Reserve, is_full};
 
-/// The surroundings of a write that get blocks together with it.
+/// The size of the aligned chunk that a retried write allocates.
 const CHUNK_BYTES: u64 = 256 << 10;
 
-/// What is released beyond what a write needs: the file system's own notes about it.
+/// Extra space released for the file system's metadata.
 const SLACK_BYTES: u64 = 64 << 10;
 
 #[derive(Debug)]
@@ -28,7 +28,8 @@ pub(super) struct LogFile {
     plain: FileBackend,
     file: File,
     reserve: Arc<Reserve>,
-    /// Held alone while a chunk is read and written back, which must not undo another write to it.
+    /// Locked exclusively while a chunk is read and written back, so that a concurrent write is not
+    /// overwritten.
     chunks: RwLock<()>,
 }
 
@@ -49,7 +50,8 @@ impl LogFile {
         })
     }
 
-    /// Writes with room from the reserve, as often as somebody else was faster to take it.
+    /// Writes `data` using space from the reserve. Releases more each time another process takes the space
+    /// first.
     fn write_with_reserve(&self, offset: u64, data: &[u8], full: io::Error) -> io::Result<()> {
         let _alone = self.chunks.write().unwrap_or_else(PoisonError::into_inner);
         let data_end = offset + data.len() as u64;
@@ -89,7 +91,7 @@ impl StorageBackend for LogFile {
         self.plain.set_len(len)
     }
 
-    /// What a failed sync left on the disk is not known, so no error of it is ever mended, a full disk's neither.
+    /// Never retries, even on a full disk, because the file's contents are unknown after a failed sync.
     fn sync_data(&self) -> io::Result<()> {
         self.reserve.calls().sync(&self.file)
     }

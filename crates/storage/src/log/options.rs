@@ -1,39 +1,40 @@
-//! Limits of the log, each with its unit in its name.
+//! Configuration of the log.
 
 use std::sync::Arc;
 
 use crate::disk_space::{DiskCalls, PlainDisk};
 use crate::error::StorageError;
 
-/// Called once when a write to disk has failed and nothing may be acknowledged any more. In
-/// production it ends the process: after a failed sync nobody knows what the disk holds.
+/// Called once when a commit fails. In production it terminates the process, because the disk's contents are
+/// unknown after a failed sync and no further write may be acknowledged.
 pub type FatalHook = Arc<dyn Fn(&StorageError) + Send + Sync>;
 
-/// Limits and memory of a [`crate::LogStore`].
+/// The limits and hooks of a [`crate::LogStore`].
 #[derive(Clone)]
 pub struct LogOptions {
-    /// Page cache of the engine, in bytes.
+    /// The size of redb's page cache, in bytes.
     pub cache_bytes: usize,
-    /// Payload bytes of flushed entries kept in memory for followers and apply.
+    /// The maximum size of the flushed entries cached in memory for replication and the state machine.
     pub recent_bytes_max: usize,
-    /// Payload bytes waiting for the disk before `append` waits too.
+    /// The size of unflushed entries at which `append` starts to wait.
     pub queue_bytes_max: usize,
-    /// Payload bytes in one durable commit. A single larger operation still goes as one.
+    /// The maximum size of the entries in one commit. A single larger operation is committed alone.
     pub batch_bytes_max: usize,
-    /// Operations in one durable commit.
+    /// The maximum number of operations in one commit.
     pub batch_operations_max: usize,
-    /// Payload bytes of one entry.
+    /// The maximum payload size of one entry.
     pub entry_bytes_max: usize,
-    /// Bytes of the disk kept aside for the log, with which it goes on on a full disk. With none a full disk ends it.
+    /// The disk space reserved so that the log can be written on a full disk. With 0, a full disk is fatal.
     pub reserve_bytes: u64,
-    /// How the log reaches the disk.
+    /// The implementation of disk operations.
     pub disk: Arc<dyn DiskCalls>,
-    /// What to do when the disk fails.
+    /// Called when a commit fails.
     pub fatal: FatalHook,
 }
 
 impl Default for LogOptions {
-    /// Sizes for a node that must idle under 120 MiB, and no reserve; the fatal hook aborts the process.
+    /// Returns limits that keep an idle node under 120 MiB, no reserve, and a fatal hook that aborts the
+    /// process.
     fn default() -> Self {
         Self {
             cache_bytes: 4 << 20,

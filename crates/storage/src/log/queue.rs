@@ -1,4 +1,4 @@
-//! The one queue in front of the disk, and the state that readers and the writer share.
+//! The log's write queue, and the state shared by readers and the writer thread.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,7 +17,7 @@ use crate::error::StorageError;
 pub(super) type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 pub(super) type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
-/// A write, in the order in which it must reach the disk.
+/// A queued write. Writes reach the disk in queue order.
 pub(super) enum Operation {
     Append {
         records: Vec<LogRecord>,
@@ -48,7 +48,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// Whether the operation may wait for the next one that needs a sync.
+    /// Returns whether the operation can wait until another operation triggers a commit.
     fn is_lazy(&self) -> bool {
         matches!(self, Self::SaveCommitted { .. })
     }
@@ -60,7 +60,7 @@ pub(super) struct Queued {
     pub(super) bytes: usize,
 }
 
-/// What the one lock protects.
+/// The state protected by the store's lock.
 pub(super) struct State {
     pub(super) view: View,
     queue: VecDeque<Queued>,
@@ -79,8 +79,8 @@ impl State {
         }
     }
 
-    /// Queues an operation and returns its sequence number. A committed log id replaces one that
-    /// still waits at the end, so that an idle disk does not grow the queue.
+    /// Queues an operation and returns its sequence number. A committed log id replaces one at the tail of
+    /// the queue, so the queue does not grow while the writer is idle.
     pub(super) fn push(&mut self, operation: Operation, bytes: usize) -> u64 {
         self.next_sequence += 1;
         self.unflushed_bytes += bytes;
@@ -97,7 +97,7 @@ impl State {
         self.next_sequence
     }
 
-    /// Takes from the front what fits into one commit.
+    /// Removes as many operations from the front of the queue as fit into one commit.
     fn take_batch(&mut self, options: &LogOptions) -> Vec<Queued> {
         let mut batch = Vec::new();
         let mut bytes = 0usize;
@@ -158,8 +158,8 @@ impl Shared {
         }
     }
 
-    /// The lock is held for bookkeeping only, never over a disk access. A thread that panicked while
-    /// holding it leaves bookkeeping in an unknown state, so the process must not go on.
+    /// Locks the state. The lock is never held during disk I/O. Panics if the lock is poisoned, because the
+    /// state may then be inconsistent.
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state
             .lock()
@@ -175,7 +175,7 @@ impl Shared {
         self.wake_writer();
     }
 
-    /// Waits until fewer than `queue_bytes_max` bytes wait for the disk.
+    /// Waits until fewer than `queue_bytes_max` bytes are unflushed, or the store is poisoned.
     pub(super) async fn wait_for_queue_space(&self) {
         loop {
             let notified = self.space.notified();
@@ -191,8 +191,8 @@ impl Shared {
         }
     }
 
-    /// Blocks the writer until there is something that needs a sync. `None` means that the store is
-    /// closed and everything is written.
+    /// Blocks until an operation needs a commit, and returns the next batch. Returns `None` once the store is
+    /// closed and the queue is empty.
     pub(super) fn next_batch(&self) -> Option<Vec<Queued>> {
         let mut state = self.lock();
         while state.urgent == 0 && !state.closing {
@@ -205,7 +205,7 @@ impl Shared {
         (!batch.is_empty()).then_some(batch)
     }
 
-    /// Goes on with a purge behind everything that waits by now, unless one that goes further has been asked for since.
+    /// Queues the next step of a purge behind the waiting writes, unless a later purge has replaced it.
     pub(super) fn purge_further(&self, mark: LogMark) {
         let mut state = self.lock();
         if state.view.purged.as_ref() == Some(&mark) {
@@ -213,7 +213,7 @@ impl Shared {
         }
     }
 
-    /// Notes that a batch is durable.
+    /// Records that a batch is durable and wakes blocked appends.
     pub(super) fn batch_flushed(&self, sequence: u64, bytes: usize, vote: Option<Bytes>) {
         let mut state = self.lock();
         state.unflushed_bytes -= bytes;
@@ -225,7 +225,7 @@ impl Shared {
         self.space.notify_waiters();
     }
 
-    /// Refuses everything from now on and returns what was still waiting.
+    /// Makes all future writes fail, and returns the operations that were still queued.
     pub(super) fn poison(&self, reason: &str) -> Vec<Queued> {
         let mut state = self.lock();
         state.poisoned.get_or_insert_with(|| reason.to_owned());

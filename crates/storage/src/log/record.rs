@@ -1,16 +1,16 @@
-//! The unit of the log as storage sees it.
+//! Log entries and log positions.
 
 use bytes::Bytes;
 
 use crate::error::StorageError;
 use crate::field;
 
-/// One log entry. `log_id` and `payload` are opaque; `index` and `term` are what they say in Raft.
+/// A Raft log entry. `log_id` and `payload` are opaque to this crate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRecord {
     /// Position in the log.
     pub index: u64,
-    /// Term of the leader that made it.
+    /// The term of the leader that created the entry.
     pub term: u64,
     /// The encoded log id, returned by [`crate::LogStore::last`] and the like.
     pub log_id: Bytes,
@@ -18,19 +18,19 @@ pub struct LogRecord {
     pub payload: Bytes,
 }
 
-/// The place of an entry in the log, without its payload.
+/// The position of a log entry: everything except its payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogMark {
     /// Position in the log.
     pub index: u64,
-    /// Term of the leader that made it.
+    /// The term of the leader that created the entry.
     pub term: u64,
     /// The encoded log id.
     pub log_id: Bytes,
 }
 
 impl LogRecord {
-    /// The place of this entry.
+    /// Returns the entry's position.
     pub fn mark(&self) -> LogMark {
         LogMark {
             index: self.index,
@@ -39,7 +39,7 @@ impl LogRecord {
         }
     }
 
-    /// What the entry counts against limits, in bytes.
+    /// Returns the size that counts towards the memory and queue limits.
     pub(super) fn size_bytes(&self) -> usize {
         self.log_id.len() + self.payload.len() + size_of::<Self>()
     }

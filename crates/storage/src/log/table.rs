@@ -1,5 +1,4 @@
-//! The tables of the log's redb file and the form of their values. It knows bytes and seals, nothing
-//! of queues or threads.
+//! The tables of the log's redb file, and the encoding and encryption of their values.
 
 use std::io;
 use std::ops::Range;
@@ -20,19 +19,19 @@ use crate::encryption::StorageCipher;
 use crate::error::StorageError;
 use crate::field;
 
-/// Log index -> term u64be || sealed(field(log id) || payload).
+/// Maps a log index to `term u64be || encrypt(field(log id) || payload)`.
 pub(super) const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// Row name -> sealed bytes.
+/// Maps a row name to its encrypted value.
 pub(super) const ROWS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("rows");
-/// What must be readable before the storage key is known: format version and identity.
+/// Unencrypted rows that are needed before the storage key is available: the format version and the identity.
 pub(crate) const CLEAR: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("identity");
 
 pub(super) const ROW_VOTE: &str = "vote";
 pub(super) const ROW_COMMITTED: &str = "committed";
 pub(super) const ROW_PURGED: &str = "purged";
 
-/// Opens or creates the redb file. The engine verifies every page's checksum, since a file altered
-/// outside it may otherwise make it panic later.
+/// Opens or creates the redb file and verifies every page's checksum. Otherwise a damaged page could make
+/// redb panic later.
 pub(crate) fn open_database(
     path: &Path,
     cache_bytes: usize,
@@ -57,14 +56,14 @@ pub(crate) fn open_database(
 const REJOIN: &str =
     "remove this node and let it rejoin as a new node with a new id and an empty data folder";
 
-/// Tells a file that is damaged from one that only cannot be had at the moment.
+/// Converts an error from opening the file, distinguishing a damaged file from one that is only inaccessible.
 pub(super) fn open_error(path: &Path, error: DatabaseError) -> StorageError {
     let cannot = format!("cannot open {}", path.display());
     match error {
         DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => {
             StorageError::Locked(path.to_owned())
         }
-        // The engine expected more than the file has.
+        // The excluded error kinds mean that the file is truncated or malformed.
         DatabaseError::Storage(redb::StorageError::Io(source))
             if !matches!(
                 source.kind(),
@@ -86,7 +85,7 @@ pub(crate) fn create_tables(database: &Database) -> Result<(), StorageError> {
     transaction.commit().map_err(StorageError::engine)
 }
 
-/// The value of a log entry as it lies on disk.
+/// Encodes and encrypts a log entry for storage.
 pub(crate) fn encrypt_entry(cipher: &StorageCipher, record: &LogRecord) -> Vec<u8> {
     let mut plaintext = Vec::with_capacity(4 + record.log_id.len() + record.payload.len());
     field::append(&mut plaintext, &record.log_id);
@@ -94,7 +93,7 @@ pub(crate) fn encrypt_entry(cipher: &StorageCipher, record: &LogRecord) -> Vec<u
     encrypt_entry_plaintext(cipher, record.index, record.term, &plaintext)
 }
 
-/// As [`encrypt_entry`], with what is sealed given as it is.
+/// Like [`encrypt_entry`], but takes the already encoded plaintext.
 pub(crate) fn encrypt_entry_plaintext(
     cipher: &StorageCipher,
     index: u64,
@@ -107,7 +106,7 @@ pub(crate) fn encrypt_entry_plaintext(
     value
 }
 
-/// The log entry that lies at `index`.
+/// Decrypts and decodes the stored value of the entry at `index`.
 pub(crate) fn decrypt_entry(
     cipher: &StorageCipher,
     index: u64,
@@ -127,7 +126,7 @@ pub(crate) fn decrypt_entry(
     })
 }
 
-/// Seals a named row.
+/// Encrypts a row's value, binding it to the row's name.
 pub(super) fn encrypt_row(cipher: &StorageCipher, name: &str, value: &[u8]) -> Vec<u8> {
     cipher.encrypt(&cipher.row_aad("row", name.as_bytes(), 0), value)
 }
@@ -175,8 +174,8 @@ pub(super) fn read_rows(
     Ok(rows)
 }
 
-/// Reads entries in order until the range ends, a gap is met or `bytes_max` payload bytes are read;
-/// the first entry always comes, however large.
+/// Reads the entries in `range`, up to `bytes_max` payload bytes. The first entry is returned regardless of
+/// its size. A missing entry is an error.
 pub(super) fn read_entries(
     transaction: &ReadTransaction,
     cipher: &StorageCipher,
@@ -206,7 +205,7 @@ pub(super) fn read_entries(
     Ok(records)
 }
 
-/// What the log of a freshly opened file looks like.
+/// The state of the log as read from disk at startup.
 pub(super) struct StoredLog {
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
@@ -215,8 +214,8 @@ pub(super) struct StoredLog {
     pub(super) first_index: Option<u64>,
 }
 
-/// Reads vote, committed, purge point and the two ends of the log, and checks that nothing is
-/// missing between them.
+/// Reads the vote, committed log id, purge point and the bounds of the log, and checks that the log has no
+/// gaps.
 pub(super) fn read_stored_log(
     database: &Database,
     cipher: &StorageCipher,

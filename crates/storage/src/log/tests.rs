@@ -40,14 +40,14 @@ async fn append(log: &LogStore, records: Vec<LogRecord>) {
     waiting.await.unwrap().unwrap();
 }
 
-/// Copies the folder as a kill at this instant would leave it, while its owner still runs but writes nothing.
+/// Copies the log as a kill at this moment would leave it. The store must not be writing.
 fn killed(folder: &Path) -> TempDir {
     let copy = TempDir::new().unwrap();
     fs::copy(folder.join("log.redb"), copy.path().join("log.redb")).unwrap();
     copy
 }
 
-/// Writes into the closed file behind the store's back.
+/// Modifies the entries table of a closed log directly.
 fn edit(folder: &Path, change: impl FnOnce(&mut redb::Table<'_, u64, &'static [u8]>)) {
     let database = table::open_database(&folder.join("log.redb"), 1 << 20, &Reserve::none(folder)).unwrap();
     let transaction = database.begin_write().unwrap();
@@ -55,7 +55,7 @@ fn edit(folder: &Path, change: impl FnOnce(&mut redb::Table<'_, u64, &'static [u
     transaction.commit().unwrap();
 }
 
-/// What a test sees and steers of a disk in memory.
+/// Controls and observes an in-memory disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TestDisk {
     /// Whether syncs fail from now on.
@@ -95,7 +95,7 @@ impl redb::StorageBackend for TestBackend {
     }
 }
 
-/// An empty log on a disk in memory.
+/// Creates an empty log on an in-memory disk.
 pub(crate) fn log_on_test_disk(options: LogOptions) -> (LogStore, TestDisk) {
     let disk = TestDisk::default();
     let memory = redb::backends::InMemoryBackend::new();
@@ -121,7 +121,7 @@ fn vote_is_visible_before_its_callback_runs() {
     for number in 0..10 {
         let vote = Bytes::copy_from_slice(&[number]);
         let (sender, seen) = (sender.clone(), log.clone());
-        // Runs on the writer's thread, in place of the answer.
+        // This callback runs on the writer thread at the moment a caller would be notified.
         let done = Box::new(move |_| sender.send(seen.vote()).unwrap());
         let saving = Operation::SaveVote {
             vote: vote.clone(),
@@ -562,8 +562,8 @@ async fn callback_can_drop_the_last_handle() {
     outcome.await.unwrap().unwrap();
 }
 
-/// A floor far below what the hardware gives, so that a lost group commit is noticed and a busy
-/// machine is not.
+/// The threshold is far below real throughput, so the test fails without group commit but not on a busy
+/// machine.
 #[tokio::test]
 async fn queued_appends_share_a_sync() {
     let folder = TempDir::new().unwrap();

@@ -1,6 +1,5 @@
-//! What the log looks like to its readers: the ends of the log, and in memory the tail that is not
-//! on disk yet plus as much of the flushed tail as the memory limit allows. Pure bookkeeping,
-//! always used under the store's one lock.
+//! The log as readers see it: its bounds and an in-memory tail. The tail holds all unflushed entries and as
+//! many flushed ones as the memory limit allows. This module does no I/O and is used under the store's lock.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,20 +10,20 @@ use super::table::StoredLog;
 use super::{LogMark, LogRecord};
 use crate::error::StorageError;
 
-/// An entry in memory, with the number of the write that brings it to disk.
+/// An in-memory entry, with the sequence number of the operation that writes it.
 struct Recent {
     sequence: u64,
     record: LogRecord,
 }
 
-/// How a read is answered: the part that is on disk only, then the part in memory.
+/// A read, split into a range to fetch from disk and the in-memory entries that follow it.
 pub(super) struct Plan {
     pub(super) disk: Range<u64>,
     pub(super) memory: Vec<LogRecord>,
 }
 
-/// The readable log. Entries from `recent_start` on are in memory and shadow whatever the disk still
-/// holds at their index; everything below is flushed.
+/// The readable log. The entries in `recent` take precedence over any on disk at the same index. All earlier
+/// entries are flushed.
 pub(super) struct View {
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
@@ -62,7 +61,8 @@ impl View {
         (self.first_index <= last.index).then_some(self.first_index)
     }
 
-    /// Refuses entries that would leave a hole. An empty log that was never purged starts anywhere.
+    /// Checks that `records` continue the log without a gap. An empty log that was never purged can start at
+    /// any index.
     pub(super) fn check_follows(&self, records: &[LogRecord]) -> Result<(), StorageError> {
         let next = match (&self.last, records.first()) {
             (Some(last), _) => last.index + 1,
@@ -80,7 +80,7 @@ impl View {
         Ok(())
     }
 
-    /// Makes checked entries readable. `sequence` is the write that brings them to disk.
+    /// Makes validated entries readable. `sequence` identifies the operation that writes them.
     pub(super) fn append(&mut self, records: Vec<LogRecord>, sequence: u64) {
         for record in records {
             if self.last.is_none() {
@@ -92,7 +92,7 @@ impl View {
         }
     }
 
-    /// Forgets everything after `kept`; `kept` is the mark of the last entry that stays.
+    /// Removes all entries after `kept`.
     pub(super) fn truncate_after(&mut self, kept: Option<LogMark>) {
         let next = kept.as_ref().map_or(0, |mark| mark.index + 1);
         while let Some(entry) = self.recent.pop_back_if(|entry| entry.record.index >= next) {
@@ -101,7 +101,7 @@ impl View {
         self.last = kept.or_else(|| self.purged.clone());
     }
 
-    /// Forgets everything up to and including `mark`.
+    /// Removes all entries up to and including `mark`.
     pub(super) fn purge_upto(&mut self, mark: LogMark) {
         while let Some(entry) = self.recent.pop_front_if(|entry| entry.record.index <= mark.index) {
             self.recent_bytes -= entry.record.size_bytes();
@@ -114,7 +114,8 @@ impl View {
         self.purged = Some(mark);
     }
 
-    /// Notes that writes up to `sequence` are durable, and lets go of what memory need not keep.
+    /// Records that operations up to `sequence` are durable, and evicts flushed entries beyond the memory
+    /// limit.
     pub(super) fn flushed(&mut self, sequence: u64, recent_bytes_max: usize) {
         self.flushed_sequence = sequence;
         while self.recent_bytes > recent_bytes_max {
@@ -125,15 +126,15 @@ impl View {
         }
     }
 
-    /// The entry at `index`, if memory holds it.
+    /// Returns the entry at `index` if it is in memory.
     pub(super) fn in_memory(&self, index: u64) -> Option<&LogRecord> {
         let start = self.recent.front()?.record.index;
         let offset = usize::try_from(index.checked_sub(start)?).ok()?;
         self.recent.get(offset).map(|entry| &entry.record)
     }
 
-    /// Plans a read of what `range` and the log have in common. What is in memory is taken at once,
-    /// up to `bytes_max` if nothing has to come from disk first.
+    /// Plans a read of the entries in `range` that the log holds. In-memory entries are copied immediately,
+    /// up to `bytes_max` payload bytes.
     pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> Plan {
         let end = self.last.as_ref().map_or(0, |last| last.index + 1).min(range.end);
         let start = range.start.max(self.first_index).min(end);

@@ -1,4 +1,4 @@
-//! The one thread that writes the log's file: seals, groups, commits, answers.
+//! The log's writer thread. It encrypts queued writes, commits them in batches and notifies their callers.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,7 +14,7 @@ use super::table::{self, ENTRIES, ROW_COMMITTED, ROW_PURGED, ROW_VOTE, ROWS};
 use crate::encryption::StorageCipher;
 use crate::error::StorageError;
 
-/// Entries that one commit purges: some milliseconds' work, so that what comes meanwhile need not wait longer.
+/// The maximum number of entries purged in one commit. This delays other writes by only a few milliseconds.
 const PURGE_STEP_ENTRIES: u64 = 512;
 
 pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>, StorageError> {
@@ -29,12 +29,13 @@ fn run(shared: &Shared) {
         let sequence = batch.last().map_or(0, |queued| queued.sequence);
         let bytes = batch.iter().map(|queued| queued.bytes).sum();
         let flushed_before = *shared.flushed_index.borrow();
-        // The engine may panic on a disk that changes under it; that is a failed write like any other.
+        // redb may panic if its file is modified externally. Treat that as a failed commit.
         let committed = catch_unwind(AssertUnwindSafe(|| commit(shared, &batch, flushed_before)))
             .unwrap_or_else(|_| Err(StorageError::Engine("panicked during a commit".to_owned())));
         match committed {
             Ok(outcome) => {
-                // Before anybody is told: linearizable reads rest on a vote being shown when somebody may count on it.
+                // Publish the vote before notifying callers. Linearizable reads require a vote to be visible
+                // by the time any node can rely on it.
                 shared.batch_flushed(sequence, bytes, outcome.vote);
                 shared.flushed_index.send_if_modified(|index| {
                     let changed = *index != outcome.flushed_index;
@@ -54,7 +55,7 @@ fn run(shared: &Shared) {
     }
 }
 
-/// What a durable commit changed besides the tables.
+/// The effects of a commit on the in-memory state.
 struct Outcome {
     vote: Option<Bytes>,
     flushed_index: Option<u64>,
@@ -121,8 +122,10 @@ fn commit(
     })
 }
 
-/// How far this commit purges on the way to `mark`. The purge point on disk moves with the entries, so that a crash between
-/// two steps leaves a log like any other. A purge beyond the end is done at once: new entries follow it without a gap.
+/// Returns how far this commit purges towards `mark`.
+///
+/// Each step also stores its purge point, so a crash between steps leaves a consistent log. A purge beyond
+/// the last entry is done in one step, because new entries must follow it without a gap.
 fn purge_step(
     entries: &Table<'_, u64, &'static [u8]>,
     cipher: &StorageCipher,
@@ -162,7 +165,7 @@ fn put(
     Ok(())
 }
 
-/// Whoever waits for an operation.
+/// The callback of a caller that waits for an operation.
 enum Waiter {
     Callback(FlushCallback),
     Done(Done),
@@ -192,8 +195,8 @@ fn waiter_of(queued: Queued) -> Option<Waiter> {
     }
 }
 
-/// Poisons the store and tells everyone who waits. The fatal hook comes first: in production nobody
-/// lives to hear the rest.
+/// Poisons the store and fails all waiting operations. The fatal hook runs first, so in production the
+/// process exits before any caller is notified.
 fn fail(shared: &Shared, batch: Vec<Queued>, error: &StorageError) {
     let reason = error.to_string();
     let waiting = shared.poison(&reason);

@@ -1,4 +1,4 @@
-//! Writing a snapshot file, row by row. Shared by building and receiving.
+//! Writes a snapshot file row by row, for both locally built and received snapshots.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -14,13 +14,13 @@ use crate::log::LogMark;
 use crate::random;
 use crate::state_hash::StateHash;
 
-/// A snapshot file in the making.
+/// Writes one snapshot file.
 pub(super) struct Builder<'a> {
     shared: &'a Shared,
     progress: Progress,
 }
 
-/// What a snapshot file in the making consists of, free of borrows so that a receiver can keep it.
+/// The state of a partly written snapshot. It holds no borrows, so a receiver can keep it between chunks.
 pub(super) struct Progress {
     temporary: TemporaryFile,
     file: BufWriter<File>,
@@ -90,7 +90,7 @@ impl<'a> Builder<'a> {
         Ok(builder)
     }
 
-    /// Goes on with what [`Builder::pause`] gave.
+    /// Continues from the state that [`Builder::pause`] returned.
     pub(super) fn resume(shared: &'a Shared, progress: Progress) -> Self {
         Self { shared, progress }
     }
@@ -99,7 +99,7 @@ impl<'a> Builder<'a> {
         self.progress
     }
 
-    /// Adds a row; full chunks go to the file.
+    /// Adds a row, first writing the current chunk if the row does not fit into it.
     pub(super) fn row(&mut self, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         let bytes = 8 + key.len() + value.len();
         let bytes_max = self.shared.options.chunk_bytes_max;
@@ -120,7 +120,7 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// Writes the rows that are waiting as one frame.
+    /// Writes the buffered rows as one frame.
     pub(super) fn finish_rows(&mut self) -> Result<(), StorageError> {
         if self.progress.chunk.is_empty() {
             return Ok(());
@@ -133,12 +133,12 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// The hash of the rows so far.
+    /// Returns the hash of the rows added so far.
     pub(super) fn state_hash(&self) -> StateHash {
         self.progress.info.state_hash
     }
 
-    /// The trailer of what was written so far.
+    /// Returns the trailer for the rows added so far.
     pub(super) fn trailer(&self) -> Trailer {
         Trailer {
             state_hash: self.progress.info.state_hash.to_bytes().to_vec(),
@@ -147,7 +147,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Writes the trailer and syncs the file. It still has its temporary name.
+    /// Writes the trailer and syncs the file, which keeps its temporary name.
     pub(super) fn finish(mut self) -> Result<(TemporaryFile, SnapshotInfo), StorageError> {
         self.finish_rows()?;
         let trailer = self.trailer();

@@ -1,4 +1,4 @@
-//! The frames of a snapshot file: what is sealed, in which place, under which checksum.
+//! The encrypted, checksummed frames of a snapshot file.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
@@ -16,11 +16,11 @@ pub(super) const MAGIC: &[u8; 8] = b"CKMSSNAP";
 pub(super) const PREAMBLE_BYTES: u64 = 12;
 pub(super) const FRAME_HEADER_BYTES: usize = 4 + CHECKSUM_BYTES;
 pub(super) const EXTENSION: &str = "snapshot";
-/// No frame may be longer, whatever its header says. Header frames hold a membership.
+/// The maximum frame size accepted when reading. It leaves space for the membership in the header frame.
 pub(super) const FRAME_BYTES_MAX: usize = 4 << 20;
 const CHECKSUM_BYTES: usize = 8;
 
-/// What a frame is; part of what it is bound to.
+/// The kind of a frame, which is part of its additional data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Header,
@@ -38,7 +38,7 @@ impl Kind {
     }
 }
 
-/// The header. Field numbers only grow.
+/// The first frame of a snapshot. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Header {
     #[prost(string, tag = "1")]
@@ -53,7 +53,7 @@ pub(super) struct Header {
     pub(super) format_version: u32,
 }
 
-/// The trailer. Field numbers only grow.
+/// The last frame of a snapshot. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Trailer {
     #[prost(bytes = "vec", tag = "1")]
@@ -64,7 +64,7 @@ pub(super) struct Trailer {
     pub(super) row_frames: u64,
 }
 
-/// The additional data of a frame: (region, kind, index, chunk).
+/// Returns a frame's additional data: (region, kind, log index, frame number).
 pub(super) fn aad(identity: &FolderOwner, kind: Kind, index: u64, number: u64) -> Vec<u8> {
     Fields::new("concord.snapshot/v1")
         .text(&identity.region)
@@ -80,7 +80,7 @@ fn checksum(body: &[u8]) -> [u8; CHECKSUM_BYTES] {
     first
 }
 
-/// A snapshot file that does not count yet. Dropping it deletes it.
+/// An unpublished snapshot file, which is deleted on drop.
 pub(super) struct TemporaryFile {
     path: PathBuf,
     kept: bool,
@@ -113,12 +113,16 @@ impl Drop for TemporaryFile {
         if !self.kept
             && let Err(error) = fs::remove_file(&self.path)
         {
-            tracing::warn!(file = %self.path.display(), %error, "cannot delete a temporary snapshot file; retrying at the next start");
+            tracing::warn!(
+                file = %self.path.display(),
+                %error,
+                "cannot delete a temporary snapshot file; retrying at the next start"
+            );
         }
     }
 }
 
-/// Seals a plaintext and writes it as one frame; returns the bytes written.
+/// Encrypts `plaintext` and writes it as one frame. Returns the number of bytes written.
 pub(super) fn write(
     file: &mut impl Write,
     cipher: &StorageCipher,
@@ -133,14 +137,14 @@ pub(super) fn write(
     Ok(u64::from(length) + FRAME_HEADER_BYTES as u64)
 }
 
-/// Reads the length of the frame whose header starts here.
+/// Returns the body length from a frame header.
 pub(super) fn read_length(header: &[u8; FRAME_HEADER_BYTES]) -> usize {
     let mut length = [0; 4];
     length.copy_from_slice(&header[..4]);
     u32::from_be_bytes(length) as usize
 }
 
-/// Reads the frame that starts here, checks its checksum and opens it.
+/// Reads the next frame, verifies its checksum and decrypts it.
 pub(super) fn read(
     file: &mut impl Read,
     cipher: &StorageCipher,

@@ -1,4 +1,4 @@
-//! Reading a snapshot: as rows for this node, as checked chunks for a peer.
+//! Reads a snapshot, either as rows for this node or as checksummed chunks for a peer.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,15 +19,15 @@ use crate::field;
 use crate::log::LogMark;
 use crate::state_hash::StateHash;
 
-/// A part of a snapshot in the form in which it travels between the nodes of a region, protected on
-/// the way by mutual TLS: the plaintext of one frame.
+/// The plaintext of one snapshot frame, as sent to another node of the region. Mutual TLS protects it in
+/// transit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// Which part, from 0; a transfer resumes at any of them.
+    /// The chunk's number, starting at 0. A transfer can resume at any chunk.
     pub number: u64,
-    /// How many parts there are.
+    /// The total number of chunks.
     pub total: u64,
-    /// At most the sender's `chunk_bytes_max`, and a little for the header.
+    /// The plaintext. It is at most the sender's `chunk_bytes_max`, though the header can be slightly larger.
     pub bytes: Bytes,
     /// SHA-256 of `bytes`.
     pub checksum: [u8; 32],
@@ -49,7 +49,7 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// Opens the file and finds its frames.
+    /// Opens the file, locates its frames and checks its header.
     pub(super) fn open(
         path: &Path,
         info: SnapshotInfo,
@@ -100,21 +100,21 @@ impl SnapshotReader {
         Ok(())
     }
 
-    /// What the index row says about this snapshot.
+    /// Returns the snapshot's description.
     pub fn info(&self) -> &SnapshotInfo {
         &self.info
     }
 
-    /// The number of parts of a transfer.
+    /// Returns the number of chunks in a transfer.
     pub fn chunks(&self) -> u64 {
         self.offsets.len() as u64
     }
 
-    /// Reads one part for a peer.
+    /// Reads one chunk to send to a peer.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`], also for a number that does not exist;
-    /// [`StorageError::Tampered`], [`StorageError::Io`].
+    /// [`StorageError::Corrupt`] (also if the chunk does not exist), [`StorageError::Tampered`] or
+    /// [`StorageError::Io`].
     pub fn chunk(&mut self, number: u64) -> Result<SnapshotChunk, StorageError> {
         let bytes = Bytes::from(self.frame(number)?);
         let checksum = SnapshotChunk::checksum_of(&bytes);
@@ -126,8 +126,8 @@ impl SnapshotReader {
         })
     }
 
-    /// Reads and opens every frame and compares the trailer with the index row. The rows are not
-    /// taken apart: what opens under the storage key is what was written.
+    /// Decrypts every frame and compares the trailer with the index row. Rows are not parsed, because
+    /// successful decryption proves that they are unchanged.
     pub(super) fn verify(&mut self) -> Result<(), StorageError> {
         let last = self.chunks() - 1;
         (0..last).try_for_each(|number| self.frame(number).map(drop))?;
@@ -145,8 +145,8 @@ impl SnapshotReader {
         ))
     }
 
-    /// All rows in the order in which they were written. After the last row the state hash and the
-    /// number of rows are compared, and a difference is the last item.
+    /// Returns the rows in the order in which they were written. If the state hash or the row count does not
+    /// match the trailer, the last item is an error.
     pub fn rows(self) -> SnapshotRows {
         SnapshotRows {
             reader: self,
@@ -189,7 +189,8 @@ fn decode_trailer(plaintext: &[u8]) -> Result<Trailer, StorageError> {
         .map_err(|error| StorageError::Corrupt(format!("cannot decode the snapshot's trailer: {error}")))
 }
 
-/// Where each frame begins. The frames must fill the file exactly; header and trailer must be there.
+/// Returns the offset of each frame. Fails unless the frames fill the file exactly and include a header and a
+/// trailer.
 fn frame_offsets(file: &mut BufReader<File>, size_bytes: u64) -> Result<Vec<u64>, StorageError> {
     let cannot = || StorageError::io("cannot read the frames of the snapshot");
     let mut offsets = Vec::new();
@@ -219,7 +220,7 @@ pub struct SnapshotRows {
 }
 
 impl SnapshotRows {
-    /// Reads the next chunk of rows, or checks the trailer; `false` at the end.
+    /// Loads the next chunk of rows. At the trailer, verifies it and returns `false`.
     fn advance(&mut self) -> Result<bool, StorageError> {
         let plaintext = self.reader.frame(self.next_frame)?;
         if self.next_frame + 1 == self.reader.chunks() {
@@ -270,7 +271,7 @@ impl Iterator for SnapshotRows {
     }
 }
 
-/// Takes the rows of one chunk apart.
+/// Splits a chunk into `(key, value)` rows.
 pub(super) fn split_rows(chunk: &Bytes) -> Result<Vec<(Bytes, Bytes)>, StorageError> {
     let cut = || StorageError::Corrupt("a row of the snapshot is truncated".to_owned());
     let mut rows = Vec::new();

@@ -1,5 +1,5 @@
-//! Receiving a snapshot from a peer: every part is checked, sealed again under the own storage key,
-//! and the whole is published only if its rows have the state hash it claims.
+//! Receives a snapshot from a peer. Each chunk is verified and encrypted with this node's storage key. The
+//! snapshot is published only if its rows match the state hash in its trailer.
 
 use prost::Message;
 
@@ -10,14 +10,14 @@ use super::{SNAPSHOT_FORMAT_VERSION, SnapshotChunk, SnapshotInfo, SnapshotStore}
 use crate::error::StorageError;
 use crate::log::LogMark;
 
-/// A snapshot on its way in. It can be resumed at [`SnapshotReceiver::next_chunk`] as long as this
-/// value lives; dropping it deletes what came so far.
+/// An incoming snapshot transfer. An interrupted transfer can resume at [`SnapshotReceiver::next_chunk`].
+/// Dropping the receiver deletes the partial file.
 pub struct SnapshotReceiver {
     store: SnapshotStore,
     next: u64,
     total: Option<u64>,
     progress: Option<Progress>,
-    /// The whole file, synced under its temporary name.
+    /// The complete file, synced under its temporary name.
     complete: Option<(TemporaryFile, SnapshotInfo)>,
 }
 
@@ -32,24 +32,26 @@ impl SnapshotReceiver {
         }
     }
 
-    /// The number of the part that is expected next.
+    /// Returns the number of the next expected chunk.
     pub fn next_chunk(&self) -> u64 {
         self.next
     }
 
-    /// Whether all parts have come.
+    /// Returns whether all chunks have arrived.
     pub fn is_complete(&self) -> bool {
         self.complete.is_some()
     }
 
-    /// Takes one part and returns the number of the part expected next. A part that was already
-    /// taken, or that comes too early, changes nothing. With the last one the file is on the disk: a disk without room
-    /// refuses a part, and never an installation, which cannot be refused.
+    /// Stores one chunk and returns the number of the next expected chunk. Duplicate and out-of-order chunks
+    /// are ignored.
+    ///
+    /// The last chunk also syncs the file. A full disk therefore fails here, where the transfer can be
+    /// retried, and not during installation, which Raft does not allow to fail.
     ///
     /// # Errors
-    /// [`StorageError::Tampered`] for a wrong checksum: this part may be sent again.
+    /// [`StorageError::Tampered`] for a wrong checksum, in which case the chunk can be sent again. After
     /// [`StorageError::Corrupt`], [`StorageError::IdentityMismatch`], [`StorageError::NewerFormat`],
-    /// [`StorageError::TooLarge`], [`StorageError::Io`]: this transfer is over, drop it.
+    /// [`StorageError::TooLarge`] or [`StorageError::Io`], the receiver must be dropped.
     pub fn accept(&mut self, chunk: &SnapshotChunk) -> Result<u64, StorageError> {
         if chunk.number != self.next || self.is_complete() {
             return Ok(self.next);
@@ -96,7 +98,7 @@ impl SnapshotReceiver {
     }
 
     fn start<'a>(store: &'a SnapshotStore, chunk: &SnapshotChunk) -> Result<Builder<'a>, StorageError> {
-        // All parts but the first and the last are about as long as a part may be.
+        // Estimate the size: all row chunks except the last are nearly full.
         let parts = chunk.total.saturating_sub(2);
         store.check_disk_space(
             parts
@@ -128,11 +130,11 @@ impl SnapshotReceiver {
         Builder::create(&store.shared, LogMark::decode(&header.last)?, header.meta.into())
     }
 
-    /// Publishes the received snapshot: when this returns, it is the one that counts (or a newer one
-    /// that was there already, which is returned then).
+    /// Publishes the received snapshot and returns it. If a newer snapshot already exists, returns that one
+    /// instead.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] if parts are missing; [`StorageError::Io`].
+    /// [`StorageError::Corrupt`] if chunks are missing, or [`StorageError::Io`].
     pub fn finish(mut self) -> Result<SnapshotInfo, StorageError> {
         match self.complete.take() {
             Some((temporary, info)) => self.store.publish(temporary, info),
@@ -144,7 +146,8 @@ impl SnapshotReceiver {
     }
 }
 
-/// Compares the sender's trailer with what came. The number of frames is each side's own affair.
+/// Compares the sender's trailer with the received rows. The frame count is ignored, because each node
+/// chooses its own chunk size.
 fn check_trailer(builder: &Builder<'_>, chunk: &SnapshotChunk) -> Result<(), StorageError> {
     let claimed = Trailer::decode(chunk.bytes.clone())
         .map_err(|error| StorageError::Corrupt(format!("cannot decode a received trailer: {error}")))?;

@@ -330,7 +330,7 @@ async fn transfer_resumes_and_skips_damaged_or_early_chunks() {
         receiver.accept(&damaged),
         Err(StorageError::Tampered(_))
     ));
-    // The connection is lost here; the next one goes on where the receiver is.
+    // Simulate a lost connection. The next one resumes at the receiver's position.
     let mut reader = open(&disk).read_current().unwrap().unwrap();
     for number in receiver.next_chunk()..reader.chunks() {
         receiver.accept(&reader.chunk(number).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! What regions may rely on in the HPKE keys that others publish.
+//! Tests of the signed HPKE keys that regions publish.
 
 use super::{Fixture, life};
 use crate::error::CryptoError;
