@@ -42,5 +42,5 @@ pub use node::{
 };
 pub use restore::{first_free_node_id, member_ids, state_hash, surviving_state, write_restored_state};
 pub use settings::RaftSettings;
-pub use state_machine::{AppliedId, EmittedEffect, View};
+pub use state_machine::{AppliedId, DiscardEvents, EmittedEffect, EventRecorder, View};
 pub use type_config::NodeId;

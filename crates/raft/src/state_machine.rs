@@ -2,6 +2,7 @@
 //! builds and installs snapshots. The rules themselves are in `kms_domain::State::apply`.
 
 mod effects;
+mod events;
 mod image;
 mod recovery;
 mod snapshot;
@@ -12,9 +13,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use kms_domain::key_event::key_events;
+use kms_domain::key_event::{KeyEvent, key_events};
 use kms_domain::rows::RowChange;
-use kms_domain::{Effect, KmsError, Reply, State};
+use kms_domain::{KmsError, Reply, State};
 use kms_storage::{SnapshotStore, StateHash, StorageError};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 
 pub use effects::EmittedEffect;
 pub(crate) use effects::{EFFECTS_WAITING_MAX, EffectSender};
+pub use events::{DiscardEvents, EventRecorder};
 pub(crate) use image::ImageFeed;
 pub(crate) use recovery::recover;
 pub(crate) use snapshot::{
@@ -46,6 +48,13 @@ pub(crate) struct Recovered {
     pub(crate) membership: StoredMembership,
 }
 
+/// The results of a batch of entries that must still be written to disk.
+#[derive(Default)]
+struct Unwritten {
+    changes: Vec<(Bytes, Option<Bytes>)>,
+    events: Vec<(u64, KeyEvent)>,
+}
+
 /// Applies committed entries. It is the only writer of the state.
 pub(crate) struct StateMachine {
     state: State,
@@ -57,6 +66,7 @@ pub(crate) struct StateMachine {
     snapshots: SnapshotStore,
     image: ImageFeed,
     effects: EffectSender,
+    recorder: Arc<dyn EventRecorder>,
     /// The highest feature level that this binary supports.
     feature_level: u32,
 }
@@ -67,6 +77,7 @@ impl StateMachine {
         snapshots: SnapshotStore,
         image: ImageFeed,
         effects: EffectSender,
+        recorder: Arc<dyn EventRecorder>,
         feature_level: u32,
     ) -> Self {
         let Recovered {
@@ -85,6 +96,7 @@ impl StateMachine {
             snapshots,
             image,
             effects,
+            recorder,
             feature_level,
         };
         machine.publish();
@@ -112,7 +124,11 @@ impl StateMachine {
 
     /// Applies one committed entry. An entry that cannot be decoded stops the node, because skipping it would
     /// make this node's state diverge from the others'.
-    fn apply_entry(&mut self, entry: Entry) -> io::Result<Option<Result<Reply, KmsError>>> {
+    fn apply_entry(
+        &mut self,
+        entry: Entry,
+        unwritten: &mut Unwritten,
+    ) -> io::Result<Option<Result<Reply, KmsError>>> {
         let index = entry.log_id.index;
         if self
             .applied
@@ -121,7 +137,6 @@ impl StateMachine {
             self.term_began_at = Some(index);
         }
         self.applied = Some(entry.log_id);
-        let mut changes = Vec::new();
         let reply = match entry.payload {
             Payload::Blank => None,
             Payload::Membership(membership) => {
@@ -136,16 +151,29 @@ impl StateMachine {
                 })?;
                 let applied = self.state.apply(index, &proposal);
                 check_level_supported(&self.state, self.feature_level).map_err(unsupported_level)?;
-                changes = self.hash_and_encode_changes(&applied.changes);
-                let mut effects = applied.effects;
+                unwritten
+                    .changes
+                    .extend(self.hash_and_encode_changes(&applied.changes));
                 let events = key_events(&self.state, &proposal, &applied.changes);
-                effects.extend(events.into_iter().map(Effect::Record));
-                self.effects.emit(index, effects);
+                unwritten
+                    .events
+                    .extend(events.into_iter().map(|event| (index, event)));
+                self.effects.emit(index, applied.effects);
                 Some(applied.result)
             }
         };
-        self.image.applied(entry.log_id, &self.state, self.hash, changes);
         Ok(reply)
+    }
+
+    /// Records a batch's events, and only then passes its changes to the image. See [`EventRecorder`].
+    async fn write(&mut self, unwritten: Unwritten) {
+        if !unwritten.events.is_empty() {
+            self.recorder.record(unwritten.events).await;
+        }
+        if let Some(applied) = self.applied {
+            self.image
+                .applied(applied, &self.state, self.hash, unwritten.changes);
+        }
     }
 
     /// Updates the state hash, and returns the changed rows in their stored encoding.
@@ -212,15 +240,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut batches = entries.ready_chunks(ENTRIES_PER_VIEW_MAX);
         while let Some(batch) = batches.next().await {
             let mut replies = Vec::new();
+            let mut unwritten = Unwritten::default();
             for item in batch {
                 let (entry, responder) = item?;
-                let reply = self.apply_entry(entry)?;
+                let reply = self.apply_entry(entry, &mut unwritten)?;
                 replies.extend(responder.map(|responder| (responder, reply)));
             }
             self.publish();
             for (responder, reply) in replies {
                 responder.send(EntryReply(reply));
             }
+            self.write(unwritten).await;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod admission;
+mod events;
 mod exclusion;
 mod failover;
 mod levels;

@@ -19,7 +19,8 @@ use crate::network::{
 };
 use crate::settings::RaftSettings;
 use crate::state_machine::{
-    EFFECTS_WAITING_MAX, EffectSender, EmittedEffect, ImageFeed, StateMachine, blocking, recover,
+    EFFECTS_WAITING_MAX, EffectSender, EmittedEffect, EventRecorder, ImageFeed, StateMachine, blocking,
+    recover,
 };
 
 /// What a node needs to start.
@@ -39,6 +40,8 @@ pub struct NodeOptions {
     pub root_key_id: [u8; 16],
     /// The wall clock, for [`Node::clocks`] on this node and on its peers.
     pub clock: Clock,
+    /// Receives the automatic key events of applied entries, including those replayed at startup.
+    pub recorder: Arc<dyn EventRecorder>,
     /// The highest feature level that this binary supports: [`kms_encoding::FEATURE_LEVEL`], except in tests.
     pub feature_level: u32,
 }
@@ -74,6 +77,7 @@ impl Node {
             image,
             root_key_id,
             clock,
+            recorder,
             feature_level,
         } = options;
         let identity = disk.identity().clone();
@@ -93,7 +97,14 @@ impl Node {
         let (effects, effects_rx) = mpsc::channel(EFFECTS_WAITING_MAX);
         let feed = ImageFeed::new(image, &recovered.membership);
         let effects = EffectSender::new(effects, Arc::clone(&leads));
-        let machine = StateMachine::new(recovered, snapshots.clone(), feed, effects, feature_level);
+        let machine = StateMachine::new(
+            recovered,
+            snapshots.clone(),
+            feed,
+            effects,
+            recorder,
+            feature_level,
+        );
         let views = machine.views();
 
         let local = Arc::new(LocalNode::new(Arc::clone(&disk)));

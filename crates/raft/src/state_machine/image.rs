@@ -28,7 +28,7 @@ impl ImageFeed {
         self.membership = encode_meta(membership);
     }
 
-    /// Queues an entry's changes, or the whole state if the image needs a rebuild.
+    /// Queues the changes up to the entry `applied`, or the whole state if the image needs a rebuild.
     pub(super) fn applied(
         &self,
         applied: LogId,

@@ -192,6 +192,8 @@ pub(super) struct TestRegion {
     pub(super) root_key_id: [u8; 16],
     /// The highest supported feature level for nodes that are started from now on.
     pub(super) feature_level: u32,
+    /// The event recorder for nodes that are started from now on.
+    pub(super) recorder: Arc<dyn crate::EventRecorder>,
     host: Ipv4Addr,
     addresses: BTreeMap<u64, SocketAddr>,
     pub(super) running: BTreeMap<u64, Running>,
@@ -209,6 +211,7 @@ impl TestRegion {
             cuts: Cuts::default(),
             root_key_id: [7; 16],
             feature_level: 1,
+            recorder: Arc::new(crate::DiscardEvents),
             host: unique_loopback_host(),
             addresses: BTreeMap::new(),
             running: BTreeMap::new(),
@@ -296,6 +299,7 @@ impl TestRegion {
             },
             root_key_id: self.root_key_id,
             clock: Arc::new(move || Timestamp(1_000_000 + node_id)),
+            recorder: Arc::clone(&self.recorder),
             feature_level: self.feature_level,
         };
         let Started { node, effects } = Node::start(options).await?;

@@ -31,7 +31,14 @@ impl StoreBuilder<TypeConfig, RaftLog, StateMachine, Arc<DataFolder>> for Disks 
         let (snapshots, (recovered, image)) = opened.await.unwrap();
         let feed = ImageFeed::new(image, &recovered.membership);
         let effects = EffectSender::new(mpsc::channel(1).0, Arc::new(AtomicBool::new(false)));
-        let machine = StateMachine::new(recovered, snapshots, feed, effects, kms_encoding::FEATURE_LEVEL);
+        let machine = StateMachine::new(
+            recovered,
+            snapshots,
+            feed,
+            effects,
+            Arc::new(crate::DiscardEvents),
+            kms_encoding::FEATURE_LEVEL,
+        );
         let log = RaftLog::new(disk.log().clone(), 1 << 20);
         Ok((disk, log, machine))
     }

@@ -3,13 +3,16 @@
 //! Every node records each event when it applies the log entry, so no leader's crash can lose one. All copies
 //! have the same `eventID`, and searches show one of them.
 
-use super::Audit;
 use super::recording::{KMS_SOURCE, key_resource};
+use futures_util::future::{BoxFuture, join_all};
 use kms_domain::key::RotationKind;
 use kms_domain::key_event::{KeyEvent, KeyEventKind};
-use kms_trail::{Entry, Event, Identity, NOTE, Query, Record, Term, digest_of};
+use kms_raft::EventRecorder;
+use kms_trail::{Entry, Event, Identity, NOTE, Query, Record, Term, Trail, digest_of};
 use serde_json::json;
 use serde_json::value::to_raw_value;
+use std::sync::Arc;
+use std::time::Duration;
 use uuid::Builder;
 
 /// CloudTrail's name for the service as an actor.
@@ -18,10 +21,41 @@ pub(super) const SERVICE: &str = "AWS Internal";
 /// How far a node's clock may be behind the time of a log entry.
 const CLOCK_SKEW_MS: u64 = 60_000;
 
-impl Audit {
-    /// Records an event of the log entry at `log_index`. If the disk fails, the record follows later.
-    pub(crate) fn record_key_event(&self, log_index: u64, happened: KeyEvent) {
-        let KeyEvent { key, time, kind } = happened;
+/// How long apply waits for the trail. A hanging audit disk must not stop this node from applying its log.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Writes automatic events to the node's trail.
+pub(super) struct KeyEventRecorder {
+    pub(super) trail: Arc<Trail>,
+    pub(super) region: String,
+    /// Entries up to this index may already have been applied before the node restarted.
+    pub(super) last_index_at_start: Option<u64>,
+}
+
+impl EventRecorder for KeyEventRecorder {
+    fn record(&self, events: Vec<(u64, KeyEvent)>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let entries: Vec<Entry> = events
+                .into_iter()
+                .filter_map(|(index, event)| self.entry(index, event))
+                .collect();
+            let writes = join_all(entries.into_iter().map(|entry| self.trail.write(entry)));
+            // After a timeout or a disk error, the trail keeps the records in memory and writes them later.
+            match tokio::time::timeout(WRITE_TIMEOUT, writes).await {
+                Ok(results) => {
+                    if let Some(error) = results.into_iter().find_map(Result::err) {
+                        tracing::warn!(%error, "cannot write automatic key events to the audit trail now");
+                    }
+                }
+                Err(_) => tracing::warn!("the audit trail is slow to write automatic key events"),
+            }
+        })
+    }
+}
+
+impl KeyEventRecorder {
+    /// Returns the record of an event of the log entry at `log_index`, unless the trail already has it.
+    fn entry(&self, log_index: u64, KeyEvent { key, time, kind }: KeyEvent) -> Option<Entry> {
         let mut details = json!({ "keyId": key.key_id.to_string() });
         let name = match kind {
             KeyEventKind::Created => "CreateKey",
@@ -48,10 +82,8 @@ impl Audit {
         let [a, b, c, d, e, f, g, h, i, j, ..] = digest_of(seed.as_bytes()).0;
         let id = Builder::from_unix_timestamp_millis(time.0, &[a, b, c, d, e, f, g, h, i, j]);
         let id = id.into_uuid().to_string();
-        if time.0 <= self.opened_ms.saturating_add(CLOCK_SKEW_MS)
-            && self.has_recorded(&id, &resource.arn, time.0)
-        {
-            return;
+        if Some(log_index) <= self.last_index_at_start && self.has_recorded(&id, &resource.arn, time.0) {
+            return None;
         }
         let seconds = i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX);
         let event = Event {
@@ -75,19 +107,18 @@ impl Audit {
             service_event_details: to_raw_value(&details).ok(),
             ..Event::new()
         };
-        self.trail
-            .write_detached(Entry::new(&event, Record::Outcome(id.clone())));
+        Some(Entry::new(&event, Record::Outcome(id.clone())))
     }
 
     /// A node that restarts applies some entries again. Searches hide a repetition that this check misses.
     fn has_recorded(&self, id: &str, arn: &str, time_ms: u64) -> bool {
-        let wanted = Query {
+        let query = Query {
             terms: vec![Term::Id(id), Term::Resource(arn), Term::ReadOnly(false)],
             from_ms: time_ms.saturating_sub(CLOCK_SKEW_MS),
             to_ms: u64::MAX,
             before: u64::MAX,
             limit: 1,
         };
-        tokio::task::block_in_place(|| self.trail.search(&wanted)).is_ok_and(|found| !found.is_empty())
+        tokio::task::block_in_place(|| self.trail.search(&query)).is_ok_and(|found| !found.is_empty())
     }
 }

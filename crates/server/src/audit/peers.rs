@@ -147,7 +147,7 @@ impl Audit {
             return Err(io::Error::other(format!("node {node} keeps no trail {id}")));
         }
         let own = match id == node {
-            true => Some(&self.trail),
+            true => Some(&*self.trail),
             false => self.trail.changes().filter(|_| id == changes_of(node)),
         };
         let mut response = ReadAuditTrailResponse {

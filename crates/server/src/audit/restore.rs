@@ -1,7 +1,7 @@
 //! Starts the audit trail of a restored node. The new trail lists the former members, so that `verify`
 //! reports their trails as lost, and imports any trails found on a surviving disk.
 
-use super::folder_of;
+use super::files::folder_of;
 use crate::config::Config;
 use kms_trail::{Archive, Head, Hex, Note, Options, PlainDisk, Trail, node_of};
 use std::io;
@@ -66,7 +66,7 @@ pub(crate) async fn begin_after_restore(
         clock: Arc::new(move || now_ms),
         agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
-        give_way: || (),
+        lower_priority: || (),
         runtime: tokio::runtime::Handle::current(),
     });
     let trail = trail.map_err(io::Error::other)?;

@@ -1,7 +1,6 @@
-//! Performs the side effects of applied log entries: cache evictions, replication wake-ups and audit records
-//! of automatic events. The leader's own work does not depend on effects: it is also found by polling.
+//! Performs the side effects of applied log entries: cache evictions and replication wake-ups. The
+//! leader's own work does not depend on effects: it is also found by polling.
 
-use crate::audit::Audit;
 use crate::service::cache::MaterialCache;
 use kms_domain::Effect;
 use kms_raft::EmittedEffect;
@@ -13,13 +12,12 @@ pub(crate) async fn apply_effects(
     mut effects: mpsc::Receiver<EmittedEffect>,
     cache: Arc<MaterialCache>,
     replication: kms_replication::Handle,
-    audit: Arc<Audit>,
 ) {
     while let Some(emitted) = effects.recv().await {
         match emitted.effect {
             Effect::Evict { key, material } => cache.evict(&key, material.as_ref()),
             Effect::Ship { peer } => replication.wake(&peer),
-            Effect::Record(event) => audit.record_key_event(emitted.log_index, event),
+            Effect::Record(_) => {}
             // The leader's next poll, at most a second away, finds the due rotation.
             Effect::MakeRotationMaterial { .. } => {}
         }

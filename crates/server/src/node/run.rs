@@ -55,7 +55,6 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         effects,
         Arc::clone(&running.cache),
         replication.clone(),
-        Arc::clone(audit),
     ));
     let leader = Leader {
         raft: raft.clone(),

@@ -1,10 +1,10 @@
-//! Start-up: loads the certificates and the root key, opens the data folder, and starts Raft, the audit trail
-//! and replication. Each error names the step that failed. No listener is open yet.
+//! Start-up: loads the certificates and the root key, opens the data folder and the audit trail, and starts
+//! Raft and replication. Each error names the step that failed. No listener is open yet.
 
 mod disk;
 
 use super::{ListenerTls, NodeError, Readiness, Running};
-use crate::audit::Audit;
+use crate::audit::{Audit, TrailFiles};
 use crate::clock::Clock;
 use crate::config::{Config, HttpListener};
 use crate::feature_level;
@@ -15,7 +15,7 @@ use crate::tls::{NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use crate::web_identity::Fetcher;
 use kms_crypto::wrap::RootKeyId;
 use kms_domain::rows::PeerRegion;
-use kms_raft::{Dial, DialError, EmittedEffect, Node, NodeOptions, RaftSettings, Started};
+use kms_raft::{Dial, DialError, EmittedEffect, EventRecorder, Node, NodeOptions, RaftSettings, Started};
 use kms_replication::DialRegion;
 use kms_storage::{DataFolder, FolderOwner, ImageOptions, LogOptions, SnapshotOptions, StorageError};
 use std::path::Path;
@@ -44,8 +44,19 @@ pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
     tracing::info!(root_key = %keyring.root().id(), "root key loaded");
     let clock = Clock::new(&config.data_dir);
     let disk = open_disk(&config, &keyring).await?;
-    let Started { node, effects } = start_raft(&config, &tls, &disk, keyring.root().id(), &clock).await?;
-    let audit = open_audit(&config, &tls, &node, &disk, &keyring, &clock).await?;
+    let trail = open_trail(&config, &disk, &clock).await?;
+    let recorder = trail.event_recorder(&config, &disk);
+    let Started { node, effects } =
+        start_raft(&config, &tls, &disk, keyring.root().id(), &clock, recorder).await?;
+    let dialler = NodeDialler::new(Arc::clone(&tls.raft), &config.cluster, config.region.clone());
+    let audit = Arc::new(Audit::new(
+        &config,
+        trail,
+        Arc::clone(&disk),
+        (node.clone(), dialler),
+        Arc::clone(&keyring),
+        clock.clone(),
+    ));
     let replication = start_replication(&config, &tls, &node, &keyring, (&clock, &audit));
     let running = Running {
         raft: node,
@@ -176,6 +187,7 @@ async fn start_raft(
     disk: &Arc<DataFolder>,
     root_key: RootKeyId,
     clock: &Clock,
+    recorder: Arc<dyn EventRecorder>,
 ) -> Result<Started, NodeError> {
     let dialler = NodeDialler::new(Arc::clone(&tls.raft), &config.cluster, config.region.clone());
     let clock = clock.clone();
@@ -187,6 +199,7 @@ async fn start_raft(
         image: ImageOptions::default(),
         root_key_id: root_key.0,
         clock: Arc::new(move || clock.own()),
+        recorder,
         feature_level: feature_level::known(&config.data_dir),
     };
     Ok(Node::start(options).await?)
@@ -212,26 +225,16 @@ fn start_replication(
 }
 
 /// Opens or creates the audit trail. This reads files, so it runs on a blocking thread.
-async fn open_audit(
-    config: &Config,
-    tls: &ListenerTls,
-    node: &Node,
-    disk: &Arc<DataFolder>,
-    keyring: &Arc<Keyring>,
-    clock: &Clock,
-) -> Result<Arc<Audit>, NodeError> {
-    let dialler = NodeDialler::new(Arc::clone(&tls.raft), &config.cluster, config.region.clone());
-    let (config, disk) = (config.clone(), Arc::clone(disk));
-    let (node, keyring, clock) = (node.clone(), Arc::clone(keyring), clock.clone());
+async fn open_trail(config: &Config, disk: &Arc<DataFolder>, clock: &Clock) -> Result<TrailFiles, NodeError> {
+    let (config, disk, clock) = (config.clone(), Arc::clone(disk), clock.clone());
     let opened = tokio::task::spawn_blocking(move || {
         let calls = |folder: &Path| Arc::new(disk::NodeDisk::new(folder)) as _;
-        Audit::open(&config, disk, (node, dialler), keyring, clock, calls)
+        TrailFiles::open(&config, &disk, &clock, calls)
     });
-    let opened = opened.await.map_err(|e| NodeError::Process {
+    opened.await.map_err(|e| NodeError::Process {
         what: "opening the audit trail",
         source: e.into(),
-    })?;
-    opened.map(Arc::new)
+    })?
 }
 
 /// Returns the limits for sending and receiving shipments.

@@ -1,0 +1,23 @@
+//! The interface through which apply records automatic key events, such as the final deletion of a key.
+
+use futures_util::future::BoxFuture;
+use kms_domain::key_event::KeyEvent;
+
+/// Records automatic key events at least once.
+///
+/// An event can only be derived while its entry is applied. The image and snapshots therefore include an
+/// entry only after [`EventRecorder::record`] has returned. A node that crashes earlier applies the entry
+/// again, and repeats the call.
+pub trait EventRecorder: Send + Sync {
+    /// Makes the events durable. Each comes with the index of its log entry. Apply waits for this call.
+    fn record(&self, events: Vec<(u64, KeyEvent)>) -> BoxFuture<'_, ()>;
+}
+
+/// Discards all events, for a node that has no audit trail.
+pub struct DiscardEvents;
+
+impl EventRecorder for DiscardEvents {
+    fn record(&self, _: Vec<(u64, KeyEvent)>) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+}

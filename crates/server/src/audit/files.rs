@@ -1,0 +1,125 @@
+//! Opens the audit trail. This happens before Raft starts, because replaying the log can record events.
+
+use super::automatic::KeyEventRecorder;
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::node::NodeError;
+use kms_raft::EventRecorder;
+use kms_storage::{DataFolder, DiskCalls, KeptRoom};
+use kms_trail::{Archive, Digest, Disk, Options, Trail};
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The size of a segment, unless the trail's size limit requires smaller ones.
+const SEGMENT_BYTES: u64 = 32 << 20;
+
+/// The minimum number of segments that must fit within the trail's size limit.
+const SEGMENTS_MIN: u64 = 8;
+
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
+
+/// The message logged when the trail starts to use its reserved space.
+const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its reserved space, and \
+                                 the node will refuse all requests when that runs out";
+
+/// The node's open trail, its reserved space, and the trails of former nodes.
+pub(crate) struct TrailFiles {
+    pub(super) trail: Arc<Trail>,
+    pub(super) archive: Archive,
+    pub(super) reserve: Arc<KeptRoom>,
+    pub(super) keep_ms: u64,
+}
+
+impl TrailFiles {
+    /// Opens or creates the node's trail. Blocks while it reads the newest files.
+    pub(crate) fn open(
+        config: &Config,
+        disk: &DataFolder,
+        clock: &Clock,
+        calls: impl FnOnce(&Path) -> Arc<dyn DiskCalls>,
+    ) -> Result<Self, NodeError> {
+        let folder = folder_of(config);
+        let unusable = |error: &dyn std::fmt::Display| NodeError::Audit(error.to_string());
+        let created = std::fs::create_dir_all(&folder);
+        created.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
+        let bytes_max = match config.audit.size_max_mib {
+            Some(mib) => mib << 20,
+            None => file_system_bytes(&folder) / 2,
+        };
+        let reserve_bytes = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
+        let reserve = KeptRoom::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
+        let reserve = Arc::new(reserve);
+        let archive = Archive::open(&folder);
+        let archive =
+            archive.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
+        let (local, agreed) = (clock.clone(), clock.clone());
+        let options = Options {
+            folder,
+            region: config.region.to_string(),
+            node: config.node_id,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            segment_bytes: u32::try_from(SEGMENT_BYTES.min(bytes_max / SEGMENTS_MIN)).unwrap_or(u32::MAX),
+            keep_ms: u64::from(config.audit.keep_days) * DAY_MS,
+            bytes_max,
+            known: disk
+                .trail_head()?
+                .map(|(sequence, digest)| (sequence, Digest(digest))),
+            clock: Arc::new(move || local.now().0),
+            agreed_time: Arc::new(move || Some(agreed.region()?.0)),
+            disk: Arc::new(TrailDisk(Arc::clone(&reserve))),
+            lower_priority: lower_thread_priority,
+            runtime: tokio::runtime::Handle::current(),
+        };
+        Ok(Self {
+            archive,
+            reserve,
+            keep_ms: options.keep_ms,
+            trail: Arc::new(Trail::open(options).map_err(|error| unusable(&error))?),
+        })
+    }
+
+    /// Returns the recorder of automatic key events. Call this before Raft starts.
+    pub(crate) fn event_recorder(&self, config: &Config, disk: &DataFolder) -> Arc<dyn EventRecorder> {
+        Arc::new(KeyEventRecorder {
+            trail: Arc::clone(&self.trail),
+            region: config.region.to_string(),
+            last_index_at_start: disk.log().last().map(|last| last.index),
+        })
+    }
+}
+
+/// Writes the trail's files, using the reserved space when the disk is full.
+#[derive(Debug)]
+struct TrailDisk(Arc<KeptRoom>);
+
+impl Disk for TrailDisk {
+    fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write(file, bytes, offset)
+    }
+
+    fn sync(&self, file: &File) -> io::Result<()> {
+        self.0.sync(file)
+    }
+}
+
+pub(super) fn folder_of(config: &Config) -> PathBuf {
+    let configured = config.audit.folder.clone();
+    configured.unwrap_or_else(|| config.data_dir.join("audit"))
+}
+
+/// Returns the size of the file system that holds `folder`, or `u64::MAX` if it is unknown.
+fn file_system_bytes(folder: &Path) -> u64 {
+    let found = nix::sys::statvfs::statvfs(folder);
+    found.map_or(u64::MAX, |found| {
+        found.blocks().saturating_mul(found.fragment_size())
+    })
+}
+
+/// Lowers the priority of the trail's maintenance thread. On Linux, nice(2) affects only the calling thread.
+fn lower_thread_priority() {
+    if let Err(error) = rustix::process::nice(15) {
+        tracing::debug!(%error, "cannot lower the priority of audit trail maintenance");
+    }
+}
