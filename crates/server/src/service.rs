@@ -38,7 +38,7 @@ use self::spare_pairs::SparePairs;
 use self::unflushed_uses::UnflushedUses;
 use self::usage::KeyUsages;
 use self::validation::KeyForms;
-use self::work_pool::WorkPool;
+use self::work_pool::{GenerationPools, WorkPool};
 use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::config::Config;
@@ -87,7 +87,7 @@ pub struct Service {
     pending_uses: Arc<last_uses::PendingUses>,
     pub(crate) unflushed_uses: UnflushedUses,
     /// Generates RSA keys.
-    pub(crate) generation: WorkPool,
+    pub(crate) generation: GenerationPools,
     /// Runs RSA private key operations.
     pub(crate) rsa: WorkPool,
     pub(crate) spare_pairs: SparePairs,
@@ -137,7 +137,7 @@ impl Service {
             usage: Arc::clone(parts.usage),
             pending_uses: Arc::clone(parts.pending_uses),
             unflushed_uses: UnflushedUses::new(parts),
-            generation: WorkPool::new(work_pool::GENERATION),
+            generation: GenerationPools::default(),
             rsa: WorkPool::new(work_pool::PRIVATE_OPERATIONS),
             spare_pairs: SparePairs::default(),
             late_keys: LateKeys::default(),
@@ -365,7 +365,12 @@ impl Service {
         match spec.is_rsa() {
             true => {
                 self.late_keys
-                    .take_or_make(call, &self.generation, spec, generate)
+                    .take_or_generate(
+                        call,
+                        self.generation.select(spec == KeySpec::Rsa2048),
+                        spec,
+                        generate,
+                    )
                     .await
             }
             false => Ok(generate()?),

@@ -1,5 +1,5 @@
-//! RSA keys that were found after their caller had stopped waiting: the next one who wants such a key, often the same caller again,
-//! need not wait as long.
+//! Keeps RSA keys that were ready only after their call had timed out. The next call for the same spec, which
+//! is usually the retry, receives the key immediately.
 
 use super::call::Call;
 use super::work_pool::WorkPool;
@@ -8,7 +8,7 @@ use kms_crypto::CryptoError;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// One of each spec at most; nobody has been given it.
+/// At most one key of each spec. No caller has ever received these keys.
 pub(crate) struct LateKeys<Spec, Key>(Arc<Mutex<BTreeMap<Spec, Key>>>);
 
 impl<Spec, Key> Default for LateKeys<Spec, Key> {
@@ -25,7 +25,7 @@ impl<Spec, Key> Clone for LateKeys<Spec, Key> {
 
 impl<Spec: Ord + Copy + Send + 'static, Key: Send + 'static> LateKeys<Spec, Key> {
     /// Returns the kept key of this spec, or generates one in `pool`.
-    pub(crate) async fn take_or_make(
+    pub(crate) async fn take_or_generate(
         &self,
         call: &Call,
         pool: &WorkPool,
@@ -79,14 +79,14 @@ mod tests {
     use std::time::{Duration, Instant};
 
     #[tokio::test]
-    async fn a_key_that_is_found_too_late_is_the_next_callers() {
+    async fn late_key_goes_to_the_next_caller() {
         let (keys, pool, spec) = (LateKeys::default(), WorkPool::new(GENERATION), KeySpec::Rsa4096);
         let slowly = || {
             std::thread::sleep(Duration::from_millis(100));
             KeyMaterial::generate(KeySpec::SymmetricDefault, &mut UnwrapErr(SysRng))
         };
         let hasty = testing::call(Operation::CreateKey, Duration::from_millis(20));
-        let refused = keys.take_or_make(&hasty, &pool, spec, slowly).await;
+        let refused = keys.take_or_generate(&hasty, &pool, spec, slowly).await;
         assert!(matches!(refused, Err(OperationError::Timeout(_))));
         let deadline = Instant::now() + Duration::from_secs(10);
         while keys.0.lock().unwrap().is_empty() {
@@ -95,7 +95,7 @@ mod tests {
         }
         let patient = testing::call(Operation::CreateKey, Duration::from_secs(4));
         let never = || panic!("one is there");
-        assert!(keys.take_or_make(&patient, &pool, spec, never).await.is_ok());
+        assert!(keys.take_or_generate(&patient, &pool, spec, never).await.is_ok());
         assert!(keys.0.lock().unwrap().is_empty(), "nobody else gets it");
     }
 
@@ -112,10 +112,10 @@ mod tests {
             Ok("first")
         };
         tokio::select! {
-            _ = keys.take_or_make(&call, &pool, (), slowly) => panic!("it cannot finish yet"),
+            _ = keys.take_or_generate(&call, &pool, (), slowly) => panic!("it cannot finish yet"),
             _ = has_started => {}
         }
-        let retry = keys.take_or_make(&call, &pool, (), || Ok("second"));
+        let retry = keys.take_or_generate(&call, &pool, (), || Ok("second"));
         let (key, ()) = tokio::join!(biased; retry, async { finish.send(()).unwrap() });
         assert_eq!(key, Ok("first"));
     }

@@ -36,7 +36,7 @@ impl SparePairs {
         spec: WrappingKeySpec,
     ) -> Result<ImportKeyPair, OperationError> {
         let generate = move || ImportKeyPair::generate(spec);
-        let pair = self.spares.take_or_make(call, pool, spec, generate).await?;
+        let pair = self.spares.take_or_generate(call, pool, spec, generate).await?;
         let spares = self.spares.clone();
         // With a full queue, the next caller generates its own pair.
         let _ = self.background.try_enqueue(Box::new(move || {
@@ -45,7 +45,7 @@ impl SparePairs {
             }
             match generate() {
                 Ok(pair) => spares.keep(spec, pair),
-                Err(error) => tracing::warn!(%error, %spec, "no spare pair for imports"),
+                Err(error) => tracing::warn!(%error, %spec, "cannot generate a spare key pair for imports"),
             }
         }));
         Ok(pair)

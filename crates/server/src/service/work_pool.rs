@@ -1,5 +1,5 @@
-//! Work that takes long: making RSA keys takes up to seconds of processor time, using their private halves up to
-//! milliseconds. It happens on threads of its own, and only so many callers may wait for it.
+//! Thread pools with bounded queues for RSA work, which is too slow for the async runtime. Generating a key
+//! can take seconds of processor time, and a private-key operation milliseconds.
 
 use super::call::Call;
 use crate::errors::OperationError;
@@ -9,24 +9,24 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tokio::sync::oneshot;
 
-/// How much work a pool does at a time, and how much waits.
+/// The size of a pool and of its queue.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// What the threads are called, and what callers are told there is too much of.
+    /// The name of the threads, which also appears in errors.
     name: &'static str,
     threads: Threads,
-    /// Calls that wait for a thread; further ones are told to come again.
+    /// The most calls that may wait for a thread. Further calls are throttled.
     waiting_max: usize,
-    /// Priority of the threads, as nice(2) counts.
+    /// The nice(2) increment of the threads.
     nice: i32,
 }
 
-/// How many threads.
+/// The number of threads in a pool.
 #[derive(Debug, Clone, Copy)]
 enum Threads {
     /// One for each processor.
     Processors,
-    /// One for every two processors, which leaves the other half to all other calls.
+    /// One for every two processors, so that other calls still get processor time.
     HalfOfProcessors,
     /// A single thread.
     One,
@@ -60,7 +60,7 @@ pub const SPARE_GENERATION: Bounds = Bounds {
     nice: 15,
 };
 
-/// Using the private halves of RSA keys, those of imports included.
+/// RSA private-key operations, including those that unwrap imported material.
 pub const PRIVATE_OPERATIONS: Bounds = Bounds {
     name: "rsa-private",
     threads: Threads::Processors,
@@ -68,16 +68,39 @@ pub const PRIVATE_OPERATIONS: Bounds = Bounds {
     nice: 0,
 };
 
+/// The pools that generate RSA keys for waiting callers. A 2048-bit key takes a fraction of a second, so it
+/// has its own pool and never waits behind a larger key, which can exceed a call's deadline.
+pub(crate) struct GenerationPools {
+    small: WorkPool,
+    large: WorkPool,
+}
+
+impl Default for GenerationPools {
+    fn default() -> Self {
+        Self {
+            small: WorkPool::new(GENERATION),
+            large: WorkPool::new(GENERATION),
+        }
+    }
+}
+
+impl GenerationPools {
+    /// Returns the pool for keys of one size.
+    pub(crate) const fn select(&self, is_2048_bits: bool) -> &WorkPool {
+        if is_2048_bits { &self.small } else { &self.large }
+    }
+}
+
 type Work = Box<dyn FnOnce() + Send>;
 
-/// Threads that do one kind of work. They start with the first that is asked for.
+/// Threads that do one kind of work. They start when the first job arrives.
 pub struct WorkPool {
     bounds: Bounds,
     queue: OnceLock<SyncSender<Work>>,
 }
 
 impl WorkPool {
-    /// A pool within these bounds.
+    /// Creates a pool without starting its threads.
     pub const fn new(bounds: Bounds) -> Self {
         Self {
             bounds,
@@ -85,11 +108,11 @@ impl WorkPool {
         }
     }
 
-    /// Does `work` on one of the threads. Work whose caller has gone is not begun.
+    /// Runs `work` on one of the threads, unless the call is cancelled while it is queued.
     ///
     /// # Errors
-    /// [`OperationError::Throttled`] when too much waits; [`OperationError::Timeout`] past the call's deadline; an
-    /// internal error if the work panics.
+    /// [`OperationError::Throttled`] if the queue is full, [`OperationError::Timeout`] after the call's
+    /// deadline, or an internal error if the work panics.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         call: &Call,
@@ -98,7 +121,7 @@ impl WorkPool {
         self.run_or_keep(call, work, drop).await
     }
 
-    /// [`WorkPool::run`], where what was done too late for its caller is given to `keep`.
+    /// Like [`WorkPool::run`], but passes a result that is ready after the deadline to `keep`.
     pub(crate) async fn run_or_keep<T: Send + 'static>(
         &self,
         call: &Call,
@@ -115,19 +138,19 @@ impl WorkPool {
         }))?;
         match tokio::time::timeout_at(call.deadline, done).await {
             Ok(Ok(done)) => Ok(done),
-            // Its thread has logged why.
+            // The worker thread has logged the panic.
             Ok(Err(_)) => Err(KmsError::Internal(format!("{}: the work failed", self.bounds.name)).into()),
             Err(_) => Err(OperationError::Timeout(format!(
-                "{}: the work was not done within the deadline",
+                "{}: the work did not finish before the call's deadline; try again",
                 self.bounds.name
             ))),
         }
     }
 
-    /// Has `work` done when there is time, without waiting for it.
+    /// Queues `work` without waiting for its result.
     ///
     /// # Errors
-    /// [`OperationError::Throttled`] when too much waits.
+    /// [`OperationError::Throttled`] if the queue is full.
     pub(crate) fn try_enqueue(&self, work: Work) -> Result<(), OperationError> {
         let name = self.bounds.name;
         let queue = self.queue.get_or_init(|| start_threads(self.bounds));
@@ -136,7 +159,7 @@ impl WorkPool {
                 OperationError::Throttled(format!("{name}: too many calls are waiting; try again"))
             }
             TrySendError::Disconnected(_) => {
-                OperationError::Unavailable(format!("{name}: the threads have ended"))
+                OperationError::Unavailable(format!("{name}: the worker threads have stopped"))
             }
         })
     }
@@ -149,23 +172,23 @@ fn start_threads(bounds: Bounds) -> SyncSender<Work> {
         let waiting = Arc::clone(&waiting);
         let started = std::thread::Builder::new()
             .name(bounds.name.into())
-            .spawn(move || work_through(bounds, &waiting));
+            .spawn(move || run_worker(bounds, &waiting));
         if let Err(error) = started {
-            tracing::error!(%error, pool = bounds.name, "a thread did not start");
+            tracing::error!(%error, pool = bounds.name, "cannot start a worker thread");
         }
     }
     queue
 }
 
-fn work_through(bounds: Bounds, waiting: &Mutex<Receiver<Work>>) {
-    // On Linux nice(2) concerns the calling thread alone.
+fn run_worker(bounds: Bounds, waiting: &Mutex<Receiver<Work>>) {
+    // On Linux, nice(2) affects only the calling thread.
     if let Err(error) = rustix::process::nice(bounds.nice) {
-        tracing::warn!(%error, pool = bounds.name, "the threads run at normal priority");
+        tracing::warn!(%error, pool = bounds.name, "cannot lower the priority of a worker thread");
     }
     loop {
         let next = waiting.lock().unwrap_or_else(PoisonError::into_inner).recv();
         match next {
-            // What panics fails its own caller; the thread goes on with the others.
+            // A panic fails only its own call, and the thread continues with the next job.
             Ok(work) => {
                 if catch_unwind(AssertUnwindSafe(work)).is_err() {
                     tracing::error!(pool = bounds.name, "work panicked");
@@ -189,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_made_is_answered() {
+    async fn result_is_returned_to_the_caller() {
         let made = WorkPool::new(GENERATION)
             .run(&call(Duration::from_secs(4)), || 7)
             .await;
@@ -207,14 +230,34 @@ mod tests {
         }
     }
 
-    /// Calls that keep a pool busy until they are let go.
-    struct Held {
+    #[tokio::test]
+    async fn small_key_does_not_wait_behind_large_ones() {
+        let pools = GenerationPools::default();
+        let mut gates = Vec::new();
+        for _ in 0..=GENERATION.threads.count() {
+            let (gate, closed) = mpsc::channel::<()>();
+            gates.push(gate);
+            pools
+                .select(false)
+                .try_enqueue(Box::new(move || {
+                    let _ = closed.recv();
+                }))
+                .expect("the queue has space");
+        }
+        assert_eq!(
+            pools.select(true).run(&call(Duration::from_secs(4)), || 7).await,
+            Ok(7)
+        );
+    }
+
+    /// Calls that occupy a pool until they are released.
+    struct BlockedCalls {
         gates: Vec<mpsc::Sender<()>>,
         calls: Vec<tokio::task::JoinHandle<Result<(), OperationError>>>,
     }
 
-    impl Held {
-        /// Keeps every thread busy; each has begun.
+    impl BlockedCalls {
+        /// Occupies every thread.
         async fn threads(pool: &Arc<WorkPool>) -> Self {
             let mut held = Self {
                 gates: Vec::new(),
@@ -226,7 +269,7 @@ mod tests {
             held
         }
 
-        /// One call more; what is answered tells when it begins.
+        /// Adds a call. The returned channel signals when its work starts.
         fn add(&mut self, pool: &Arc<WorkPool>) -> oneshot::Receiver<()> {
             let (open, gate) = mpsc::channel::<()>();
             let (begun, has_begun) = oneshot::channel();
@@ -242,7 +285,7 @@ mod tests {
             has_begun
         }
 
-        async fn let_go(self) {
+        async fn release(self) {
             drop(self.gates);
             for waiting in self.calls {
                 assert_eq!(waiting.await.expect("no panic"), Ok(()));
@@ -251,9 +294,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_is_throttling_at_once_and_empties_again() {
+    async fn full_queue_throttles_until_it_drains() {
         let pool = Arc::new(WorkPool::new(GENERATION));
-        let mut held = Held::threads(&pool).await;
+        let mut held = BlockedCalls::threads(&pool).await;
         for _ in 0..GENERATION.waiting_max {
             held.add(&pool);
             tokio::task::yield_now().await;
@@ -263,12 +306,12 @@ mod tests {
             matches!(refused, Err(OperationError::Throttled(_))),
             "{refused:?}"
         );
-        held.let_go().await;
+        held.release().await;
         assert_eq!(pool.run(&call(Duration::from_secs(4)), || 1).await, Ok(1));
     }
 
     #[tokio::test]
-    async fn work_that_panics_fails_its_caller_and_nobody_else() {
+    async fn panic_fails_only_its_own_call() {
         let pool = WorkPool::new(GENERATION);
         for _ in 0..=GENERATION.threads.count() {
             let failed = pool
@@ -284,15 +327,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_whose_caller_has_gone_is_not_begun() {
+    async fn cancelled_work_is_not_started() {
         let pool = Arc::new(WorkPool::new(GENERATION));
-        let held = Held::threads(&pool).await;
+        let held = BlockedCalls::threads(&pool).await;
         let (begun, has_begun) = mpsc::channel();
         let late = pool
             .run(&call(Duration::from_millis(1)), move || begun.send(()).is_ok())
             .await;
         assert!(matches!(late, Err(OperationError::Timeout(_))), "{late:?}");
-        held.let_go().await;
+        held.release().await;
         assert_eq!(pool.run(&call(Duration::from_secs(4)), || ()).await, Ok(()));
         assert!(has_begun.try_recv().is_err());
     }

@@ -52,8 +52,8 @@ impl Service {
         let generate = move || keyring.with_rng(|rng| data_key_pair::generate(spec, rng));
         match spec.is_rsa() {
             true => {
-                let late = &self.late_pairs;
-                late.take_or_make(call, &self.generation, spec, generate).await
+                let pool = self.generation.select(spec == DataKeyPairSpec::Rsa2048);
+                self.late_pairs.take_or_generate(call, pool, spec, generate).await
             }
             false => Ok(generate()?),
         }

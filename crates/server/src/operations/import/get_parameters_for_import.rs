@@ -33,7 +33,8 @@ impl Service {
         // Authorize before spending time on an RSA key pair.
         self.read(call, |authorizer| Ok(check(&authorize(authorizer)?)?))
             .await?;
-        let pair = self.spare_pairs.take(call, &self.generation, spec).await?;
+        let pool = self.generation.select(spec == WrappingKeySpec::Rsa2048);
+        let pair = self.spare_pairs.take(call, pool, spec).await?;
         let token = ImportToken {
             id: ImportTokenId(self.keyring.random_bytes()),
             expires: self.clock.now().plus_ms(IMPORT_TOKEN_VALIDITY_MS),
