@@ -8,8 +8,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 /// The descriptors reserved for storage, outgoing connections and the runtime.
 const RESERVED: u64 = 512;
 
-/// The number of listeners among which the remaining descriptors are divided.
-const LISTENERS: u64 = 4;
+/// The listeners that share the remaining descriptors: client, HTTP, admin, Raft and replication.
+const LISTENERS: u64 = 5;
 
 /// Raises the open file limit as far as needed and permitted. Returns how many connections each listener may
 /// have: `wanted`, or fewer if the limit is too low.
@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn connection_limit_leaves_descriptors_for_storage() {
         assert_eq!(connections_per_listener(1_000_000, 10_000), 10_000);
-        assert_eq!(connections_per_listener(1_024, 10_000), 128);
+        assert_eq!(connections_per_listener(1_024, 10_000), 102);
         assert_eq!(connections_per_listener(512, 10_000), 1);
         assert_eq!(connections_per_listener(0, 10_000), 1);
         for open_files in [1_024, 4_096, 65_536] {
