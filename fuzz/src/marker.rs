@@ -18,11 +18,11 @@ pub fn marker(bytes: &[u8]) -> bool {
         return false;
     };
     for listing in LISTINGS {
-        if let Ok(position) = open(listing, &MARKERS.seal(listing, account(), text)) {
+        if let Ok(position) = verify(listing, &MARKERS.sign(listing, account(), text)) {
             assert_eq!(position, text);
         }
     }
-    let issued = MARKERS.seal(LISTINGS[0], account(), "position");
+    let issued = MARKERS.sign(LISTINGS[0], account(), "position");
     if let Ok(changed) = String::from_utf8(mutate(issued.as_bytes(), bytes)) {
         is_accepted(&changed);
     }
@@ -32,8 +32,8 @@ pub fn marker(bytes: &[u8]) -> bool {
 fn is_accepted(marker: &str) -> bool {
     let mut opened_in = 0;
     for listing in LISTINGS {
-        if let Ok(position) = open(listing, marker) {
-            assert_eq!(MARKERS.seal(listing, account(), &position), marker);
+        if let Ok(position) = verify(listing, marker) {
+            assert_eq!(MARKERS.sign(listing, account(), &position), marker);
             opened_in += 1;
         }
     }
@@ -41,8 +41,8 @@ fn is_accepted(marker: &str) -> bool {
     opened_in > 0
 }
 
-fn open(listing: &str, marker: &str) -> Result<String, KmsError> {
-    MARKERS.open(listing, account(), marker)
+fn verify(listing: &str, marker: &str) -> Result<String, KmsError> {
+    MARKERS.verify(listing, account(), marker)
 }
 
 fn account() -> AccountId {
@@ -54,6 +54,6 @@ pub fn seeds() -> Vec<Seed> {
     let positions = ["mrk-00112233445566778899aabbccddeeff", "alias/payroll", "3"];
     let pairs = LISTINGS.iter().zip(positions);
     pairs
-        .map(|(listing, position)| Seed::new(*listing, MARKERS.seal(listing, account(), position)))
+        .map(|(listing, position)| Seed::new(*listing, MARKERS.sign(listing, account(), position)))
         .collect()
 }

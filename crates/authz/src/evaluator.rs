@@ -368,7 +368,7 @@ impl Evaluation<'_> {
 /// evaluated. The caller's own policies, which it could make slow for a chosen tag or key spec, are never
 /// evaluated against a key that it cannot access.
 fn resource_policy_allows(document: &Document, policy_request: &kms_policy::Request<'_>) -> bool {
-    document.may_let_in(&policy_request.caller)
+    document.may_admit(&policy_request.caller)
         && !is_resource_policy_denial(
             kms_policy::decide(policy_request, &resource_policy_only(Some(document))).reason,
         )

@@ -102,7 +102,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
         (Ok(document), Ok(json)) => (document, json),
         (Err(malformed), _) | (_, Err(malformed)) => return vec![rejected(malformed.to_string())],
     };
-    let open_provider = document.provider_let_in_whole().filter(|_| kind == Kind::Trust);
+    let open_provider = document.unrestricted_provider().filter(|_| kind == Kind::Trust);
     let open_provider = open_provider.map(|provider| {
         let provider = quoted(provider.rsplit(':').next().unwrap_or(provider));
         rejected(format!(

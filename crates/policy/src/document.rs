@@ -111,7 +111,7 @@ impl Document {
     /// Whether any Allow names the caller (by current ARN or unique id), its role, its account or `*`.
     ///
     /// This is a quick lookup that evaluates no statement, so it ignores actions and conditions.
-    pub fn may_let_in(&self, caller: &Caller<'_>) -> bool {
+    pub fn may_admit(&self, caller: &Caller<'_>) -> bool {
         use PrincipalName::{Account, Anyone, Arn, Federated, Id, Service};
         let names = |name: PrincipalName| self.allowed_principals.contains(&name);
         names(Anyone)

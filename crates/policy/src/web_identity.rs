@@ -51,7 +51,7 @@ const NEVER_CHOSEN_KEYS: [&str; 3] = ["sts:externalid", "sts:sourceidentity", "s
 
 impl Document {
     /// Returns an identity provider for which this trust policy admits a caller whom it does not identify.
-    pub fn provider_let_in_whole(&self) -> Option<&str> {
+    pub fn unrestricted_provider(&self) -> Option<&str> {
         self.principals().find_map(|name| match name {
             PrincipalName::Federated(provider) if admits_stranger(self, provider) => Some(provider.as_str()),
             _ => None,
@@ -184,7 +184,7 @@ mod tests {
             statements.join(",")
         );
         let document = Document::parse(&text, Kind::Trust).unwrap();
-        document.provider_let_in_whole() == Some(PROVIDER)
+        document.unrestricted_provider() == Some(PROVIDER)
     }
 
     #[test]

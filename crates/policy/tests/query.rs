@@ -161,7 +161,7 @@ pub(crate) fn evaluate_with_engine(query: &Query) -> Result<Verdict, String> {
         assert!(
             resource_policy
                 .as_ref()
-                .is_some_and(|document| document.may_let_in(&request.caller))
+                .is_some_and(|document| document.may_admit(&request.caller))
         );
     }
     let (message, statement) = match decision.reason {

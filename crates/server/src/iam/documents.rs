@@ -37,7 +37,7 @@ impl Iam {
         let text = self.form.required(parameter)?;
         let document = read_policy(text, Kind::Trust)?;
         check_length(counted_length(text), TRUST_POLICY_CHARS_MAX)?;
-        if let Some(provider) = document.provider_let_in_whole() {
+        if let Some(provider) = document.unrestricted_provider() {
             let provider: String = provider.chars().take(256).collect();
             return Err(KmsError::MalformedPolicyDocument(format!(
                 "The trust policy admits any caller with a token from {provider}. Add a condition that only the \

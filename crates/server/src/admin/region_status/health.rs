@@ -60,7 +60,7 @@ impl AdminCall {
     }
 
     fn peer_health(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
-        let heartbeat = self.replication.greeting(&peer.name);
+        let heartbeat = self.replication.heartbeat(&peer.name);
         let heartbeat = heartbeat.as_ref();
         v1::PeerHealth {
             region: peer.name.to_string(),
