@@ -32,7 +32,7 @@ static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
         let mut plaintext = Vec::new();
         frame.iter().for_each(|row| append_row(&mut plaintext, row));
         let sealed = key
-            .seal(writer.next_frame(), &plaintext, rng)
+            .encrypt(writer.next_frame(), &plaintext, rng)
             .expect("encryption succeeds");
         file.extend(writer.sealed(frame.len() as u64, &sealed));
     }
@@ -60,7 +60,7 @@ fn check_file(file: &[u8]) -> bool {
     };
     let mut found = Vec::new();
     while let Ok(Some((number, sealed))) = reader.next_frame() {
-        let Ok(plaintext) = FIXTURE.key.open(number, &sealed) else {
+        let Ok(plaintext) = FIXTURE.key.decrypt(number, &sealed) else {
             return is_intact;
         };
         found.extend(rows(plaintext.expose()).map(|row| row.expect("decrypted rows are complete").to_vec()));

@@ -18,10 +18,10 @@ pub fn import_token(bytes: &[u8]) -> bool {
 }
 
 fn is_accepted(token: &[u8]) -> bool {
-    let opened = TOKENS.open(here(), &plain_key(1), token);
+    let opened = TOKENS.verify(here(), &plain_key(1), token);
     if let Ok(contents) = &opened {
-        assert_eq!(TOKENS.seal(here(), &plain_key(1), contents), token);
-        assert!(TOKENS.open(here(), &multi_region_key(1), token).is_err());
+        assert_eq!(TOKENS.issue(here(), &plain_key(1), contents), token);
+        assert!(TOKENS.verify(here(), &multi_region_key(1), token).is_err());
     }
     opened.is_ok()
 }
@@ -31,7 +31,7 @@ fn issued() -> Vec<u8> {
         id: ImportTokenId([9; 32]),
         expires: NOW.plus_days(1),
     };
-    TOKENS.seal(here(), &plain_key(1), &token)
+    TOKENS.issue(here(), &plain_key(1), &token)
 }
 
 fn here() -> &'static Region {

@@ -16,20 +16,20 @@ static RECORD: LazyLock<LogRecord> = LazyLock::new(|| LogRecord {
     payload: Bytes::from_static(b"an entry"),
 });
 
-static ENCRYPTED: LazyLock<Vec<u8>> = LazyLock::new(|| fuzzing::seal_log_entry(&RECORD));
+static ENCRYPTED: LazyLock<Vec<u8>> = LazyLock::new(|| fuzzing::encrypt_log_entry(&RECORD));
 
 /// Parses the input as an encrypted entry, a mutation of one, a decrypted entry, a log mark and an index row.
 /// Checks that only the original entry decrypts, only at its own index, and that parsed values round-trip.
 pub fn log_record(bytes: &[u8]) -> bool {
-    if let Ok(record) = fuzzing::open_log_entry(INDEX, &mutate(&ENCRYPTED, bytes)) {
+    if let Ok(record) = fuzzing::decrypt_log_entry(INDEX, &mutate(&ENCRYPTED, bytes)) {
         assert_eq!(record, *RECORD);
     }
-    let opened = fuzzing::open_log_entry(INDEX, bytes);
+    let opened = fuzzing::decrypt_log_entry(INDEX, bytes);
     if let Ok(record) = &opened {
         assert_eq!(record, &*RECORD);
-        assert!(fuzzing::open_log_entry(INDEX + 1, bytes).is_err());
+        assert!(fuzzing::decrypt_log_entry(INDEX + 1, bytes).is_err());
     }
-    if let Ok(record) = fuzzing::open_log_plaintext(INDEX, TERM, bytes) {
+    if let Ok(record) = fuzzing::decode_log_plaintext(INDEX, TERM, bytes) {
         let length = u32::try_from(record.log_id.len()).expect("inputs are short");
         assert_eq!(
             [&length.to_be_bytes(), &*record.log_id, &*record.payload].concat(),

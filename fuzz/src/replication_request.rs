@@ -7,7 +7,7 @@ use crate::no_crypto::NoCrypto;
 use crate::region_keys::{LOCAL_KEYS, PEER_KEYS};
 use crate::world::{CLUSTER, NOW, World, multi_region_key, shipment};
 use kms_crypto::region::{
-    HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, ShipmentPlace, seal_material,
+    HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, ShipmentContext, encrypt_material,
 };
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{Fields, KeyMaterial, MaterialName, SecretBytes};
@@ -214,7 +214,7 @@ impl Reseal for PeerEncryption {
         let material = KeyMaterial::from_bytes(binding.spec, &bytes).expect("32 bytes are material");
         let recipient =
             HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public).expect("the pinned key is valid");
-        let place = ShipmentPlace {
+        let place = ShipmentContext {
             cluster: &region.cluster,
             source: &PEER_KEYS.life,
             destination: &LOCAL_KEYS.life,
@@ -227,7 +227,7 @@ impl Reseal for PeerEncryption {
             epoch: &binding.epoch,
             revision: binding.shared_revision,
         };
-        let sealed = seal_material(
+        let sealed = encrypt_material(
             &material,
             &place,
             &recipient,

@@ -6,7 +6,8 @@ use crate::inputs::mutate;
 use crate::region_keys::{LOCAL_KEYS, PEER_KEYS};
 use crate::world::{CLUSTER, multi_region_key};
 use kms_crypto::region::{
-    ShipmentHeader, ShipmentPlace, open_commitment, open_material, seal_commitment, seal_material,
+    ShipmentContext, ShipmentHeader, decrypt_commitment, decrypt_material, encrypt_commitment,
+    encrypt_material,
 };
 use kms_crypto::{Fields, KeyMaterial, MaterialCommitment, MaterialName, SecretBytes};
 use kms_domain::vocabulary::{Epoch, KeySpec, MaterialId};
@@ -35,13 +36,14 @@ static PAYLOADS: LazyLock<[Payload; 2]> = LazyLock::new(|| {
         Payload {
             info_label: "concord.kms/hpke/v1",
             signature_label: "concord.kms/hpke-shipment/v1",
-            sealed: seal_material(&material, &place(), recipient, signing, rng).expect("encryption succeeds"),
+            sealed: encrypt_material(&material, &place(), recipient, signing, rng)
+                .expect("encryption succeeds"),
             opens: opens_as_material,
         },
         Payload {
             info_label: "concord.kms/hpke-commitment/v1",
             signature_label: "concord.kms/hpke-commitment-shipment/v1",
-            sealed: seal_commitment(&commitment, &place(), recipient, signing, rng)
+            sealed: encrypt_commitment(&commitment, &place(), recipient, signing, rng)
                 .expect("encryption succeeds"),
             opens: opens_as_commitment,
         },
@@ -84,13 +86,13 @@ fn opens(frame: &[u8]) -> bool {
 
 fn opens_as_material(frame: &[u8]) -> bool {
     let signer = PEER_KEYS.signing.verifying_key();
-    let opened = open_material(frame, &place(), &LOCAL_KEYS.hpke, &signer);
+    let opened = decrypt_material(frame, &place(), &LOCAL_KEYS.hpke, &signer);
     opened.is_ok_and(|material| material.bytes() == MATERIAL)
 }
 
 fn opens_as_commitment(frame: &[u8]) -> bool {
     let signer = PEER_KEYS.signing.verifying_key();
-    let opened = open_commitment(frame, &place(), &LOCAL_KEYS.hpke, &signer);
+    let opened = decrypt_commitment(frame, &place(), &LOCAL_KEYS.hpke, &signer);
     opened.is_ok_and(|commitment| *commitment.as_bytes() == COMMITMENT)
 }
 
@@ -128,9 +130,9 @@ impl Payload {
     }
 }
 
-fn place() -> ShipmentPlace<'static> {
+fn place() -> ShipmentContext<'static> {
     let key = multi_region_key(0x15);
-    ShipmentPlace {
+    ShipmentContext {
         cluster: CLUSTER,
         source: &PEER_KEYS.life,
         destination: &LOCAL_KEYS.life,

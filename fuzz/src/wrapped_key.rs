@@ -4,7 +4,7 @@ use crate::Seed;
 use crate::fixed_rng::FixedRng;
 use crate::inputs::mutate;
 use kms_crypto::seal::{FileSeal, SealKind, SealProvider};
-use kms_crypto::wrap::{MaterialPlace, RootKey, RootKeyId, WrappingKey};
+use kms_crypto::wrap::{MaterialContext, RootKey, RootKeyId, WrappingKey};
 use kms_crypto::{KeyMaterial, MaterialCommitment, MaterialName, SecretBytes, SecretKey256};
 use kms_domain::vocabulary::{KeyId, KeyOrigin, KeySpec, MaterialId, RegionName};
 use std::sync::LazyLock;
@@ -87,8 +87,8 @@ fn unwraps(fixture: &Fixture, bytes: &[u8]) -> bool {
     root.is_ok() || wrapping_key.is_ok() || material.is_ok() || commitment.is_ok()
 }
 
-fn place(region: &RegionName) -> MaterialPlace<'_> {
-    MaterialPlace {
+fn place(region: &RegionName) -> MaterialContext<'_> {
+    MaterialContext {
         cluster: CLUSTER,
         region,
         name: MaterialName {

@@ -38,7 +38,7 @@ fn test_backup(seed: u64) -> TestBackup {
         offsets.push(file.len());
         let mut plaintext = Vec::new();
         frame_rows.iter().for_each(|row| append_row(&mut plaintext, row));
-        let sealed = key.seal(writer.next_frame(), &plaintext, rng).unwrap();
+        let sealed = key.encrypt(writer.next_frame(), &plaintext, rng).unwrap();
         file.extend(writer.sealed(frame_rows.len() as u64, &sealed));
     }
     offsets.push(file.len());
@@ -54,7 +54,7 @@ fn decrypt_rows(root: &RootKey, file: &[u8]) -> Result<Vec<Vec<u8>>, CryptoError
     let key = BackupKey::unwrap(root, &head.cluster, &region, id, &head.wrapped_key)?;
     let mut found = Vec::new();
     while let Some((number, sealed)) = reader.next_frame().unwrap() {
-        let plaintext = key.open(number, &sealed)?;
+        let plaintext = key.decrypt(number, &sealed)?;
         found.extend(rows(plaintext.expose()).map(|row| row.unwrap().to_vec()));
     }
     Ok(found)

@@ -35,7 +35,7 @@ pub(crate) fn is_secret(bytes: &[u8]) -> bool {
 
 /// The row that a wrapped secret belongs to. Unwrapping fails if any field or the wrapping key's id differs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AccessKeyPlace<'a> {
+pub struct AccessKeyContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The region that stores the row.
@@ -48,7 +48,7 @@ pub struct AccessKeyPlace<'a> {
     pub row_format: u64,
 }
 
-impl AccessKeyPlace<'_> {
+impl AccessKeyContext<'_> {
     fn fields(&self) -> Fields {
         Fields::new(CONTEXT_LABEL)
             .text(self.cluster)
@@ -66,7 +66,7 @@ impl WrappingKey {
     /// [`CryptoError::Library`].
     pub fn wrap_access_key_secret(
         &self,
-        context: &AccessKeyPlace<'_>,
+        context: &AccessKeyContext<'_>,
         secret: &SecretBytes,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
@@ -80,7 +80,7 @@ impl WrappingKey {
     /// a well-formed secret.
     pub fn unwrap_access_key_secret(
         &self,
-        context: &AccessKeyPlace<'_>,
+        context: &AccessKeyContext<'_>,
         wrapped: &[u8],
     ) -> Result<SecretBytes, CryptoError> {
         let secret = self.unwrap(PURPOSE, context.fields().as_bytes(), wrapped)?;
@@ -102,8 +102,8 @@ mod tests {
         region: &'a RegionName,
         account: &str,
         id: [u8; 10],
-    ) -> AccessKeyPlace<'a> {
-        AccessKeyPlace {
+    ) -> AccessKeyContext<'a> {
+        AccessKeyContext {
             cluster,
             region,
             account: account.parse().unwrap(),
@@ -134,7 +134,7 @@ mod tests {
         let wrapped = key.wrap_access_key_secret(&own, &secret, rng).unwrap();
         let decrypted = key.unwrap_access_key_secret(&own, &wrapped).unwrap();
         assert!(decrypted.ct_eq(&secret));
-        let other_format = AccessKeyPlace { row_format: 2, ..own };
+        let other_format = AccessKeyContext { row_format: 2, ..own };
         let others = [
             context("d", &dublin, "111122223333", [1; 10]),
             context("c", &paris, "111122223333", [1; 10]),

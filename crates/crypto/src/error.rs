@@ -96,7 +96,7 @@ pub enum Fault {
     /// A peer region sent invalid data.
     Peer,
     /// The service itself has a bug.
-    Own,
+    Internal,
 }
 
 impl CryptoError {
@@ -118,7 +118,7 @@ impl CryptoError {
             Self::Unwrap | Self::StoredFormat(_) => Fault::StoredData,
             Self::RootKey(_) => Fault::Operator,
             Self::PeerSignature | Self::PeerFrame | Self::PeerCommitment | Self::PeerKey(_) => Fault::Peer,
-            Self::SpecNotSupported(_) | Self::WrongSpec(_) | Self::Library(_) => Fault::Own,
+            Self::SpecNotSupported(_) | Self::WrongSpec(_) | Self::Library(_) => Fault::Internal,
         }
     }
 }

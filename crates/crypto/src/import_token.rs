@@ -38,7 +38,7 @@ impl ImportTokens {
     }
 
     /// Issues a token for `key` in `region`.
-    pub fn seal(&self, region: &Region, key: &KeyName, token: &ImportToken) -> Vec<u8> {
+    pub fn issue(&self, region: &Region, key: &KeyName, token: &ImportToken) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&token.id.0);
         bytes.extend_from_slice(&token.expires.0.to_be_bytes());
@@ -52,7 +52,7 @@ impl ImportTokens {
     ///
     /// # Errors
     /// [`CryptoError::ImportToken`] for any invalid token.
-    pub fn open(&self, region: &Region, key: &KeyName, token: &[u8]) -> Result<ImportToken, CryptoError> {
+    pub fn verify(&self, region: &Region, key: &KeyName, token: &[u8]) -> Result<ImportToken, CryptoError> {
         let refused = CryptoError::ImportToken;
         let (payload, tag) = token.split_last_chunk::<TAG_BYTES>().ok_or(refused.clone())?;
         if token.len() != BYTES || payload[0] != VERSION {
@@ -120,25 +120,31 @@ mod tests {
             id: ImportTokenId([9; 32]),
             expires: Timestamp(1_700_000_000_000),
         };
-        let issued = tokens.seal(&here, &key(1), &token);
-        assert_eq!(tokens.open(&here, &key(1), &issued), Ok(token));
+        let issued = tokens.issue(&here, &key(1), &token);
+        assert_eq!(tokens.verify(&here, &key(1), &issued), Ok(token));
         let refused = Err(CryptoError::ImportToken);
-        assert_eq!(tokens.open(&here, &key(2), &issued), refused);
+        assert_eq!(tokens.verify(&here, &key(2), &issued), refused);
         let multi_region = KeyName {
             key_id: KeyId::multi_region([1; 16]),
             ..key(1)
         };
-        assert_eq!(tokens.open(&here, &multi_region, &issued), refused);
-        assert_eq!(tokens.open(&region("eu-west-1"), &key(1), &issued), refused);
-        assert_eq!(ImportTokens::new(&[8; 32]).open(&here, &key(1), &issued), refused);
+        assert_eq!(tokens.verify(&here, &multi_region, &issued), refused);
+        assert_eq!(tokens.verify(&region("eu-west-1"), &key(1), &issued), refused);
+        assert_eq!(
+            ImportTokens::new(&[8; 32]).verify(&here, &key(1), &issued),
+            refused
+        );
         for bit in 0..issued.len() * 8 {
             let mut altered = issued.clone();
             altered[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(tokens.open(&here, &key(1), &altered), refused);
+            assert_eq!(tokens.verify(&here, &key(1), &altered), refused);
         }
         for length in 0..issued.len() {
-            assert_eq!(tokens.open(&here, &key(1), &issued[..length]), refused);
+            assert_eq!(tokens.verify(&here, &key(1), &issued[..length]), refused);
         }
-        assert_eq!(tokens.open(&here, &key(1), &[issued, vec![0]].concat()), refused);
+        assert_eq!(
+            tokens.verify(&here, &key(1), &[issued, vec![0]].concat()),
+            refused
+        );
     }
 }

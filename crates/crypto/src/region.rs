@@ -16,18 +16,18 @@ mod session;
 mod shipment;
 mod signing;
 
-pub use access_key::{AccessKeyShipmentPlace, open_access_key_secret, seal_access_key_secret};
+pub use access_key::{AccessKeyShipmentContext, decrypt_access_key_secret, encrypt_access_key_secret};
 pub use block_copy::BlockCopyKey;
 pub use council::{consent_fields, motion_digest, vote_fields};
 pub use handover::handover_fields;
 pub use hpke_key::{HpkeKeyPair, HpkePublicKey, SignedHpkeKey};
 pub use identity::{RegionIdentity, RegionLife};
-pub use log_position::reach_fields;
+pub use log_position::log_position_fields;
 pub use possession::possession;
-pub use session::{SessionKey, SessionKeyPlace};
+pub use session::{SessionKey, SessionKeyContext};
 pub use shipment::{
-    SHIPMENT_BYTES_MAX, ShipmentHeader, ShipmentPlace, open_commitment, open_material, seal_commitment,
-    seal_material,
+    SHIPMENT_BYTES_MAX, ShipmentContext, ShipmentHeader, decrypt_commitment, decrypt_material,
+    encrypt_commitment, encrypt_material,
 };
 pub use signing::{RegionSigningKey, RegionVerifyingKey, Signature};
 

@@ -10,14 +10,14 @@ mod stored_key;
 use crate::fields::Fields;
 use crate::material::{KeyMaterial, MaterialCommitment, MaterialName};
 use crate::region::{
-    HpkeKeyPair, RegionIdentity, RegionLife, RegionSigningKey, ShipmentPlace, Signature, SignedHpkeKey,
-    open_commitment, open_material, seal_commitment, seal_material,
+    HpkeKeyPair, RegionIdentity, RegionLife, RegionSigningKey, ShipmentContext, Signature, SignedHpkeKey,
+    decrypt_commitment, decrypt_material, encrypt_commitment, encrypt_material,
 };
 use crate::seal::{FileSeal, SealProvider};
 use crate::secret::{SecretBytes, SecretKey256};
 use crate::symmetric;
 use crate::testing::{PreparedBytes, from_hex, to_hex};
-use crate::wrap::{MaterialPlace, RootKey, RootKeyId, WrappingKey};
+use crate::wrap::{MaterialContext, RootKey, RootKeyId, WrappingKey};
 use aes_gcm::aead::{Aead, KeyInit, Payload};
 use aes_gcm::{Aes256Gcm, Nonce};
 use hmac::{Hmac, Mac};
@@ -189,7 +189,7 @@ fn wrapped_material_of_version_1_stays_readable() {
     for vector in Vector::all(include_str!("../tests/vectors/wrapped_material.json")) {
         let key = WrappingKey::from_parts(vector.number("wrapping_key_id"), vector.key("wrapping_key"));
         let region: RegionName = vector.parsed("region");
-        let context = MaterialPlace {
+        let context = MaterialContext {
             cluster: vector.text("cluster"),
             region: &region,
             name: vector.name(),
@@ -339,8 +339,8 @@ impl Shipment {
         }
     }
 
-    fn context<'a>(&'a self, vector: &'a Vector) -> ShipmentPlace<'a> {
-        ShipmentPlace {
+    fn context<'a>(&'a self, vector: &'a Vector) -> ShipmentContext<'a> {
+        ShipmentContext {
             cluster: vector.text("cluster"),
             source: &self.source,
             destination: &self.destination,
@@ -358,10 +358,10 @@ fn shipments_of_version_1_stay_readable() {
         let shipment = Shipment::of(&vector);
         let (context, signer, recipient) = (shipment.context(&vector), &shipment.signer, &shipment.recipient);
         let frame = vector.with_randomness(|rng| {
-            seal_material(&vector.material(), &context, recipient.public(), signer, rng)
+            encrypt_material(&vector.material(), &context, recipient.public(), signer, rng)
         });
         vector.expect("frame", &frame.expect("encrypts"));
-        let decrypted = open_material(
+        let decrypted = decrypt_material(
             &vector.bytes("frame"),
             &context,
             recipient,
@@ -377,10 +377,11 @@ fn shipments_of_commitments_of_version_1_stay_readable() {
         let shipment = Shipment::of(&vector);
         let (context, signer, recipient) = (shipment.context(&vector), &shipment.signer, &shipment.recipient);
         let commitment = MaterialCommitment::from_bytes(vector.array("commitment"));
-        let frame = vector
-            .with_randomness(|rng| seal_commitment(&commitment, &context, recipient.public(), signer, rng));
+        let frame = vector.with_randomness(|rng| {
+            encrypt_commitment(&commitment, &context, recipient.public(), signer, rng)
+        });
         vector.expect("frame", &frame.expect("encrypts"));
-        let decrypted = open_commitment(
+        let decrypted = decrypt_commitment(
             &vector.bytes("frame"),
             &context,
             recipient,

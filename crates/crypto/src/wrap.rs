@@ -12,7 +12,7 @@ mod wrapping;
 
 pub use backup::{BackupId, BackupKey};
 pub use root::{RootKey, RootKeyId};
-pub use wrapping::{MaterialPlace, WrappingKey};
+pub use wrapping::{MaterialContext, WrappingKey};
 
 use crate::envelope::{self, Binding};
 use crate::error::CryptoError;

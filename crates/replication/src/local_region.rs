@@ -75,7 +75,7 @@ impl LocalRegion for Node {
     }
 
     fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
-        match self.disk().seen_of(region.as_str()) {
+        match self.disk().peer_log_position(region.as_str()) {
             Ok(seen) => Ok(seen.map(Vec::from)),
             Err(error) => Err(ReplicationError::Region(error.to_string())),
         }
@@ -83,7 +83,10 @@ impl LocalRegion for Node {
 
     fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
         Box::pin(async move {
-            let noted = self.disk().note_seen(region.as_str(), seen.into()).await;
+            let noted = self
+                .disk()
+                .save_peer_log_position(region.as_str(), seen.into())
+                .await;
             noted.map_err(|error| ReplicationError::Region(error.to_string()))
         })
     }

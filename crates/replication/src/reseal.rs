@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use kms_crypto::CryptoError;
-use kms_crypto::access_key::AccessKeyPlace;
+use kms_crypto::access_key::AccessKeyContext;
 use kms_crypto::material::{KeyMaterial, MaterialCommitment, MaterialName};
 use kms_crypto::region::{
-    AccessKeyShipmentPlace, HpkeKeyPair, HpkePublicKey, RegionLife, RegionVerifyingKey, ShipmentHeader,
-    ShipmentPlace, Signature, handover_fields, open_access_key_secret, open_commitment, open_material,
-    possession, seal_access_key_secret, seal_commitment, seal_material,
+    AccessKeyShipmentContext, HpkeKeyPair, HpkePublicKey, RegionLife, RegionVerifyingKey, ShipmentContext,
+    ShipmentHeader, Signature, decrypt_access_key_secret, decrypt_commitment, decrypt_material,
+    encrypt_access_key_secret, encrypt_commitment, encrypt_material, handover_fields, possession,
 };
-use kms_crypto::wrap::{MaterialPlace, WrappingKey};
+use kms_crypto::wrap::{MaterialContext, WrappingKey};
 use kms_domain::State;
 use kms_domain::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::multi_region::{HandoverProof, MaterialBinding, Reseal, ResealError, Said, SecretBinding};
@@ -126,11 +126,11 @@ impl Reseal for HpkeReseal<'_> {
         let sealed = match kind_of(binding) {
             Kind::Commitment => {
                 let opened = self.unwrap_commitment(region, binding, material)?;
-                seal_commitment(&opened, &place, &recipient, &signing_key, rng)
+                encrypt_commitment(&opened, &place, &recipient, &signing_key, rng)
             }
             Kind::Material => {
                 let opened = self.unwrap_material(region, binding, material)?;
-                seal_material(&opened, &place, &recipient, &signing_key, rng)
+                encrypt_material(&opened, &place, &recipient, &signing_key, rng)
             }
         };
         sealed.map(Arc::from).map_err(from_crypto)
@@ -151,9 +151,9 @@ impl Reseal for HpkeReseal<'_> {
         let own_place = material_place(region, binding);
         let rng = &mut UnwrapErr(SysRng);
         let wrapped = match kind_of(binding) {
-            Kind::Commitment => open_commitment(sealed, &place, &recipient, &signer)
+            Kind::Commitment => decrypt_commitment(sealed, &place, &recipient, &signer)
                 .and_then(|opened| wrapping_key.wrap_commitment(&own_place, &opened, rng)),
-            Kind::Material => open_material(sealed, &place, &recipient, &signer)
+            Kind::Material => decrypt_material(sealed, &place, &recipient, &signer)
                 .and_then(|opened| wrapping_key.wrap_material(&own_place, &opened, rng)),
         };
         Ok(WrappedMaterial {
@@ -177,7 +177,7 @@ impl Reseal for HpkeReseal<'_> {
             .wrapping_key(region, secret.wrapping_key)?
             .unwrap_access_key_secret(&access_key_place(region, binding), &secret.bytes)
             .map_err(from_crypto)?;
-        seal_access_key_secret(&opened, &place, &recipient, &signing_key, &mut UnwrapErr(SysRng))
+        encrypt_access_key_secret(&opened, &place, &recipient, &signing_key, &mut UnwrapErr(SysRng))
             .map(Arc::from)
             .map_err(from_crypto)
     }
@@ -195,7 +195,7 @@ impl Reseal for HpkeReseal<'_> {
         let place = secret_shipment_place(region, &source, &destination, binding);
         let wrapping_key = self.wrapping_key(region, region.wrapping_key)?;
         let own_place = access_key_place(region, binding);
-        let wrapped = open_access_key_secret(sealed, &place, &recipient, &signer)
+        let wrapped = decrypt_access_key_secret(sealed, &place, &recipient, &signer)
             .and_then(|opened| {
                 wrapping_key.wrap_access_key_secret(&own_place, &opened, &mut UnwrapErr(SysRng))
             })
@@ -273,8 +273,8 @@ fn incomplete(binding: &MaterialBinding) -> ResealError {
     ))
 }
 
-fn access_key_place<'a>(region: &'a Region, binding: &SecretBinding) -> AccessKeyPlace<'a> {
-    AccessKeyPlace {
+fn access_key_place<'a>(region: &'a Region, binding: &SecretBinding) -> AccessKeyContext<'a> {
+    AccessKeyContext {
         cluster: &region.cluster,
         region: &region.name,
         account: binding.account,
@@ -288,8 +288,8 @@ fn secret_shipment_place<'a>(
     source: &'a RegionLife,
     destination: &'a RegionLife,
     binding: &SecretBinding,
-) -> AccessKeyShipmentPlace<'a> {
-    AccessKeyShipmentPlace {
+) -> AccessKeyShipmentContext<'a> {
+    AccessKeyShipmentContext {
         cluster: &region.cluster,
         source,
         destination,
@@ -323,8 +323,8 @@ fn material_name(binding: &MaterialBinding) -> MaterialName {
     }
 }
 
-fn material_place<'a>(region: &'a Region, binding: &MaterialBinding) -> MaterialPlace<'a> {
-    MaterialPlace {
+fn material_place<'a>(region: &'a Region, binding: &MaterialBinding) -> MaterialContext<'a> {
+    MaterialContext {
         cluster: &region.cluster,
         region: &region.name,
         name: material_name(binding),
@@ -339,8 +339,8 @@ fn shipment_place<'a>(
     source: &'a RegionLife,
     destination: &'a RegionLife,
     binding: &'a MaterialBinding,
-) -> ShipmentPlace<'a> {
-    ShipmentPlace {
+) -> ShipmentContext<'a> {
+    ShipmentContext {
         cluster: &region.cluster,
         source,
         destination,

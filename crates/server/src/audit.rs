@@ -38,7 +38,7 @@ use crate::keyring::Keyring;
 use crate::tls::NodeDialler;
 use checkpoints::Heads;
 use kms_raft::Node;
-use kms_storage::{DataFolder, DiskSpace, KeptRoom};
+use kms_storage::{DataFolder, DiskSpace, ReservedSpace};
 use kms_trail::{Archive, Trail, TrailStatus};
 use peers::Peers;
 use serde_json::value::RawValue;
@@ -52,7 +52,7 @@ pub(crate) struct Audit {
     keep_ms: u64,
     /// Held while signing, so that checkpoints are written in order.
     signing: tokio::sync::Mutex<()>,
-    reserve: Arc<KeptRoom>,
+    reserve: Arc<ReservedSpace>,
     node: Node,
     disk: Arc<DataFolder>,
     clock: Clock,
@@ -110,7 +110,7 @@ impl Audit {
     /// Limits parameters or a response to `bytes_max`, or to less while the disk is full.
     fn shortened(&self, json: Option<&RawValue>, bytes_max: usize) -> Option<Box<RawValue>> {
         let json = json?;
-        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.is_short() {
+        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.is_in_use() {
             true => size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full"),
             false => size::shorten(json, bytes_max, "too large"),
         }

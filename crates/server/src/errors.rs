@@ -262,7 +262,7 @@ impl From<ReadError> for OperationError {
 
 const fn fault_message(fault: Fault) -> &'static str {
     match fault {
-        Fault::Caller | Fault::Own => "an internal error occurred",
+        Fault::Caller | Fault::Internal => "an internal error occurred",
         Fault::StoredData => "stored key material cannot be decrypted",
         Fault::Operator => "the root key cannot be used",
         Fault::Peer => "data received from another region is invalid",

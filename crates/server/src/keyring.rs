@@ -15,7 +15,7 @@ pub use generate::HPKE_VALIDITY_DAYS;
 
 use crate::errors::OperationError;
 use kms_crypto::region::{HpkeKeyPair, RegionSigningKey, SessionKey, handover_fields};
-use kms_crypto::wrap::{MaterialPlace, RootKey, WrappingKey};
+use kms_crypto::wrap::{MaterialContext, RootKey, WrappingKey};
 use kms_crypto::{CryptoError, CryptoRng, Fields, KeyMaterial, MaterialName, SecretKey256};
 use kms_domain::error::StateProblem;
 use kms_domain::key::{Key, KeyName, Material, WrappedMaterial};
@@ -314,13 +314,13 @@ fn place(
     material_id: MaterialId,
     spec: KeySpec,
     origin: KeyOrigin,
-) -> MaterialPlace<'_> {
+) -> MaterialContext<'_> {
     let name = MaterialName {
         account: key.account,
         key_id: key.key_id,
         material_id,
     };
-    MaterialPlace {
+    MaterialContext {
         cluster: &region.cluster,
         region: &region.name,
         name,

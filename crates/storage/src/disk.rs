@@ -268,7 +268,7 @@ impl DataFolder {
     }
 
     /// Returns the sequence number and digest of the audit trail line most recently saved with
-    /// [`DataFolder::note_trail_head`].
+    /// [`DataFolder::save_trail_head`].
     ///
     /// # Errors
     /// If the row cannot be decoded.
@@ -280,7 +280,7 @@ impl DataFolder {
     ///
     /// # Errors
     /// [`StorageError::Poisoned`] if a log write has failed.
-    pub async fn note_trail_head(&self, sequence: u64, digest: [u8; 32]) -> Result<(), StorageError> {
+    pub async fn save_trail_head(&self, sequence: u64, digest: [u8; 32]) -> Result<(), StorageError> {
         trail::record_head(&self.log, sequence, digest).await
     }
 

@@ -20,7 +20,7 @@ use crate::random;
 
 mod reserved_space;
 
-pub use reserved_space::KeptRoom;
+pub use reserved_space::ReservedSpace;
 
 const RESERVE_FILE: &str = "reserve";
 
@@ -118,7 +118,7 @@ pub enum Writable {
     Accepted,
     /// The disk is full. New proposals are limited to changes that revoke access, which is what the reserve
     /// is for.
-    KeptAside,
+    Revocations,
     /// All writes.
     Everything,
 }
@@ -131,7 +131,7 @@ pub struct DiskSpace {
     /// The current size of the reserve. The file system counts it as used.
     pub kept_aside_bytes: u64,
     /// The size of a full reserve.
-    pub kept_aside_bytes_max: u64,
+    pub reserved_bytes_max: u64,
     /// Whether the disk is full, so that this node accepts only changes that revoke access.
     pub refuses_changes: bool,
 }
@@ -237,7 +237,7 @@ impl Reserve {
         } else if self.held() < self.bytes_max / 8 {
             Writable::Accepted
         } else {
-            Writable::KeptAside
+            Writable::Revocations
         }
     }
 
@@ -249,7 +249,7 @@ impl Reserve {
         DiskSpace {
             free_bytes: self.free_bytes(),
             kept_aside_bytes: self.held(),
-            kept_aside_bytes_max: self.bytes_max,
+            reserved_bytes_max: self.bytes_max,
             refuses_changes: self.writable() != Writable::Everything,
         }
     }

@@ -138,7 +138,7 @@ impl StorageError {
     }
 
     /// Returns whether a retry may succeed: the call was interrupted, or memory or file descriptors ran out.
-    pub fn passes(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         // EINTR, ENOMEM, ENFILE and EMFILE. `io::ErrorKind` does not cover all of them.
         matches!(self, Self::Io { source, .. } if matches!(source.raw_os_error(), Some(4 | 12 | 23 | 24)))
     }

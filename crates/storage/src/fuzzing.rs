@@ -14,7 +14,7 @@ fn cipher() -> StorageCipher {
 }
 
 /// Encodes and encrypts a log entry as it is stored on disk.
-pub fn seal_log_entry(record: &LogRecord) -> Vec<u8> {
+pub fn encrypt_log_entry(record: &LogRecord) -> Vec<u8> {
     table::encrypt_entry(&cipher(), record)
 }
 
@@ -22,7 +22,7 @@ pub fn seal_log_entry(record: &LogRecord) -> Vec<u8> {
 ///
 /// # Errors
 /// [`StorageError::Corrupt`] or [`StorageError::Tampered`].
-pub fn open_log_entry(index: u64, value: &[u8]) -> Result<LogRecord, StorageError> {
+pub fn decrypt_log_entry(index: u64, value: &[u8]) -> Result<LogRecord, StorageError> {
     table::decrypt_entry(&cipher(), index, value)
 }
 
@@ -30,7 +30,7 @@ pub fn open_log_entry(index: u64, value: &[u8]) -> Result<LogRecord, StorageErro
 ///
 /// # Errors
 /// [`StorageError::Corrupt`].
-pub fn open_log_plaintext(index: u64, term: u64, plaintext: &[u8]) -> Result<LogRecord, StorageError> {
+pub fn decode_log_plaintext(index: u64, term: u64, plaintext: &[u8]) -> Result<LogRecord, StorageError> {
     let value = table::encrypt_entry_plaintext(&cipher(), index, term, plaintext);
     table::decrypt_entry(&cipher(), index, &value)
 }

@@ -24,7 +24,7 @@ mod snapshot;
 mod state_hash;
 
 pub use disk::{Boot, DATA_FORMAT_VERSION, DataFolder, FolderOwner, PeerPresence, PeerRefused, StoreId};
-pub use disk_space::{DiskCalls, DiskSpace, KeptRoom, PlainDisk, Writable, allocate_by_writing};
+pub use disk_space::{DiskCalls, DiskSpace, PlainDisk, ReservedSpace, Writable, allocate_by_writing};
 pub use encryption::{ENCRYPTION_OVERHEAD_BYTES, RootKey, RootKeyError, StorageCipher};
 pub use error::StorageError;
 pub use image::{ImageBatch, ImageMeta, ImageOptions, ImageOutcome, ImageRows, ImageStore, OnRow};

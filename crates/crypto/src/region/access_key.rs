@@ -12,7 +12,7 @@ use kms_domain::vocabulary::{AccessKeyId, AccountId, HpkeKeyId};
 
 /// The data that a replicated secret is bound to. Both regions derive it from their own records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AccessKeyShipmentPlace<'a> {
+pub struct AccessKeyShipmentContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The sending region, which encrypts and signs.
@@ -27,7 +27,7 @@ pub struct AccessKeyShipmentPlace<'a> {
     pub revision: u64,
 }
 
-impl AccessKeyShipmentPlace<'_> {
+impl AccessKeyShipmentContext<'_> {
     fn info(&self, hpke_key_id: HpkeKeyId) -> Fields {
         let fields = Fields::new(PayloadKind::AccessKeySecret.info_label())
             .bytes(&suite_id())
@@ -46,9 +46,9 @@ impl AccessKeyShipmentPlace<'_> {
 ///
 /// # Errors
 /// [`CryptoError::Library`].
-pub fn seal_access_key_secret(
+pub fn encrypt_access_key_secret(
     secret: &SecretBytes,
-    context: &AccessKeyShipmentPlace<'_>,
+    context: &AccessKeyShipmentContext<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
@@ -69,9 +69,9 @@ pub fn seal_access_key_secret(
 ///
 /// # Errors
 /// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`]. A wrong context causes the latter.
-pub fn open_access_key_secret(
+pub fn decrypt_access_key_secret(
     frame: &[u8],
-    context: &AccessKeyShipmentPlace<'_>,
+    context: &AccessKeyShipmentContext<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<SecretBytes, CryptoError> {
@@ -122,8 +122,8 @@ mod tests {
             }
         }
 
-        fn context(&self) -> AccessKeyShipmentPlace<'_> {
-            AccessKeyShipmentPlace {
+        fn context(&self) -> AccessKeyShipmentContext<'_> {
+            AccessKeyShipmentContext {
                 cluster: "concord",
                 source: &self.source,
                 destination: &self.destination,
@@ -133,17 +133,17 @@ mod tests {
             }
         }
 
-        fn encrypt(&self, secret: &SecretBytes, context: &AccessKeyShipmentPlace<'_>) -> Vec<u8> {
+        fn encrypt(&self, secret: &SecretBytes, context: &AccessKeyShipmentContext<'_>) -> Vec<u8> {
             let (recipient, rng) = (self.recipient.public(), &mut test_rng());
-            seal_access_key_secret(secret, context, recipient, &self.signing_key, rng).unwrap()
+            encrypt_access_key_secret(secret, context, recipient, &self.signing_key, rng).unwrap()
         }
 
         fn decrypt(
             &self,
-            context: &AccessKeyShipmentPlace<'_>,
+            context: &AccessKeyShipmentContext<'_>,
             frame: &[u8],
         ) -> Result<SecretBytes, CryptoError> {
-            open_access_key_secret(frame, context, &self.recipient, &self.signing_key.verifying_key())
+            decrypt_access_key_secret(frame, context, &self.recipient, &self.signing_key.verifying_key())
         }
     }
 
@@ -164,27 +164,27 @@ mod tests {
         let frame = f.encrypt(&f.secret, &own);
         let other_incarnation = life("us-east-1", 9);
         let others = [
-            AccessKeyShipmentPlace {
+            AccessKeyShipmentContext {
                 cluster: "other",
                 ..own
             },
-            AccessKeyShipmentPlace {
+            AccessKeyShipmentContext {
                 source: &other_incarnation,
                 ..own
             },
-            AccessKeyShipmentPlace {
+            AccessKeyShipmentContext {
                 destination: &other_incarnation,
                 ..own
             },
-            AccessKeyShipmentPlace {
+            AccessKeyShipmentContext {
                 account: "444455556666".parse().unwrap(),
                 ..own
             },
-            AccessKeyShipmentPlace {
+            AccessKeyShipmentContext {
                 id: AccessKeyId::from_random([2; 10]),
                 ..own
             },
-            AccessKeyShipmentPlace { revision: 4, ..own },
+            AccessKeyShipmentContext { revision: 4, ..own },
         ];
         for context in others {
             assert_eq!(

@@ -7,7 +7,7 @@ const LABEL: &str = "concord.kms/log-reach/v1";
 
 /// Returns the fields of a statement that this incarnation's log reached `log_index` in `term`, whose first
 /// entry is at `term_start_index`.
-pub fn reach_fields(
+pub fn log_position_fields(
     cluster: &str,
     life: &RegionLife,
     log_index: u64,

@@ -19,7 +19,7 @@ pub struct SessionKey(WrappingKey);
 
 /// The data that a session key is bound to when it is encrypted for a peer region.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SessionKeyPlace<'a> {
+pub struct SessionKeyContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The region that issued the session and signs the frame.
@@ -30,7 +30,7 @@ pub struct SessionKeyPlace<'a> {
     pub id: AccessKeyId,
 }
 
-impl SessionKeyPlace<'_> {
+impl SessionKeyContext<'_> {
     fn info(&self, hpke_key_id: HpkeKeyId) -> Fields {
         let fields = Fields::new(PayloadKind::SessionKey.info_label())
             .bytes(&suite_id())
@@ -65,7 +65,7 @@ impl SessionKey {
     ///
     /// # Errors
     /// [`CryptoError::Library`].
-    pub fn seal(
+    pub fn encrypt(
         &self,
         id: AccessKeyId,
         session: &[u8],
@@ -78,7 +78,7 @@ impl SessionKey {
     ///
     /// # Errors
     /// [`CryptoError::Unwrap`] for every failure.
-    pub fn open(&self, id: AccessKeyId, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
+    pub fn decrypt(&self, id: AccessKeyId, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
         self.0.unwrap(PURPOSE, context(id).as_bytes(), encrypted)
     }
 
@@ -86,9 +86,9 @@ impl SessionKey {
     ///
     /// # Errors
     /// [`CryptoError::Library`].
-    pub fn seal_to(
+    pub fn encrypt_to(
         &self,
-        context: &SessionKeyPlace<'_>,
+        context: &SessionKeyContext<'_>,
         recipient: &HpkePublicKey,
         signing_key: &RegionSigningKey,
         rng: &mut dyn CryptoRng,
@@ -98,13 +98,13 @@ impl SessionKey {
         hpke_seal(PayloadKind::SessionKey, body, &info, recipient, signing_key, rng)
     }
 
-    /// Verifies the sender's signature and decrypts the output of [`SessionKey::seal_to`].
+    /// Verifies the sender's signature and decrypts the output of [`SessionKey::encrypt_to`].
     ///
     /// # Errors
     /// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`].
-    pub fn open_from(
+    pub fn decrypt_from(
         frame: &[u8],
-        context: &SessionKeyPlace<'_>,
+        context: &SessionKeyContext<'_>,
         recipient: &HpkeKeyPair,
         source: &RegionVerifyingKey,
     ) -> Result<Self, CryptoError> {
@@ -141,28 +141,30 @@ mod tests {
         let signing_key = RegionSigningKey::generate(rng).unwrap();
         let recipient = HpkeKeyPair::generate(3, rng).unwrap();
         let (id, other) = (AccessKeyId::temporary([1; 10]), AccessKeyId::temporary([2; 10]));
-        let own = SessionKeyPlace {
+        let own = SessionKeyContext {
             cluster: "concord",
             source: &source,
             destination: &destination,
             id,
         };
         let key = SessionKey::generate(rng);
-        let encrypted = key.seal(id, b"who", rng).unwrap();
-        let frame = key.seal_to(&own, recipient.public(), &signing_key, rng).unwrap();
-        let open = |context: &SessionKeyPlace<'_>, frame: &[u8]| {
-            SessionKey::open_from(frame, context, &recipient, &signing_key.verifying_key())
+        let encrypted = key.encrypt(id, b"who", rng).unwrap();
+        let frame = key
+            .encrypt_to(&own, recipient.public(), &signing_key, rng)
+            .unwrap();
+        let open = |context: &SessionKeyContext<'_>, frame: &[u8]| {
+            SessionKey::decrypt_from(frame, context, &recipient, &signing_key.verifying_key())
         };
         let decrypted = open(&own, &frame).ok().unwrap();
-        assert_eq!(decrypted.open(id, &encrypted).ok().unwrap().expose(), b"who");
-        assert!(decrypted.open(other, &encrypted).is_err());
+        assert_eq!(decrypted.decrypt(id, &encrypted).ok().unwrap().expose(), b"who");
+        assert!(decrypted.decrypt(other, &encrypted).is_err());
         let others = [
-            SessionKeyPlace { id: other, ..own },
-            SessionKeyPlace {
+            SessionKeyContext { id: other, ..own },
+            SessionKeyContext {
                 destination: &third,
                 ..own
             },
-            SessionKeyPlace {
+            SessionKeyContext {
                 source: &third,
                 ..own
             },

@@ -64,7 +64,7 @@ impl PayloadKind {
 
 /// The data that replicated key material is bound to. Both regions derive it from their own records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ShipmentPlace<'a> {
+pub struct ShipmentContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The sending region, which encrypts and signs.
@@ -81,7 +81,7 @@ pub struct ShipmentPlace<'a> {
     pub revision: u64,
 }
 
-impl ShipmentPlace<'_> {
+impl ShipmentContext<'_> {
     pub(super) fn info(&self, kind: PayloadKind, hpke_key_id: HpkeKeyId) -> Fields {
         let fields = Fields::new(kind.info_label())
             .bytes(&suite_id())
@@ -120,9 +120,9 @@ impl ShipmentHeader {
 /// # Errors
 /// [`CryptoError::SpecNotSupported`] if the material does not have the context's spec, or
 /// [`CryptoError::Library`].
-pub fn seal_material(
+pub fn encrypt_material(
     material: &KeyMaterial,
-    context: &ShipmentPlace<'_>,
+    context: &ShipmentContext<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
@@ -138,9 +138,9 @@ pub fn seal_material(
 ///
 /// # Errors
 /// [`CryptoError::Library`].
-pub fn seal_commitment(
+pub fn encrypt_commitment(
     commitment: &MaterialCommitment,
-    context: &ShipmentPlace<'_>,
+    context: &ShipmentContext<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
@@ -159,7 +159,7 @@ pub fn seal_commitment(
 pub(super) fn encrypt(
     kind: PayloadKind,
     body: SecretBytes,
-    context: &ShipmentPlace<'_>,
+    context: &ShipmentContext<'_>,
     recipient: &HpkePublicKey,
     signing_key: &RegionSigningKey,
     rng: &mut dyn CryptoRng,
@@ -205,9 +205,9 @@ pub(super) fn hpke_seal(
 /// # Errors
 /// [`CryptoError::PeerFrame`], [`CryptoError::PeerCommitment`] or [`CryptoError::PeerSignature`]. A wrong
 /// context causes the last.
-pub fn open_material(
+pub fn decrypt_material(
     frame: &[u8],
-    context: &ShipmentPlace<'_>,
+    context: &ShipmentContext<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<KeyMaterial, CryptoError> {
@@ -231,9 +231,9 @@ pub fn open_material(
 ///
 /// # Errors
 /// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`]. A wrong context causes the latter.
-pub fn open_commitment(
+pub fn decrypt_commitment(
     frame: &[u8],
-    context: &ShipmentPlace<'_>,
+    context: &ShipmentContext<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<MaterialCommitment, CryptoError> {
@@ -248,7 +248,7 @@ pub fn open_commitment(
 fn decrypt(
     kind: PayloadKind,
     frame: &[u8],
-    context: &ShipmentPlace<'_>,
+    context: &ShipmentContext<'_>,
     recipient: &HpkeKeyPair,
     source: &RegionVerifyingKey,
 ) -> Result<SecretBytes, CryptoError> {

@@ -5,8 +5,8 @@ mod published_keys;
 
 use super::shipment::{PayloadKind, signed_fields};
 use super::{
-    HpkeKeyPair, RegionLife, RegionSigningKey, ShipmentHeader, ShipmentPlace, Signature, open_commitment,
-    open_material, seal_commitment, seal_material,
+    HpkeKeyPair, RegionLife, RegionSigningKey, ShipmentContext, ShipmentHeader, Signature,
+    decrypt_commitment, decrypt_material, encrypt_commitment, encrypt_material,
 };
 use crate::error::{CryptoError, Fault};
 use crate::fields::Fields;
@@ -53,8 +53,8 @@ impl Fixture {
         }
     }
 
-    fn context(&self) -> ShipmentPlace<'_> {
-        ShipmentPlace {
+    fn context(&self) -> ShipmentContext<'_> {
+        ShipmentContext {
             cluster: "concord",
             source: &self.source,
             destination: &self.destination,
@@ -71,11 +71,11 @@ impl Fixture {
 
     fn encrypted(&self) -> Vec<u8> {
         let (recipient, rng) = (self.recipient.public(), &mut test_rng());
-        seal_material(&self.material, &self.context(), recipient, &self.source_key, rng).expect("encrypts")
+        encrypt_material(&self.material, &self.context(), recipient, &self.source_key, rng).expect("encrypts")
     }
 
-    fn decrypt(&self, context: &ShipmentPlace<'_>, frame: &[u8]) -> Result<KeyMaterial, CryptoError> {
-        open_material(frame, context, &self.recipient, &self.source_key.verifying_key())
+    fn decrypt(&self, context: &ShipmentContext<'_>, frame: &[u8]) -> Result<KeyMaterial, CryptoError> {
+        decrypt_material(frame, context, &self.recipient, &self.source_key.verifying_key())
     }
 
     fn commitment(&self) -> MaterialCommitment {
@@ -84,7 +84,7 @@ impl Fixture {
 
     fn encrypted_commitment(&self) -> Vec<u8> {
         let (recipient, rng) = (self.recipient.public(), &mut test_rng());
-        seal_commitment(
+        encrypt_commitment(
             &self.commitment(),
             &self.context(),
             recipient,
@@ -94,13 +94,17 @@ impl Fixture {
         .expect("encrypts")
     }
 
-    fn open_commitment(&self, context: &ShipmentPlace<'_>, frame: &[u8]) -> Result<[u8; 32], CryptoError> {
-        open_commitment(frame, context, &self.recipient, &self.source_key.verifying_key())
+    fn decrypt_commitment(
+        &self,
+        context: &ShipmentContext<'_>,
+        frame: &[u8],
+    ) -> Result<[u8; 32], CryptoError> {
+        decrypt_commitment(frame, context, &self.recipient, &self.source_key.verifying_key())
             .map(|commitment| *commitment.as_bytes())
     }
 
     /// Re-signs a frame's `enc` and `ct` for `context`, as a compromised sender could.
-    fn signed_again(&self, kind: PayloadKind, frame: &[u8], context: &ShipmentPlace<'_>) -> Vec<u8> {
+    fn signed_again(&self, kind: PayloadKind, frame: &[u8], context: &ShipmentContext<'_>) -> Vec<u8> {
         let info = context.info(kind, self.recipient.id());
         let body = &frame[15..frame.len() - Signature::BYTES];
         let signature = self
@@ -135,37 +139,37 @@ fn shipment_for_another_context_fails_even_if_re_signed() {
     let renamed = |change: fn(&mut MaterialName)| {
         let mut name = context.name;
         change(&mut name);
-        ShipmentPlace { name, ..context }
+        ShipmentContext { name, ..context }
     };
     let others = [
-        ShipmentPlace {
+        ShipmentContext {
             cluster: "other",
             ..context
         },
-        ShipmentPlace {
+        ShipmentContext {
             source: &other_source,
             ..context
         },
-        ShipmentPlace {
+        ShipmentContext {
             destination: &other_region,
             ..context
         },
-        ShipmentPlace {
+        ShipmentContext {
             destination: &other_incarnation,
             ..context
         },
         renamed(|name| name.account = "111122223334".parse().expect("an account")),
         renamed(|name| name.key_id = KeyId::multi_region([0x12; 16])),
         renamed(|name| name.material_id = MaterialId([0x23; 32])),
-        ShipmentPlace {
+        ShipmentContext {
             spec: KeySpec::Hmac256,
             ..context
         },
-        ShipmentPlace {
+        ShipmentContext {
             epoch: &old_epoch,
             ..context
         },
-        ShipmentPlace {
+        ShipmentContext {
             revision: 8,
             ..context
         },
@@ -182,16 +186,16 @@ fn shipment_for_another_context_fails_even_if_re_signed() {
             Some(CryptoError::PeerFrame),
             "{other:?}"
         );
-        let decrypted = f.open_commitment(&other, &commitment);
+        let decrypted = f.decrypt_commitment(&other, &commitment);
         assert_eq!(decrypted, Err(CryptoError::PeerSignature), "{other:?}");
         let forged = f.signed_again(PayloadKind::Commitment, &commitment, &other);
-        let decrypted = f.open_commitment(&other, &forged);
+        let decrypted = f.decrypt_commitment(&other, &forged);
         assert_eq!(decrypted, Err(CryptoError::PeerFrame), "{other:?}");
     }
     let again = f.signed_again(PayloadKind::Material, &frame, &context);
     assert!(f.decrypt(&context, &again).is_ok());
     let again = f.signed_again(PayloadKind::Commitment, &commitment, &context);
-    assert!(f.open_commitment(&context, &again).is_ok());
+    assert!(f.decrypt_commitment(&context, &again).is_ok());
 }
 
 #[test]
@@ -203,7 +207,7 @@ fn commitment_round_trips_without_material() {
         ShipmentHeader::parse(&frame).map(|header| header.hpke_key_id),
         Ok(5)
     );
-    let decrypted = f.open_commitment(&f.context(), &frame);
+    let decrypted = f.decrypt_commitment(&f.context(), &frame);
     assert_eq!(decrypted, Ok(*f.commitment().as_bytes()));
 }
 
@@ -214,13 +218,16 @@ fn material_and_commitment_frames_are_not_interchangeable() {
     let f = Fixture::new();
     let context = f.context();
     let (material, commitment) = (f.encrypted(), f.encrypted_commitment());
-    let decrypted = f.open_commitment(&context, &material);
+    let decrypted = f.decrypt_commitment(&context, &material);
     assert_eq!(decrypted, Err(CryptoError::PeerSignature));
     let decrypted = f.decrypt(&context, &commitment).err();
     assert_eq!(decrypted, Some(CryptoError::PeerSignature));
 
     let forged = f.signed_again(PayloadKind::Commitment, &material, &context);
-    assert_eq!(f.open_commitment(&context, &forged), Err(CryptoError::PeerFrame));
+    assert_eq!(
+        f.decrypt_commitment(&context, &forged),
+        Err(CryptoError::PeerFrame)
+    );
     let forged = f.signed_again(PayloadKind::Material, &commitment, &context);
     assert_eq!(f.decrypt(&context, &forged).err(), Some(CryptoError::PeerFrame));
 
@@ -230,7 +237,10 @@ fn material_and_commitment_frames_are_not_interchangeable() {
     };
     let both = super::shipment::committed(&f.commitment(), &f.material);
     let forged = encrypted(PayloadKind::Commitment, both);
-    assert_eq!(f.open_commitment(&context, &forged), Err(CryptoError::PeerFrame));
+    assert_eq!(
+        f.decrypt_commitment(&context, &forged),
+        Err(CryptoError::PeerFrame)
+    );
     let alone = SecretBytes::copy_of(f.commitment().as_bytes());
     let forged = encrypted(PayloadKind::Material, alone);
     assert_eq!(f.decrypt(&context, &forged).err(), Some(CryptoError::PeerFrame));
@@ -242,7 +252,7 @@ fn altered_or_truncated_commitment_frame_is_rejected() {
     let frame = f.encrypted_commitment();
     let refused = |frame: &[u8]| {
         matches!(
-            f.open_commitment(&f.context(), frame),
+            f.decrypt_commitment(&f.context(), frame),
             Err(CryptoError::PeerFrame | CryptoError::PeerSignature)
         )
     };
@@ -260,7 +270,7 @@ fn shipment_signed_by_another_region_is_rejected() {
     let f = Fixture::new();
     let stranger = RegionSigningKey::from_private_bytes(&SecretBytes::copy_of(&[8; 32])).expect("a key");
     let frame = f.encrypted();
-    let error = open_material(&frame, &f.context(), &f.recipient, &stranger.verifying_key()).err();
+    let error = decrypt_material(&frame, &f.context(), &f.recipient, &stranger.verifying_key()).err();
     assert_eq!(error, Some(CryptoError::PeerSignature));
     assert_eq!(CryptoError::PeerSignature.fault(), Fault::Peer);
 }
@@ -272,7 +282,7 @@ fn shipment_for_another_key_pair_is_rejected() {
     let verifying = f.source_key.verifying_key();
     for id in [5, 6] {
         let other = HpkeKeyPair::from_private_bytes(id, &SecretBytes::copy_of(&[8; 32]));
-        let error = open_material(&frame, &f.context(), &other.expect("a pair"), &verifying).err();
+        let error = decrypt_material(&frame, &f.context(), &other.expect("a pair"), &verifying).err();
         assert_eq!(error, Some(CryptoError::PeerFrame));
     }
 }
@@ -357,7 +367,7 @@ fn private_keys_round_trip_through_bytes() {
     let restored = HpkeKeyPair::from_private_bytes(5, &bytes).expect("a pair");
     assert_eq!(restored.public(), f.recipient.public());
     assert!(
-        open_material(
+        decrypt_material(
             &f.encrypted(),
             &f.context(),
             &restored,

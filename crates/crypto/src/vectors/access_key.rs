@@ -1,9 +1,10 @@
 //! Vectors for generating, wrapping and replicating secret access keys.
 
 use super::{Vector, envelope_by_hand, fields_by_hand};
-use crate::access_key::{AccessKeyPlace, generate_access_key_secret};
+use crate::access_key::{AccessKeyContext, generate_access_key_secret};
 use crate::region::{
-    AccessKeyShipmentPlace, HpkeKeyPair, RegionSigningKey, open_access_key_secret, seal_access_key_secret,
+    AccessKeyShipmentContext, HpkeKeyPair, RegionSigningKey, decrypt_access_key_secret,
+    encrypt_access_key_secret,
 };
 use crate::secret::SecretBytes;
 use crate::wrap::WrappingKey;
@@ -18,7 +19,7 @@ fn wrapped_secrets_of_access_keys_stay_readable() {
     for vector in Vector::all(include_str!("../../tests/vectors/wrapped_access_key_secret.json")) {
         let key = WrappingKey::from_parts(vector.number("wrapping_key_id"), vector.key("wrapping_key"));
         let region: RegionName = vector.parsed("region");
-        let context = AccessKeyPlace {
+        let context = AccessKeyContext {
             cluster: vector.text("cluster"),
             region: &region,
             account: vector.parsed("account"),
@@ -66,7 +67,7 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
             vector.life("source_region", "source_incarnation"),
             vector.life("destination_region", "destination_incarnation"),
         );
-        let context = AccessKeyShipmentPlace {
+        let context = AccessKeyShipmentContext {
             cluster: vector.text("cluster"),
             source: &source,
             destination: &destination,
@@ -75,11 +76,11 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
             revision: vector.number("revision"),
         };
         let frame = vector.with_randomness(|rng| {
-            seal_access_key_secret(&secret(&vector), &context, pair.public(), &signer, rng)
+            encrypt_access_key_secret(&secret(&vector), &context, pair.public(), &signer, rng)
         });
         vector.expect("frame", &frame.expect("encrypts"));
         let decrypted =
-            open_access_key_secret(&vector.bytes("frame"), &context, &pair, &signer.verifying_key());
+            decrypt_access_key_secret(&vector.bytes("frame"), &context, &pair, &signer.verifying_key());
         assert!(decrypted.expect("decrypts").ct_eq(&secret(&vector)));
     }
 }

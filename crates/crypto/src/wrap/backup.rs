@@ -72,7 +72,7 @@ impl BackupKey {
     ///
     /// # Errors
     /// [`CryptoError::Library`].
-    pub fn seal(
+    pub fn encrypt(
         &self,
         frame: u64,
         plaintext: &[u8],
@@ -85,7 +85,7 @@ impl BackupKey {
     ///
     /// # Errors
     /// [`CryptoError::Unwrap`] for every failure.
-    pub fn open(&self, frame: u64, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
+    pub fn decrypt(&self, frame: u64, encrypted: &[u8]) -> Result<SecretBytes, CryptoError> {
         decrypt_bound(&self.key, &self.prefix(), &self.bound(frame), encrypted)
     }
 

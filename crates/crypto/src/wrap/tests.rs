@@ -1,6 +1,6 @@
 //! Tests of key wrapping. Unwrapping must fail unless the key, purpose and context all match.
 
-use super::{MaterialPlace, RootKey, RootKeyId, WrappingKey};
+use super::{MaterialContext, RootKey, RootKeyId, WrappingKey};
 use crate::error::{CryptoError, Fault};
 use crate::material::{KeyMaterial, MaterialName};
 use crate::secret::SecretKey256;
@@ -12,8 +12,8 @@ fn region(name: &str) -> RegionName {
     name.parse().expect("a region")
 }
 
-fn context(region: &RegionName) -> MaterialPlace<'_> {
-    MaterialPlace {
+fn context(region: &RegionName) -> MaterialContext<'_> {
+    MaterialContext {
         cluster: "concord",
         region,
         name: MaterialName {
@@ -59,29 +59,29 @@ fn material_unwraps_only_in_its_own_context() {
     let renamed = |change: fn(&mut MaterialName)| {
         let mut name = context.name;
         change(&mut name);
-        MaterialPlace { name, ..context }
+        MaterialContext { name, ..context }
     };
     let others = [
-        MaterialPlace {
+        MaterialContext {
             cluster: "other",
             ..context
         },
-        MaterialPlace {
+        MaterialContext {
             region: &elsewhere,
             ..context
         },
         renamed(|name| name.account = "111122223334".parse().expect("an account")),
         renamed(|name| name.key_id = KeyId::uuid([0x12; 16])),
         renamed(|name| name.material_id = MaterialId([0x23; 32])),
-        MaterialPlace {
+        MaterialContext {
             spec: KeySpec::Hmac256,
             ..context
         },
-        MaterialPlace {
+        MaterialContext {
             origin: KeyOrigin::External,
             ..context
         },
-        MaterialPlace {
+        MaterialContext {
             row_format: 2,
             ..context
         },
@@ -106,15 +106,15 @@ fn commitment_unwraps_only_in_its_own_context() {
     let mut other_material = context.name;
     other_material.material_id = MaterialId([0x23; 32]);
     let others = [
-        MaterialPlace {
+        MaterialContext {
             cluster: "other",
             ..context
         },
-        MaterialPlace {
+        MaterialContext {
             region: &elsewhere,
             ..context
         },
-        MaterialPlace {
+        MaterialContext {
             name: other_material,
             ..context
         },
@@ -305,7 +305,7 @@ fn material_of_every_non_rsa_spec_round_trips() {
     let key = WrappingKey::generate(7, rng);
     let rsa = [KeySpec::Rsa2048, KeySpec::Rsa3072, KeySpec::Rsa4096];
     for spec in KeySpec::ALL.iter().filter(|spec| !rsa.contains(spec)) {
-        let context = MaterialPlace {
+        let context = MaterialContext {
             spec: *spec,
             ..context(&region)
         };

@@ -15,7 +15,7 @@ const OTHER_LABEL: &str = "concord.kms/wrap-other/v1";
 
 /// The row that wrapped key material belongs to. Unwrapping fails if any field differs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MaterialPlace<'a> {
+pub struct MaterialContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The region that stores the row.
@@ -57,7 +57,7 @@ impl WrappingKey {
     /// [`CryptoError::Library`].
     pub fn wrap_material(
         &self,
-        context: &MaterialPlace<'_>,
+        context: &MaterialContext<'_>,
         material: &KeyMaterial,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
@@ -77,7 +77,7 @@ impl WrappingKey {
     /// [`CryptoError::SpecNotSupported`] if the plaintext is not valid material for the spec.
     pub fn unwrap_material(
         &self,
-        context: &MaterialPlace<'_>,
+        context: &MaterialContext<'_>,
         wrapped: &[u8],
     ) -> Result<KeyMaterial, CryptoError> {
         let bytes = decrypt_bound(&self.key, &self.prefix(), &self.bound_material(context), wrapped)?;
@@ -90,7 +90,7 @@ impl WrappingKey {
     /// [`CryptoError::Library`].
     pub fn wrap_commitment(
         &self,
-        context: &MaterialPlace<'_>,
+        context: &MaterialContext<'_>,
         commitment: &MaterialCommitment,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
@@ -104,7 +104,7 @@ impl WrappingKey {
     /// [`CryptoError::Unwrap`] for every failure.
     pub fn unwrap_commitment(
         &self,
-        context: &MaterialPlace<'_>,
+        context: &MaterialContext<'_>,
         wrapped: &[u8],
     ) -> Result<MaterialCommitment, CryptoError> {
         let context = commitment_context(context);
@@ -159,7 +159,7 @@ impl WrappingKey {
         prefix(KIND_WRAPPING, &self.id.to_be_bytes())
     }
 
-    pub(super) fn bound_material(&self, context: &MaterialPlace<'_>) -> Fields {
+    pub(super) fn bound_material(&self, context: &MaterialContext<'_>) -> Fields {
         let fields = Fields::new(MATERIAL_LABEL)
             .text(context.cluster)
             .region(context.region);
@@ -180,7 +180,7 @@ impl WrappingKey {
 
 /// Returns a commitment's context. It omits the spec, origin and row format, because a commitment does not
 /// depend on how the row is encoded.
-fn commitment_context(context: &MaterialPlace<'_>) -> Fields {
+fn commitment_context(context: &MaterialContext<'_>) -> Fields {
     let fields = Fields::new(COMMITMENT_LABEL)
         .text(context.cluster)
         .region(context.region);

@@ -60,6 +60,6 @@ pub(crate) fn full_disk(log: &LogStore) -> Option<pb::FullDisk> {
     let writable = log.writable();
     (writable < Writable::Everything).then(|| pb::FullDisk {
         folder: log.folder().display().to_string(),
-        takes_nothing: writable < Writable::KeptAside,
+        takes_nothing: writable < Writable::Revocations,
     })
 }

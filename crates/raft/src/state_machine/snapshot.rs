@@ -78,7 +78,7 @@ pub(crate) fn open_current(store: &SnapshotStore) -> Result<Option<SnapshotReade
     let deadline = Instant::now() + OPEN_TIMEOUT;
     loop {
         match store.read_current() {
-            Err(error) if error.passes() && Instant::now() < deadline => {
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
                 tracing::warn!(%error, "cannot open the snapshot; retrying");
                 std::thread::sleep(OPEN_RETRY_PAUSE);
             }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kms_crypto::Fields;
-use kms_crypto::region::{RegionVerifyingKey, Signature, reach_fields};
+use kms_crypto::region::{RegionVerifyingKey, Signature, log_position_fields};
 use kms_domain::feature_level::{NEW_LIFE_LEVEL, OWN_DOUBT_LEVEL};
 use kms_domain::rows::Region;
 use kms_domain::vocabulary::RegionName;
@@ -77,7 +77,7 @@ impl LogPosition {
 
     fn fields(&self, own: &Region) -> Fields {
         let life = life_of_region(own);
-        reach_fields(&own.cluster, &life, self.log_index, self.term, self.term_began_at)
+        log_position_fields(&own.cluster, &life, self.log_index, self.term, self.term_began_at)
     }
 }
 

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kms_crypto::SecretBytes;
-use kms_crypto::access_key::{AccessKeyPlace, generate_access_key_secret};
+use kms_crypto::access_key::{AccessKeyContext, generate_access_key_secret};
 use kms_crypto::material::{KeyMaterial, MaterialCommitment, MaterialName};
 use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKey};
-use kms_crypto::wrap::{MaterialPlace, WrappingKey};
+use kms_crypto::wrap::{MaterialContext, WrappingKey};
 use kms_domain::command::{
     Bootstrap, CreateAccessKey, CreateAccount, CreateKey, ImportKeyMaterial, NewMaterial, ReplicateKey,
 };
@@ -237,7 +237,7 @@ impl TestRegion {
     /// Imports or reimports `material` as the key's first material.
     pub(super) fn import(&self, number: u32, material: &KeyMaterial) {
         let (key, id, region) = (key_name(number), material_id(number), self.row());
-        let place = MaterialPlace {
+        let place = MaterialContext {
             origin: KeyOrigin::External,
             ..place(&region, key, id)
         };
@@ -457,8 +457,8 @@ fn hpke_row(life: &RegionLife, pair: &HpkeKeyPair, signer: &RegionSigningKey) ->
     }
 }
 
-fn place(region: &Region, key: KeyName, material_id: MaterialId) -> MaterialPlace<'_> {
-    MaterialPlace {
+fn place(region: &Region, key: KeyName, material_id: MaterialId) -> MaterialContext<'_> {
+    MaterialContext {
         cluster: &region.cluster,
         region: &region.name,
         name: MaterialName {
@@ -472,8 +472,8 @@ fn place(region: &Region, key: KeyName, material_id: MaterialId) -> MaterialPlac
     }
 }
 
-fn access_key_place(region: &Region, account: AccountId, id: AccessKeyId) -> AccessKeyPlace<'_> {
-    AccessKeyPlace {
+fn access_key_place(region: &Region, account: AccountId, id: AccessKeyId) -> AccessKeyContext<'_> {
+    AccessKeyContext {
         cluster: &region.cluster,
         region: &region.name,
         account,

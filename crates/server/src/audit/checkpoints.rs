@@ -114,7 +114,7 @@ impl Audit {
                     .map(|head| ((head.region.clone(), head.node), head)),
             );
         }
-        if let Err(error) = self.disk.note_trail_head(sequence, digest.0).await {
+        if let Err(error) = self.disk.save_trail_head(sequence, digest.0).await {
             tracing::warn!(%error, "cannot store the position of the audit trail in the data folder");
         }
     }

@@ -221,7 +221,7 @@ impl Audit {
     /// while they are compressed.
     fn check_free_space(&self, bytes: u64) -> Result<(), Progress> {
         let space = self.reserve.space();
-        let needed = 2 * bytes + space.kept_aside_bytes_max;
+        let needed = 2 * bytes + space.reserved_bytes_max;
         match space.free_bytes {
             Some(free) if free < needed => Err(Progress::Unwritable(format!(
                 "the disk has {free} bytes free, and the copy needs {needed} to continue"

@@ -5,7 +5,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::node::NodeError;
 use kms_raft::EventRecorder;
-use kms_storage::{DataFolder, DiskCalls, KeptRoom};
+use kms_storage::{DataFolder, DiskCalls, ReservedSpace};
 use kms_trail::{Archive, Digest, Disk, Options, Trail};
 use std::fs::File;
 use std::io;
@@ -28,7 +28,7 @@ const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its 
 pub(crate) struct TrailFiles {
     pub(super) trail: Arc<Trail>,
     pub(super) archive: Archive,
-    pub(super) reserve: Arc<KeptRoom>,
+    pub(super) reserve: Arc<ReservedSpace>,
     pub(super) keep_ms: u64,
 }
 
@@ -49,7 +49,7 @@ impl TrailFiles {
             None => file_system_bytes(&folder) / 2,
         };
         let reserve_bytes = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
-        let reserve = KeptRoom::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
+        let reserve = ReservedSpace::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
         let reserve = Arc::new(reserve);
         let archive = Archive::open(&folder);
         let archive =
@@ -92,7 +92,7 @@ impl TrailFiles {
 
 /// Writes the trail's files, using the reserved space when the disk is full.
 #[derive(Debug)]
-struct TrailDisk(Arc<KeptRoom>);
+struct TrailDisk(Arc<ReservedSpace>);
 
 impl Disk for TrailDisk {
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {

@@ -109,7 +109,7 @@ pub fn read(
     let (mut members, mut found) = (None, Vec::new());
     while let Some((number, encrypted)) = reader.next_frame().map_err(damaged)? {
         let frame = key
-            .open(number, &encrypted)
+            .decrypt(number, &encrypted)
             .map_err(|_| ContentsError::Inconsistent(format!("cannot decrypt frame {number}")))?;
         if members.is_none() {
             members = Some(frame.expose().to_vec());

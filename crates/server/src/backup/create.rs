@@ -121,7 +121,7 @@ fn write_backup(
     let (mut writer, piece) = Writer::begin(*key.id(), &head);
     send(piece)?;
     let send_frame = |writer: &mut Writer, rows: u64, plaintext: &[u8]| {
-        let encrypted = keyring.with_rng(|rng| key.seal(writer.next_frame(), plaintext, rng))?;
+        let encrypted = keyring.with_rng(|rng| key.encrypt(writer.next_frame(), plaintext, rng))?;
         send(writer.sealed(rows, &encrypted))
     };
     send_frame(&mut writer, 0, members)?;

@@ -3,7 +3,7 @@
 use super::{Keyring, region_of};
 use crate::errors::OperationError;
 use kms_crypto::SecretBytes;
-use kms_crypto::access_key::{AccessKeyPlace, generate_access_key_secret};
+use kms_crypto::access_key::{AccessKeyContext, generate_access_key_secret};
 use kms_domain::key::WrappedMaterial;
 use kms_domain::rows::{ACCESS_KEY_ROW_FORMAT, AccessKey, Region};
 use kms_domain::vocabulary::{AccessKeyId, AccountId};
@@ -51,8 +51,8 @@ impl Keyring {
     }
 }
 
-fn place(region: &Region, account: AccountId, id: AccessKeyId) -> AccessKeyPlace<'_> {
-    AccessKeyPlace {
+fn place(region: &Region, account: AccountId, id: AccessKeyId) -> AccessKeyContext<'_> {
+    AccessKeyContext {
         cluster: &region.cluster,
         region: &region.name,
         account,

@@ -9,7 +9,7 @@
 use super::{Keyring, region_of};
 use crate::errors::OperationError;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
-use kms_crypto::region::{HpkePublicKey, RegionVerifyingKey, SessionKey, SessionKeyPlace, ShipmentHeader};
+use kms_crypto::region::{HpkePublicKey, RegionVerifyingKey, SessionKey, SessionKeyContext, ShipmentHeader};
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{CryptoError, Fields, SecretBytes};
 use kms_domain::rows::{PeerRegion, Region};
@@ -61,7 +61,7 @@ impl Keyring {
             self.with_rng(|rng| wrapping_key.wrap(PURPOSE, place(region, id).as_bytes(), key.bytes(), rng))?;
         let mut encrypt_part = |rest: &[u8]| -> Result<Vec<u8>, OperationError> {
             let (session, mut part) = (session(digest(&SHA256, rest).as_ref())?, Vec::new());
-            push(&mut part, &self.with_rng(|rng| key.seal(id, &session, rng))?);
+            push(&mut part, &self.with_rng(|rng| key.encrypt(id, &session, rng))?);
             Ok(part)
         };
         let bytes_max = bytes_max.saturating_sub(encrypt_part(&[])?.len());
@@ -78,7 +78,7 @@ impl Keyring {
         let is_valid = |peer: &&Arc<PeerRegion>| state.log_time() <= peer.hpke_valid_until;
         for peer in state.peers().filter(|_| everywhere).filter(is_valid) {
             let (source, destination) = (life_of_region(region), life_of_peer(peer));
-            let place = SessionKeyPlace {
+            let place = SessionKeyContext {
                 cluster: &region.cluster,
                 source: &source,
                 destination: &destination,
@@ -86,7 +86,7 @@ impl Keyring {
             };
             let recipient = HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public)?;
             let signing_key = self.signing_key(state)?;
-            let frame = self.with_rng(|rng| key.seal_to(&place, &recipient, &signing_key, rng))?;
+            let frame = self.with_rng(|rng| key.encrypt_to(&place, &recipient, &signing_key, rng))?;
             let before = token.len();
             push(&mut token, peer.name.as_str().as_bytes());
             push(&mut token, &frame);
@@ -145,7 +145,7 @@ impl Keyring {
             self.decrypt_session_key(state, peer, id, frame.ok_or_else(invalid)?[1])
         };
         let session = key
-            .and_then(|key| key.open(id, ciphertext))
+            .and_then(|key| key.decrypt(id, ciphertext))
             .map_err(|_| invalid())?;
         Ok(DecryptedSession {
             source,
@@ -177,7 +177,7 @@ impl Keyring {
         if let Some(key) = self.session_keys.get(&cache_key) {
             return Ok(key);
         }
-        let place = SessionKeyPlace {
+        let place = SessionKeyContext {
             cluster: &region.cluster,
             source: &source,
             destination: &destination,
@@ -187,7 +187,7 @@ impl Keyring {
         let row = state.hpke_key(header.hpke_key_id).ok_or(CryptoError::PeerFrame)?;
         let pair = self.unwrap_hpke_key(region, row)?;
         let signed_by = RegionVerifyingKey::from_bytes(peer.signing_public);
-        let key = Arc::new(SessionKey::open_from(frame, &place, &pair, &signed_by)?);
+        let key = Arc::new(SessionKey::decrypt_from(frame, &place, &pair, &signed_by)?);
         self.session_keys.insert(cache_key, Arc::clone(&key));
         Ok(key)
     }

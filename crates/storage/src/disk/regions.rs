@@ -15,7 +15,7 @@ impl DataFolder {
     ///
     /// # Errors
     /// If the row cannot be read or decrypted.
-    pub fn seen_of(&self, region: &str) -> Result<Option<Bytes>, StorageError> {
+    pub fn peer_log_position(&self, region: &str) -> Result<Option<Bytes>, StorageError> {
         self.log.row(&row_name(region))
     }
 
@@ -23,7 +23,7 @@ impl DataFolder {
     ///
     /// # Errors
     /// [`StorageError::Poisoned`] if a log write has failed.
-    pub async fn note_seen(&self, region: &str, seen: Bytes) -> Result<(), StorageError> {
+    pub async fn save_peer_log_position(&self, region: &str, seen: Bytes) -> Result<(), StorageError> {
         self.log.put_row(row_name(region), Some(seen)).await
     }
 }

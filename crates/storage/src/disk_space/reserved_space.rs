@@ -14,18 +14,18 @@ const CHUNK_BYTES: u64 = 1 << 20;
 const SLACK_BYTES: u64 = 64 << 10;
 
 /// Reserved space in a folder. When the disk is full, writes through this type draw on it.
-pub struct KeptRoom {
+pub struct ReservedSpace {
     reserve: Arc<Reserve>,
     _refiller: ReserveRefiller,
 }
 
-impl std::fmt::Debug for KeptRoom {
+impl std::fmt::Debug for ReservedSpace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("KeptRoom").field(&self.space()).finish()
     }
 }
 
-impl KeptRoom {
+impl ReservedSpace {
     /// Reserves up to `bytes` in an existing folder, and refills the reserve in the background.
     /// `disk_full_message` is logged when the disk becomes full.
     ///
@@ -77,7 +77,7 @@ impl KeptRoom {
     }
 
     /// Returns whether the disk is full and the reserve is being used.
-    pub fn is_short(&self) -> bool {
+    pub fn is_in_use(&self) -> bool {
         self.reserve.writable() != Writable::Everything
     }
 

@@ -126,7 +126,7 @@ async fn log_uses_the_reserve_on_a_full_disk_and_recovers() {
         space.refuses_changes && space.free_bytes < Some(1 << 20),
         "{space:?}"
     );
-    assert_eq!(folder.log().writable(), Writable::KeptAside);
+    assert_eq!(folder.log().writable(), Writable::Revocations);
     for index in next..next + 100 {
         append(&folder, index).await;
         folder
@@ -177,7 +177,7 @@ async fn writable_level_drops_in_steps_as_the_reserve_shrinks() {
         seen,
         [
             Writable::Everything,
-            Writable::KeptAside,
+            Writable::Revocations,
             Writable::Accepted,
             Writable::Membership
         ]

@@ -63,7 +63,7 @@ impl Core {
         let own = writable_on(disks.get(&own_id));
         if own < majority {
             self.start_leadership_transfer(&disks, majority);
-            if own < Writable::KeptAside {
+            if own < Writable::Revocations {
                 let full = names_of_full(&disks);
                 return Err(Attempt::LeaderDiskFull(disk_full(&format!(
                     "{full}; transferring leadership to another node"
@@ -72,8 +72,8 @@ impl Core {
         }
         let accepted = match majority {
             Writable::Everything => return Ok(()),
-            Writable::KeptAside if self.may_use_reserve(proposal) => return Ok(()),
-            Writable::KeptAside => {
+            Writable::Revocations if self.may_use_reserve(proposal) => return Ok(()),
+            Writable::Revocations => {
                 "only deletions, removals, policy changes and other revocations are accepted"
             }
             Writable::Accepted | Writable::Membership => "nothing can be changed",
@@ -126,7 +126,7 @@ fn names_of_full(disks: &Disks) -> String {
 fn writable_on(disk: Option<&Option<pb::FullDisk>>) -> Writable {
     match disk {
         Some(None) => Writable::Everything,
-        Some(Some(full)) if !full.takes_nothing => Writable::KeptAside,
+        Some(Some(full)) if !full.takes_nothing => Writable::Revocations,
         Some(Some(_)) => Writable::Accepted,
         None => Writable::Membership,
     }

@@ -37,9 +37,9 @@ fn writes_are_limited_only_when_no_majority_has_space() {
     let region = members(&[&[1, 2, 3]]);
     let cases = [
         (vec![(1, None), (2, None), (3, used_up())], Writable::Everything),
-        (vec![(1, None), (2, full()), (3, full())], Writable::KeptAside),
+        (vec![(1, None), (2, full()), (3, full())], Writable::Revocations),
         // Node 3 is down, so both others must accept every entry.
-        (vec![(1, None), (2, full())], Writable::KeptAside),
+        (vec![(1, None), (2, full())], Writable::Revocations),
         (
             vec![(1, full()), (2, used_up()), (3, used_up())],
             Writable::Accepted,
@@ -57,7 +57,7 @@ fn writes_are_limited_only_when_no_majority_has_space() {
 fn joint_membership_needs_space_in_both_majorities() {
     let joint = members(&[&[1, 2, 3], &[3, 4, 5]]);
     let disks = Disks::from([(1, None), (2, None), (3, None), (4, full()), (5, full())]);
-    assert_eq!(writable_by_majority(&joint, &disks), Writable::KeptAside);
+    assert_eq!(writable_by_majority(&joint, &disks), Writable::Revocations);
 }
 
 #[test]
