@@ -26,8 +26,11 @@ fn run(program: &str, arguments: &[&std::ffi::OsStr]) -> anyhow::Result<()> {
         .args(arguments)
         .output()
         .with_context(|| format!("cannot run {program}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "{program} {arguments:?} failed: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(
+        output.status.success(),
+        "{program} {arguments:?} failed: {stderr}"
+    );
     Ok(())
 }
 

@@ -20,10 +20,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 const CHUNK_BYTES: usize = 16 << 10;
 
 /// Chunks of one connection that are on their way in one direction. With [`CHUNK_BYTES`] the most that a link holds.
-const CHUNKS_ON_THEIR_WAY_MAX: usize = 64;
+const CHUNKS_IN_FLIGHT_MAX: usize = 64;
 
 /// How long accepting rests when the operating system has no socket to give.
-const ACCEPT_REST: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A direction of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Way {
 
 /// What happens to all that passes in one direction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Weather {
+struct Impairment {
     cut: bool,
     delay: Duration,
     bytes_per_second: Option<u64>,
@@ -53,15 +53,15 @@ struct Weather {
 
 /// What both directions are like.
 #[derive(Debug, Clone, Copy, Default)]
-struct Condition {
-    ways: [Weather; 2],
+struct LinkState {
+    ways: [Impairment; 2],
     /// Counts the times that all connections were broken.
     breaks: u64,
 }
 
-impl Condition {
+impl LinkState {
     fn is_cut(&self) -> bool {
-        self.ways.iter().any(|weather| weather.cut)
+        self.ways.iter().any(|impairment| impairment.cut)
     }
 }
 
@@ -69,7 +69,7 @@ impl Condition {
 #[derive(Debug)]
 struct Shared {
     target: SocketAddr,
-    condition: watch::Sender<Condition>,
+    condition: watch::Sender<LinkState>,
     open: AtomicUsize,
     passed_bytes: [AtomicU64; 2],
     /// When the next byte may pass over a slow link.
@@ -96,7 +96,7 @@ impl FaultProxy {
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared {
             target,
-            condition: watch::Sender::new(Condition::default()),
+            condition: watch::Sender::new(LinkState::default()),
             open: AtomicUsize::new(0),
             passed_bytes: Default::default(),
             free_at: Mutex::default(),
@@ -123,20 +123,20 @@ impl FaultProxy {
 
     /// Nothing passes any more in this direction.
     pub fn cut_one_way(&self, way: Way) {
-        self.change(way, |weather| weather.cut = true);
+        self.change(way, |impairment| impairment.cut = true);
     }
 
     /// Everything takes this much longer in each direction.
     pub fn delay(&self, delay: Duration) {
-        self.change(Way::There, |weather| weather.delay = delay);
-        self.change(Way::Back, |weather| weather.delay = delay);
+        self.change(Way::There, |impairment| impairment.delay = delay);
+        self.change(Way::Back, |impairment| impairment.delay = delay);
     }
 
     /// No more than this passes in each direction, all connections together.
     pub fn limit(&self, bytes_per_second: u64) {
         let limit = Some(bytes_per_second.max(1));
-        self.change(Way::There, |weather| weather.bytes_per_second = limit);
-        self.change(Way::Back, |weather| weather.bytes_per_second = limit);
+        self.change(Way::There, |impairment| impairment.bytes_per_second = limit);
+        self.change(Way::Back, |impairment| impairment.bytes_per_second = limit);
     }
 
     /// Resets every connection, and lets new ones come.
@@ -158,7 +158,7 @@ impl FaultProxy {
         *lock(&self.shared.free_at) = [None; 2];
         self.shared
             .condition
-            .send_modify(|condition| condition.ways = [Weather::default(); 2]);
+            .send_modify(|condition| condition.ways = [Impairment::default(); 2]);
     }
 
     /// Connections that are open at the side of who calls.
@@ -171,7 +171,7 @@ impl FaultProxy {
         self.shared.passed_bytes[way as usize].load(Ordering::Relaxed)
     }
 
-    fn change(&self, way: Way, change: impl FnOnce(&mut Weather)) {
+    fn change(&self, way: Way, change: impl FnOnce(&mut Impairment)) {
         let condition = &self.shared.condition;
         condition.send_modify(|condition| change(&mut condition.ways[way as usize]));
     }
@@ -197,7 +197,7 @@ async fn accept_all(listener: TcpListener, shared: Arc<Shared>) {
                 Ok((caller, _)) => {
                     connections.spawn(serve(caller, Arc::clone(&shared)));
                 }
-                Err(_) => sleep(ACCEPT_REST).await,
+                Err(_) => sleep(ACCEPT_RETRY_DELAY).await,
             },
             Some(_) = connections.join_next() => {}
         }
@@ -205,16 +205,16 @@ async fn accept_all(listener: TcpListener, shared: Arc<Shared>) {
 }
 
 /// Counts a connection for as long as it is open.
-struct Open(Arc<Shared>);
+struct ConnectionGuard(Arc<Shared>);
 
-impl Open {
+impl ConnectionGuard {
     fn new(shared: &Arc<Shared>) -> Self {
         shared.open.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(shared))
     }
 }
 
-impl Drop for Open {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
@@ -222,7 +222,7 @@ impl Drop for Open {
 
 /// One connection, from its first byte to its last.
 async fn serve(mut caller: TcpStream, shared: Arc<Shared>) {
-    let _open = Open::new(&shared);
+    let _open = ConnectionGuard::new(&shared);
     let mut condition = shared.condition.subscribe();
     let breaks = condition.borrow_and_update().breaks;
     if condition.borrow().is_cut() {
@@ -230,17 +230,17 @@ async fn serve(mut caller: TcpStream, shared: Arc<Shared>) {
         let _ = condition.wait_for(|c| c.breaks != breaks || !c.is_cut()).await;
         return reset(&caller);
     }
-    let Ok(mut called) = TcpStream::connect(shared.target).await else {
+    let Ok(mut upstream) = TcpStream::connect(shared.target).await else {
         return reset(&caller);
     };
-    let _ = (caller.set_nodelay(true), called.set_nodelay(true));
+    let _ = (caller.set_nodelay(true), upstream.set_nodelay(true));
     let ended = {
         let (from_caller, to_caller) = caller.split();
-        let (from_called, to_called) = called.split();
+        let (from_upstream, to_upstream) = upstream.split();
         let both = async {
             tokio::try_join!(
-                carry(Way::There, from_caller, to_called, &shared),
-                carry(Way::Back, from_called, to_caller, &shared),
+                forward(Way::There, from_caller, to_upstream, &shared),
+                forward(Way::Back, from_upstream, to_caller, &shared),
             )
         };
         tokio::select! {
@@ -250,7 +250,7 @@ async fn serve(mut caller: TcpStream, shared: Arc<Shared>) {
     };
     if ended.is_err() {
         reset(&caller);
-        reset(&called);
+        reset(&upstream);
     }
 }
 
@@ -268,30 +268,30 @@ struct Chunk {
     bytes: Vec<u8>,
 }
 
-async fn carry(way: Way, from: ReadHalf<'_>, to: WriteHalf<'_>, shared: &Shared) -> Result<(), Broken> {
-    let (sender, receiver) = mpsc::channel(CHUNKS_ON_THEIR_WAY_MAX);
+async fn forward(way: Way, from: ReadHalf<'_>, to: WriteHalf<'_>, shared: &Shared) -> Result<(), Broken> {
+    let (sender, receiver) = mpsc::channel(CHUNKS_IN_FLIGHT_MAX);
     tokio::try_join!(
-        take(way, from, sender, shared),
+        read_chunks(way, from, sender, shared),
         deliver(way, receiver, to, shared)
     )?;
     Ok(())
 }
 
-async fn take(
+async fn read_chunks(
     way: Way,
     mut from: ReadHalf<'_>,
     to: mpsc::Sender<Chunk>,
     shared: &Shared,
 ) -> Result<(), Broken> {
     loop {
-        open_again(way, shared).await;
+        wait_while_cut(way, shared).await;
         let mut bytes = vec![0; CHUNK_BYTES];
         let Ok(length) = from.read(&mut bytes).await else {
-            open_again(way, shared).await;
+            wait_while_cut(way, shared).await;
             return Err(Broken);
         };
         bytes.truncate(length);
-        let arrives = Instant::now() + weather(way, shared).delay;
+        let arrives = Instant::now() + impairment(way, shared).delay;
         to.send(Chunk { arrives, bytes }).await.map_err(|_| Broken)?;
         if length == 0 {
             return Ok(());
@@ -307,7 +307,7 @@ async fn deliver(
 ) -> Result<(), Broken> {
     while let Some(chunk) = from.recv().await {
         sleep_until(chunk.arrives).await;
-        open_again(way, shared).await;
+        wait_while_cut(way, shared).await;
         if chunk.bytes.is_empty() {
             // Who is gone already needs not be told.
             let _ = to.shutdown().await;
@@ -318,7 +318,7 @@ async fn deliver(
         let bytes = &chunk.bytes[..passing.unwrap_or(chunk.bytes.len())];
         if to.write_all(bytes).await.is_err() {
             // That the receiver is gone is heard the other way.
-            open_again(way.opposite(), shared).await;
+            wait_while_cut(way.opposite(), shared).await;
             return Err(Broken);
         }
         shared.passed_bytes[way as usize].fetch_add(bytes.len() as u64, Ordering::Relaxed);
@@ -329,12 +329,12 @@ async fn deliver(
     Ok(())
 }
 
-fn weather(way: Way, shared: &Shared) -> Weather {
+fn impairment(way: Way, shared: &Shared) -> Impairment {
     shared.condition.borrow().ways[way as usize]
 }
 
 /// Waits while this direction is cut.
-async fn open_again(way: Way, shared: &Shared) {
+async fn wait_while_cut(way: Way, shared: &Shared) {
     let mut condition = shared.condition.subscribe();
     // The sender lives as long as `shared`.
     let _ = condition
@@ -344,7 +344,7 @@ async fn open_again(way: Way, shared: &Shared) {
 
 /// Waits for this chunk's turn on a slow link.
 async fn pace(way: Way, length: usize, shared: &Shared) {
-    let Some(bytes_per_second) = weather(way, shared).bytes_per_second else {
+    let Some(bytes_per_second) = impairment(way, shared).bytes_per_second else {
         return;
     };
     let takes = Duration::from_secs(length as u64) / u32::try_from(bytes_per_second).unwrap_or(u32::MAX);
@@ -400,59 +400,59 @@ mod tests {
         TcpStream::connect(link.address()).await.unwrap()
     }
 
-    async fn says(socket: &mut TcpStream, expected: &[u8]) {
-        let mut said = vec![0; expected.len()];
-        let read = timeout(SOON, socket.read_exact(&mut said)).await;
+    async fn expect_bytes(socket: &mut TcpStream, expected: &[u8]) {
+        let mut received = vec![0; expected.len()];
+        let read = timeout(SOON, socket.read_exact(&mut received)).await;
         read.expect("the data should arrive in time").unwrap();
-        assert_eq!(said, expected);
+        assert_eq!(received, expected);
     }
 
-    async fn is_silent(socket: &mut TcpStream) {
+    async fn expect_silence(socket: &mut TcpStream) {
         let mut byte = [0];
         let read = timeout(SILENCE, socket.read(&mut byte)).await;
         assert!(read.is_err(), "unexpected data arrived: {read:?}");
     }
 
     #[tokio::test]
-    async fn a_cut_link_is_silent_and_a_mended_one_delivers_what_was_on_its_way() {
+    async fn cut_link_holds_data_until_it_is_repaired() {
         for way in [Way::There, Way::Back] {
             let link = echo().await;
             let mut socket = call(&link).await;
             socket.write_all(b"before").await.unwrap();
-            says(&mut socket, b"before").await;
+            expect_bytes(&mut socket, b"before").await;
             link.cut_one_way(way);
             socket.write_all(b"meanwhile").await.unwrap();
-            is_silent(&mut socket).await;
-            let heard = link.passed_bytes(Way::There);
-            assert_eq!(heard, if way == Way::There { 6 } else { 15 });
+            expect_silence(&mut socket).await;
+            let forwarded = link.passed_bytes(Way::There);
+            assert_eq!(forwarded, if way == Way::There { 6 } else { 15 });
             link.mend();
-            says(&mut socket, b"meanwhile").await;
+            expect_bytes(&mut socket, b"meanwhile").await;
         }
     }
 
     #[tokio::test]
-    async fn over_a_cut_link_nobody_hears_that_the_other_end_is_gone() {
+    async fn cut_link_hides_a_closed_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let link = FaultProxy::open(listener.local_addr().unwrap()).await.unwrap();
         let socket = call(&link).await;
-        let (mut called, _) = listener.accept().await.unwrap();
+        let (mut upstream, _) = listener.accept().await.unwrap();
         link.cut();
         drop(socket);
-        is_silent(&mut called).await;
+        expect_silence(&mut upstream).await;
         link.mend();
-        let ended = timeout(SOON, called.read(&mut [0]))
+        let ended = timeout(SOON, upstream.read(&mut [0]))
             .await
             .expect("the close should arrive in time");
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     }
 
     #[tokio::test]
-    async fn a_connection_begun_over_a_cut_link_comes_to_nothing_and_the_next_one_works() {
+    async fn connection_opened_on_cut_link_is_reset_after_repair() {
         let link = echo().await;
         link.cut();
         let mut lost = call(&link).await;
         lost.write_all(b"lost").await.unwrap();
-        is_silent(&mut lost).await;
+        expect_silence(&mut lost).await;
         link.mend();
         let ended = timeout(SOON, lost.read(&mut [0]))
             .await
@@ -460,7 +460,7 @@ mod tests {
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
         let mut socket = call(&link).await;
         socket.write_all(b"again").await.unwrap();
-        says(&mut socket, b"again").await;
+        expect_bytes(&mut socket, b"again").await;
         drop(socket);
         let closed = until_true("the connections to close", SOON, || async {
             link.connections() == 0
@@ -469,13 +469,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_delay_holds_for_each_direction_and_a_limit_for_all_bytes() {
+    async fn delay_and_bandwidth_limit_slow_the_link_down() {
         let link = echo().await;
         let mut socket = call(&link).await;
         link.delay(Duration::from_millis(150));
         let began = Instant::now();
         socket.write_all(b"slowly").await.unwrap();
-        says(&mut socket, b"slowly").await;
+        expect_bytes(&mut socket, b"slowly").await;
         assert!(
             began.elapsed() >= Duration::from_millis(300),
             "{:?}",
@@ -485,7 +485,7 @@ mod tests {
         link.limit(100_000);
         let began = Instant::now();
         socket.write_all(&[7; 50_000]).await.unwrap();
-        says(&mut socket, &[7; 50_000]).await;
+        expect_bytes(&mut socket, &[7; 50_000]).await;
         assert!(
             began.elapsed() >= Duration::from_millis(500),
             "{:?}",
@@ -494,22 +494,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_breaks_in_the_middle_of_a_message() {
+    async fn break_after_resets_one_connection_mid_message() {
         let link = echo().await;
         let (mut first, mut second) = (call(&link).await, call(&link).await);
         link.break_after(Way::There, 4);
         first.write_all(b"whole message").await.unwrap();
-        let mut said = Vec::new();
+        let mut received = Vec::new();
         // How much of the answer still comes is not certain: a reset overtakes it.
-        let ended = timeout(SOON, first.read_to_end(&mut said)).await;
+        let ended = timeout(SOON, first.read_to_end(&mut received)).await;
         assert!(
             ended.expect("the connection should be reset in time").is_err(),
             "the connection was closed, not reset"
         );
-        assert!(said.len() <= 4, "{said:?}");
+        assert!(received.len() <= 4, "{received:?}");
         assert_eq!(link.passed_bytes(Way::There), 4);
         second.write_all(b"the others go on").await.unwrap();
-        says(&mut second, b"the others go on").await;
+        expect_bytes(&mut second, b"the others go on").await;
         link.break_connections();
         let ended = timeout(SOON, second.read(&mut [0])).await;
         assert!(

@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 /// The slowest answer is a new RSA-4096 key.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Names the Python that has the packages of `tests/interop/requirements.txt`; `scripts/install-test-tools` installs them.
 const PYTHON: &str = "CONCORD_PYTHON";
@@ -32,14 +32,14 @@ pub fn node_modules() -> Option<OsString> {
 }
 
 /// How `peer.py` calls a signature or a code that it does not accept.
-const REFUSED: [&str; 2] = ["InvalidSignature", "BadSignatureError"];
+const VERIFICATION_ERRORS: [&str; 2] = ["InvalidSignature", "BadSignatureError"];
 
 /// A running `peer.py`; killed when it is dropped.
 #[derive(Debug)]
 pub struct Peer {
     _process: Child,
     requests: ChildStdin,
-    answers: Lines<BufReader<ChildStdout>>,
+    responses: Lines<BufReader<ChildStdout>>,
 }
 
 /// A key made there. Without a public half it is a symmetric or an HMAC key.
@@ -80,11 +80,11 @@ impl Peer {
             .spawn()
             .with_context(|| format!("cannot start {}", python.display()))?;
         let requests = process.stdin.take().context("stdin of peer.py is not piped")?;
-        let answers = process.stdout.take().context("stdout of peer.py is not piped")?;
+        let responses = process.stdout.take().context("stdout of peer.py is not piped")?;
         Ok(Some(Self {
             _process: process,
             requests,
-            answers: BufReader::new(answers).lines(),
+            responses: BufReader::new(responses).lines(),
         }))
     }
 
@@ -93,10 +93,10 @@ impl Peer {
     /// # Errors
     /// What the peer says.
     pub async fn generate(&mut self, spec: &str) -> anyhow::Result<PeerKey> {
-        let answer = self.ask(Request::to("generate").text("spec", spec)).await?;
+        let response = self.call(Request::to("generate").text("spec", spec)).await?;
         Ok(PeerKey {
-            private: answer.bytes("private")?,
-            public: answer.bytes("public").unwrap_or_default(),
+            private: response.bytes("private")?,
+            public: response.bytes("public").unwrap_or_default(),
         })
     }
 
@@ -106,7 +106,7 @@ impl Peer {
     /// When the private key does not load there.
     pub async fn public(&mut self, private: &[u8]) -> anyhow::Result<Vec<u8>> {
         let request = Request::to("public").bytes("private", private);
-        self.ask(request).await?.bytes("public")
+        self.call(request).await?.bytes("public")
     }
 
     /// A signature over a message, which is hashed there.
@@ -114,7 +114,7 @@ impl Peer {
     /// # Errors
     /// What the peer says.
     pub async fn sign(&mut self, private: &[u8], algorithm: &str, message: &[u8]) -> anyhow::Result<Vec<u8>> {
-        self.ask(signing(private, algorithm, message))
+        self.call(signing(private, algorithm, message))
             .await?
             .bytes("signature")
     }
@@ -131,7 +131,7 @@ impl Peer {
         salt_bytes: u32,
     ) -> anyhow::Result<Vec<u8>> {
         let request = signing(private, algorithm, message).number("salt_bytes", salt_bytes);
-        self.ask(request).await?.bytes("signature")
+        self.call(request).await?.bytes("signature")
     }
 
     /// Whether a signature over a message, which is hashed there, is accepted.
@@ -161,7 +161,7 @@ impl Peer {
         let request = Request::to("mu")
             .bytes("public", public)
             .bytes("message", message);
-        self.ask(request).await?.bytes("mu")
+        self.call(request).await?.bytes("mu")
     }
 
     /// A message authentication code.
@@ -173,7 +173,7 @@ impl Peer {
             .bytes("private", key)
             .text("algorithm", algorithm)
             .bytes("message", message);
-        self.ask(request).await?.bytes("mac")
+        self.call(request).await?.bytes("mac")
     }
 
     /// Whether a message authentication code is accepted.
@@ -209,7 +209,7 @@ impl Peer {
             .bytes("public", public)
             .text("algorithm", algorithm)
             .bytes("plaintext", plaintext);
-        self.ask(request).await?.bytes("ciphertext")
+        self.call(request).await?.bytes("ciphertext")
     }
 
     /// Opens RSA-OAEP.
@@ -226,7 +226,7 @@ impl Peer {
             .bytes("private", private)
             .text("algorithm", algorithm)
             .bytes("ciphertext", ciphertext);
-        self.ask(request).await?.bytes("plaintext")
+        self.call(request).await?.bytes("plaintext")
     }
 
     /// The raw shared secret of ECDH.
@@ -237,7 +237,7 @@ impl Peer {
         let request = Request::to("agree")
             .bytes("private", private)
             .bytes("public", public);
-        self.ask(request).await?.bytes("secret")
+        self.call(request).await?.bytes("secret")
     }
 
     /// An ML-KEM encapsulation to a public key.
@@ -245,12 +245,12 @@ impl Peer {
     /// # Errors
     /// What the peer says.
     pub async fn encapsulate(&mut self, public: &[u8]) -> anyhow::Result<PeerEncapsulation> {
-        let answer = self
-            .ask(Request::to("encapsulate").bytes("public", public))
+        let response = self
+            .call(Request::to("encapsulate").bytes("public", public))
             .await?;
         Ok(PeerEncapsulation {
-            secret: answer.bytes("secret")?,
-            ciphertext: answer.bytes("ciphertext")?,
+            secret: response.bytes("secret")?,
+            ciphertext: response.bytes("ciphertext")?,
         })
     }
 
@@ -262,7 +262,7 @@ impl Peer {
         let request = Request::to("decapsulate")
             .bytes("private", private)
             .bytes("ciphertext", ciphertext);
-        self.ask(request).await?.bytes("secret")
+        self.call(request).await?.bytes("secret")
     }
 
     /// Key material as ImportKeyMaterial takes it, wrapped to a public key of GetParametersForImport.
@@ -274,7 +274,7 @@ impl Peer {
             .bytes("public", public)
             .text("algorithm", algorithm)
             .bytes("material", material);
-        self.ask(request).await?.bytes("wrapped")
+        self.call(request).await?.bytes("wrapped")
     }
 
     /// A private key made into one that must not be imported, by a kind of `malformed.py`.
@@ -283,34 +283,37 @@ impl Peer {
     /// What the peer says.
     pub async fn malform(&mut self, private: &[u8], how: &str) -> anyhow::Result<Vec<u8>> {
         let request = Request::to("malform").bytes("private", private).text("how", how);
-        self.ask(request).await?.bytes("private")
+        self.call(request).await?.bytes("private")
     }
 
     async fn accepts(&mut self, request: Request) -> anyhow::Result<bool> {
-        let answer = self.answer_to(request).await?;
-        if answer.is_ok() {
+        let response = self.exchange(request).await?;
+        if response.is_ok() {
             return Ok(true);
         }
-        let error = answer.error();
-        anyhow::ensure!(REFUSED.iter().any(|name| error.starts_with(name)), "{error}");
+        let error = response.error();
+        anyhow::ensure!(
+            VERIFICATION_ERRORS.iter().any(|name| error.starts_with(name)),
+            "{error}"
+        );
         Ok(false)
     }
 
-    async fn ask(&mut self, request: Request) -> anyhow::Result<Answer> {
-        let answer = self.answer_to(request).await?;
-        anyhow::ensure!(answer.is_ok(), "{}", answer.error());
-        Ok(answer)
+    async fn call(&mut self, request: Request) -> anyhow::Result<Response> {
+        let response = self.exchange(request).await?;
+        anyhow::ensure!(response.is_ok(), "{}", response.error());
+        Ok(response)
     }
 
-    async fn answer_to(&mut self, request: Request) -> anyhow::Result<Answer> {
+    async fn exchange(&mut self, request: Request) -> anyhow::Result<Response> {
         let mut line = serde_json::to_vec(&request.0)?;
         line.push(b'\n');
         self.requests.write_all(&line).await?;
-        let answer = tokio::time::timeout(ANSWER_WITHIN, self.answers.next_line())
+        let response = tokio::time::timeout(RESPONSE_WITHIN, self.responses.next_line())
             .await
             .context("peer.py did not respond in time")??;
-        let answer = answer.context("peer.py has exited")?;
-        Ok(Answer(serde_json::from_str(&answer)?))
+        let response = response.context("peer.py has exited")?;
+        Ok(Response(serde_json::from_str(&response)?))
     }
 }
 
@@ -343,9 +346,9 @@ impl Request {
     }
 }
 
-struct Answer(Map<String, Value>);
+struct Response(Map<String, Value>);
 
-impl Answer {
+impl Response {
     fn is_ok(&self) -> bool {
         self.0.get("ok") == Some(&Value::Bool(true))
     }

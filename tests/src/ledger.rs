@@ -58,11 +58,11 @@ impl Writers {
             let key_id = create_key(first)
                 .await
                 .context("cannot create the writer's key")?;
-            let promise = Promise {
+            let ledger = Promise {
                 key_id,
                 ..Promise::default()
             };
-            tasks.spawn(write(clients, promise, Arc::clone(&stop)));
+            tasks.spawn(write(clients, ledger, Arc::clone(&stop)));
         }
         Ok(Self { stop, tasks })
     }
@@ -73,11 +73,11 @@ impl Writers {
     /// When a writer met an answer that must not be.
     pub async fn stop(mut self) -> anyhow::Result<Vec<Promise>> {
         self.stop.store(true, Ordering::Relaxed);
-        let mut promises = Vec::new();
+        let mut ledgers = Vec::new();
         while let Some(done) = self.tasks.join_next().await {
-            promises.push(done??);
+            ledgers.push(done??);
         }
-        Ok(promises)
+        Ok(ledgers)
     }
 }
 
@@ -90,24 +90,20 @@ fn clients_of(cluster: &Cluster, region: &str) -> anyhow::Result<Vec<Kms>> {
 }
 
 async fn create_key(kms: &mut Kms) -> anyhow::Result<String> {
-    let answer = kms
+    let response = kms
         .create_key(within(CreateKeyRequest::default(), CALL_WITHIN))
         .await?
         .into_inner();
-    Ok(answer
+    Ok(response
         .key_metadata
         .context("CreateKey returned no metadata")?
         .key_id)
 }
 
-async fn write(
-    mut clients: Vec<Kms>,
-    mut promise: Promise,
-    stop: Arc<AtomicBool>,
-) -> anyhow::Result<Promise> {
+async fn write(mut clients: Vec<Kms>, mut ledger: Promise, stop: Arc<AtomicBool>) -> anyhow::Result<Promise> {
     while !stop.load(Ordering::Relaxed) {
         let Some(kms) = clients.first_mut() else { break };
-        if let Err(status) = one_round(kms, &mut promise).await {
+        if let Err(status) = one_round(kms, &mut ledger).await {
             let refused = exception(&status);
             anyhow::ensure!(
                 refused.is_empty() || refused.contains("Timeout") || refused.contains("Internal"),
@@ -118,35 +114,35 @@ async fn write(
             tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
         }
     }
-    Ok(promise)
+    Ok(ledger)
 }
 
-async fn one_round(kms: &mut Kms, promise: &mut Promise) -> Result<(), tonic::Status> {
-    promise.attempted += 1;
+async fn one_round(kms: &mut Kms, ledger: &mut Promise) -> Result<(), tonic::Status> {
+    ledger.attempted += 1;
     let request = UpdateKeyDescriptionRequest {
-        key_id: promise.key_id.clone(),
-        description: promise.attempted.to_string(),
+        key_id: ledger.key_id.clone(),
+        description: ledger.attempted.to_string(),
     };
     kms.update_key_description(within(request, CALL_WITHIN)).await?;
-    promise.acknowledged = promise.attempted;
+    ledger.acknowledged = ledger.attempted;
 
-    let plaintext = format!("{}:{}", promise.key_id, promise.attempted).into_bytes();
+    let plaintext = format!("{}:{}", ledger.key_id, ledger.attempted).into_bytes();
     let request = EncryptRequest {
-        key_id: promise.key_id.clone(),
+        key_id: ledger.key_id.clone(),
         plaintext: plaintext.clone(),
         ..Default::default()
     };
-    let sealed = kms.encrypt(within(request, CALL_WITHIN)).await?.into_inner();
-    promise.ciphertexts.push((sealed.ciphertext_blob, plaintext));
+    let encrypted = kms.encrypt(within(request, CALL_WITHIN)).await?.into_inner();
+    ledger.ciphertexts.push((encrypted.ciphertext_blob, plaintext));
 
-    if promise.attempted.is_multiple_of(4) {
-        let answer = kms
+    if ledger.attempted.is_multiple_of(4) {
+        let response = kms
             .create_key(within(CreateKeyRequest::default(), CALL_WITHIN))
             .await?
             .into_inner();
-        promise
+        ledger
             .created
-            .extend(answer.key_metadata.map(|metadata| metadata.key_id));
+            .extend(response.key_metadata.map(|metadata| metadata.key_id));
     }
     Ok(())
 }
@@ -155,28 +151,28 @@ async fn one_round(kms: &mut Kms, promise: &mut Promise) -> Result<(), tonic::St
 ///
 /// # Errors
 /// At the first promise that is broken.
-pub async fn verify(cluster: &Cluster, node: &NodeName, promises: &[Promise]) -> anyhow::Result<()> {
+pub async fn verify(cluster: &Cluster, node: &NodeName, ledgers: &[Promise]) -> anyhow::Result<()> {
     let mut kms = cluster.kms(node)?;
-    for promise in promises {
-        let shown: u64 = description(&mut kms, &promise.key_id).await?.parse().unwrap_or(0);
+    for ledger in ledgers {
+        let shown: u64 = description(&mut kms, &ledger.key_id).await?.parse().unwrap_or(0);
         anyhow::ensure!(
-            (promise.acknowledged..=promise.attempted).contains(&shown),
+            (ledger.acknowledged..=ledger.attempted).contains(&shown),
             "{node}: key {} has description {shown}; expected {} (last acknowledged) to {} (last attempted)",
-            promise.key_id,
-            promise.acknowledged,
-            promise.attempted
+            ledger.key_id,
+            ledger.acknowledged,
+            ledger.attempted
         );
-        for key in &promise.created {
+        for key in &ledger.created {
             description(&mut kms, key)
                 .await
                 .with_context(|| format!("{node}: cannot read key {key}, whose creation was acknowledged"))?;
         }
-        for (ciphertext, plaintext) in &promise.ciphertexts {
-            let opened = decrypt(&mut kms, ciphertext)
+        for (ciphertext, plaintext) in &ledger.ciphertexts {
+            let decrypted = decrypt(&mut kms, ciphertext)
                 .await
                 .with_context(|| format!("{node}: cannot decrypt a ciphertext that Encrypt returned"))?;
             anyhow::ensure!(
-                opened == *plaintext,
+                decrypted == *plaintext,
                 "{node}: a ciphertext decrypted to the wrong plaintext"
             );
         }
@@ -205,15 +201,15 @@ async fn description(kms: &mut Kms, key_id: &str) -> anyhow::Result<String> {
         key_id: key_id.to_owned(),
         ..Default::default()
     };
-    let answer = kms.describe_key(within(request, CALL_WITHIN)).await?.into_inner();
-    Ok(answer
+    let response = kms.describe_key(within(request, CALL_WITHIN)).await?.into_inner();
+    Ok(response
         .key_metadata
         .context("DescribeKey returned no metadata")?
         .description)
 }
 
 /// Promises in all: acknowledged changes, keys and ciphertexts.
-pub fn count(promises: &[Promise]) -> u64 {
+pub fn count(ledgers: &[Promise]) -> u64 {
     let of = |p: &Promise| p.acknowledged + p.created.len() as u64 + p.ciphertexts.len() as u64;
-    promises.iter().map(of).sum()
+    ledgers.iter().map(of).sum()
 }

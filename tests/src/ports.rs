@@ -43,7 +43,7 @@ impl PortBlock {
     ///
     /// # Errors
     /// When it is taken.
-    pub fn take_that_of_releases() -> anyhow::Result<Self> {
+    pub fn take_release_block() -> anyhow::Result<Self> {
         Self::take_at(RELEASES)?
             .with_context(|| format!("the block of loopback ports at {RELEASES} is in use"))
     }

@@ -82,7 +82,7 @@ pub async fn remove_node(cluster: &Cluster, node: &NodeName) -> anyhow::Result<(
         match remove_once(cluster, node) {
             // An earlier try may have gone further than its answer.
             Err(error) if error.to_string().contains("is not a member any more") => Ok(()),
-            told => told.map(drop),
+            result => result.map(drop),
         }
     })
     .await
@@ -124,13 +124,13 @@ pub async fn purge_logs(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
         until(&format!("{node} to purge its log"), SETTLED_WITHIN, || async {
             let mut request = tonic::Request::new(TriggerSnapshotRequest {});
             request.set_timeout(SNAPSHOT_WITHIN);
-            let made = cluster
+            let snapshot = cluster
                 .admin(&node)?
                 .trigger_snapshot(request)
                 .await?
                 .into_inner();
             anyhow::ensure!(
-                made.purged_index > 0,
+                snapshot.purged_index > 0,
                 "the log was not purged, so a new node would not need a snapshot"
             );
             Ok(())

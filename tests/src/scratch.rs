@@ -53,7 +53,7 @@ mod tests {
     use super::Scratch;
 
     #[test]
-    fn a_folder_goes_only_when_its_test_has_passed() {
+    fn folder_is_removed_only_if_the_test_passed() {
         let failed = Scratch::new("failed").expect("the folder should be created");
         let kept = failed.path().to_owned();
         drop(failed);

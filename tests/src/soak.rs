@@ -12,7 +12,7 @@ use crate::names::NodeName;
 use crate::region_links::RegionLinks;
 use crate::wait::until;
 use anyhow::Context;
-use load::{Done, Load};
+use load::{BurstStats, Load};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ const CLOCK_STEPS_MAX: usize = 3;
 const DELETED_WITHIN: Duration = Duration::from_secs(60);
 
 /// How often memory and disk are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What a soak does.
 #[derive(Debug, Clone, Copy)]
@@ -94,7 +94,11 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
     let links = RegionLinks::between(cluster).await?;
     let load = Load::new(cluster).await?;
     let began = Instant::now();
-    writeln!(out, "idle, before the first request: {}", shown(&sizes(cluster)?))?;
+    writeln!(
+        out,
+        "idle, before the first request: {}",
+        format_sizes(&sizes(cluster)?)
+    )?;
     // Caches and threads that serve every load are no growth: the start is after one like the others.
     let mut soak = Soak {
         cluster,
@@ -106,7 +110,7 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
     soak.burst(plan.burst, plan.keys).await?;
     tokio::time::sleep(plan.rest / 2).await;
     let start = sizes(cluster)?;
-    writeln!(out, "baseline, after a warm-up burst: {}", shown(&start))?;
+    writeln!(out, "baseline, after a warm-up burst: {}", format_sizes(&start))?;
     let mut findings = Vec::new();
     let mut number = 0;
     while number == 0 || began.elapsed() < plan.lasts {
@@ -118,17 +122,18 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
             out,
             "{:>5} s  burst {number}: {done}\n         peak: {}\n         after {:.1} s idle: {}",
             began.elapsed().as_secs(),
-            shown(&most),
+            format_sizes(&most),
             rested.as_secs_f64(),
-            shown(&after),
+            format_sizes(&after),
         )?;
-        findings.extend(judge(&start, &after, &most).map(|finding| format!("burst {number}: {finding}")));
+        findings
+            .extend(violations(&start, &after, &most).map(|finding| format!("burst {number}: {finding}")));
     }
     Ok(findings)
 }
 
 /// What went over its bounds: memory after a rest, and disk at any time.
-fn judge(start: &Sizes, after: &Sizes, most: &Sizes) -> impl Iterator<Item = String> {
+fn violations(start: &Sizes, after: &Sizes, most: &Sizes) -> impl Iterator<Item = String> {
     let grown = after.iter().filter_map(|(node, size)| {
         let (started, now) = (start.get(node)?.memory, size.memory);
         let (from, to) = (mebibytes(started), mebibytes(now));
@@ -151,9 +156,9 @@ struct Soak<'a> {
 
 impl Soak<'_> {
     /// One burst, until its keys are deleted.
-    async fn burst(&mut self, lasts: Duration, keys_each: u64) -> anyhow::Result<Done> {
+    async fn burst(&mut self, lasts: Duration, keys_each: u64) -> anyhow::Result<BurstStats> {
         let keys = self.keys().await?;
-        let mut under_way = self.load.start(self.cluster, lasts, keys_each);
+        let mut running = self.load.start(self.cluster, lasts, keys_each);
         let began = Instant::now();
         let done = loop {
             // The link is cut for a third of the burst.
@@ -164,8 +169,8 @@ impl Soak<'_> {
                 self.links.mend(REGIONS[1]);
             }
             tokio::select! {
-                done = under_way.join() => break done?,
-                () = tokio::time::sleep(LOOK_INTERVAL) => self.look()?,
+                done = running.join() => break done?,
+                () = tokio::time::sleep(POLL_INTERVAL) => self.sample_sizes()?,
             }
         };
         self.links.mend(REGIONS[1]);
@@ -201,10 +206,10 @@ impl Soak<'_> {
     async fn rest(&mut self, start: &Sizes, longest: Duration) -> anyhow::Result<(Sizes, Duration)> {
         let began = Instant::now();
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
-            self.look()?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.sample_sizes()?;
             let now = sizes(self.cluster)?;
-            if judge(start, &now, &Sizes::new()).next().is_none() || began.elapsed() >= longest {
+            if violations(start, &now, &Sizes::new()).next().is_none() || began.elapsed() >= longest {
                 return Ok((now, began.elapsed()));
             }
         }
@@ -215,7 +220,7 @@ impl Soak<'_> {
         Ok(self.cluster.status(&leader).await?.key_count)
     }
 
-    fn look(&mut self) -> anyhow::Result<()> {
+    fn sample_sizes(&mut self) -> anyhow::Result<()> {
         for (node, size) in sizes(self.cluster)? {
             let most = self.most.entry(node).or_default();
             most.memory = most.memory.max(size.memory);
@@ -248,7 +253,7 @@ fn sizes(cluster: &Cluster) -> anyhow::Result<Sizes> {
         .collect()
 }
 
-fn shown(sizes: &Sizes) -> String {
+fn format_sizes(sizes: &Sizes) -> String {
     let sizes = sizes.iter().map(|(node, size)| {
         let (memory, disk) = (mebibytes(size.memory), mebibytes(size.disk));
         format!("{node} {memory} MiB ({disk} on disk)")
@@ -258,22 +263,22 @@ fn shown(sizes: &Sizes) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{DISK_BYTES_MAX, Size, Sizes, judge};
+    use super::{DISK_BYTES_MAX, Size, Sizes, violations};
     use crate::bench::scale::folder_bytes;
     use crate::names::NodeName;
     use crate::scratch::Scratch;
 
     #[test]
-    fn a_fifth_more_memory_than_at_the_start_is_no_growth_and_more_is() {
+    fn only_usage_above_the_limits_is_a_violation() {
         let sizes = |memory, disk| Sizes::from([(NodeName::new("us-east-1", 1), Size { memory, disk })]);
-        let found = |after, disk| judge(&sizes(100, 1), &sizes(after, 1), &sizes(900, disk)).count();
+        let found = |after, disk| violations(&sizes(100, 1), &sizes(after, 1), &sizes(900, disk)).count();
         assert_eq!(found(120, DISK_BYTES_MAX), 0);
         assert_eq!(found(121, DISK_BYTES_MAX), 1);
         assert_eq!(found(120, DISK_BYTES_MAX + 1), 1);
     }
 
     #[test]
-    fn a_folder_takes_what_all_files_below_it_take() {
+    fn folder_bytes_includes_nested_files() {
         let mut scratch = Scratch::new("soak").expect("the folder should be created");
         let below = scratch.path().join("below");
         std::fs::create_dir(&below).expect("the folder should be created");

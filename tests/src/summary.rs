@@ -5,18 +5,18 @@ use std::fs::OpenOptions;
 use std::io::Write;
 
 /// Notes a figure of a promise, such as the slowest fail-over.
-pub fn figure(promise: &str, text: &str) {
-    note(&format!("{promise}: {text}"));
+pub fn figure(guarantee: &str, text: &str) {
+    record(&format!("{guarantee}: {text}"));
 }
 
 /// Notes that a promise was not shown on this machine, and why.
-pub fn skipped(promise: &str, why: &str) {
-    note(&format!("!!! SKIPPED: {promise}: {why}"));
+pub fn skipped(guarantee: &str, why: &str) {
+    record(&format!("!!! SKIPPED: {guarantee}: {why}"));
 }
 
 /// A summary that cannot be written fails the test: a figure that nobody sees is none.
 #[expect(clippy::print_stderr, reason = "shown at once with --nocapture")]
-fn note(line: &str) {
+fn record(line: &str) {
     eprintln!("{line}");
     if let Some(path) = std::env::var_os("CONCORD_SUMMARY") {
         let written = OpenOptions::new()

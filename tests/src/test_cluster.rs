@@ -21,7 +21,7 @@ const NODES_AT_ONCE: u32 = 6;
 static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
 
 /// Waits for room. The long forms tell figures, and have the machine to themselves.
-async fn turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
+async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
     let nodes = if long() {
         NODES_AT_ONCE
     } else {
@@ -60,9 +60,9 @@ impl TestCluster {
         nodes: u64,
         change: impl FnOnce(&mut Plan),
     ) -> anyhow::Result<Self> {
-        let made = Self::make(test, regions, nodes, change).await?;
-        made.cluster.bring_up().await?;
-        Ok(made)
+        let created = Self::make(test, regions, nodes, change).await?;
+        created.cluster.bring_up().await?;
+        Ok(created)
     }
 
     /// Makes the files of a cluster and starts nothing.
@@ -75,7 +75,7 @@ impl TestCluster {
         nodes: u64,
         change: impl FnOnce(&mut Plan),
     ) -> anyhow::Result<Self> {
-        let turn = turn(regions.len() as u64 * nodes).await?;
+        let turn = acquire_turn(regions.len() as u64 * nodes).await?;
         let ports = PortBlock::take()?;
         let scratch = Scratch::new(test)?;
         let mut plan = Plan::new("test", regions, nodes, ports.base());
@@ -88,11 +88,11 @@ impl TestCluster {
     /// # Errors
     /// When the ports of that cluster stay taken, or files cannot be read or written.
     pub async fn of_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
-        let turn = turn(regions.len() as u64).await?;
+        let turn = acquire_turn(regions.len() as u64).await?;
         let ports = until(
             "another release test to free its ports",
             RELEASES_WITHIN,
-            || async { PortBlock::take_that_of_releases() },
+            || async { PortBlock::take_release_block() },
         )
         .await?;
         let scratch = Scratch::new("releases")?;

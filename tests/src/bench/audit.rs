@@ -2,9 +2,9 @@
 
 use crate::bench::ceilings::raw_appends;
 use crate::bench::load::closed_loop;
-use crate::bench::operations::{Connections, Material};
+use crate::bench::operations::{Connections, Fixture};
 use crate::bench::report::{Figure, Threshold, median};
-use crate::bench::run::Form;
+use crate::bench::run::Settings;
 use crate::bench::scale::{folder_bytes, memory, mib};
 use crate::cluster::{ACCOUNT, Cluster, Endpoint};
 use crate::names::NodeName;
@@ -34,15 +34,15 @@ const MONTH_MS: u64 = 30 * 86_400_000;
 ///
 /// # Errors
 /// When a call fails, or the node cannot leave records out.
-pub async fn cost(cluster: &Cluster, node: &NodeName, form: &Form) -> anyhow::Result<Vec<Figure>> {
+pub async fn cost(cluster: &Cluster, node: &NodeName, settings: &Settings) -> anyhow::Result<Vec<Figure>> {
     let connections = Connections::open(cluster, &cluster.address(node, Endpoint::Client))?;
-    let material = Arc::new(Material::make(&mut cluster.kms(node)?).await?);
+    let fixture = Arc::new(Fixture::make(&mut cluster.kms(node)?).await?);
     let load = async |id: &'static str, callers, duration| {
-        let (connections, material) = (connections.clone(), Arc::clone(&material));
+        let (connections, fixture) = (connections.clone(), Arc::clone(&fixture));
         let measured = closed_loop(callers, duration, move |caller, _| {
             let mut request = tonic::Request::new(EncryptRequest {
-                key_id: material.key_id.clone(),
-                plaintext: material.plaintext.clone(),
+                key_id: fixture.key_id.clone(),
+                plaintext: fixture.plaintext.clone(),
                 ..Default::default()
             });
             request
@@ -59,21 +59,23 @@ pub async fn cost(cluster: &Cluster, node: &NodeName, form: &Form) -> anyhow::Re
         measured.await?.without_failures()
     };
     let (with, without) = ("on-record", UNRECORDED.1);
-    load(without, SATURATING_CALLERS, form.load / 4).await?;
+    load(without, SATURATING_CALLERS, settings.load / 4).await?;
     let newest = search(cluster, node, &["--event", "Encrypt", "--limit", "1"])?;
     anyhow::ensure!(
         !newest.contains(without),
         "kmsd is built without the feature `unrecorded`"
     );
     let (mut rates, mut ratios, mut delays, mut syncs) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for _ in 0..form.repetitions {
-        let ceiling = load(without, SATURATING_CALLERS, form.load).await?.per_second();
-        let rate = load(with, SATURATING_CALLERS, form.load).await?.per_second();
+    for _ in 0..settings.repetitions {
+        let ceiling = load(without, SATURATING_CALLERS, settings.load)
+            .await?
+            .per_second();
+        let rate = load(with, SATURATING_CALLERS, settings.load).await?.per_second();
         rates.push(rate);
         ratios.push(rate / ceiling);
-        let delay = load(with, 1, form.load / 4).await?.median_us()
-            - load(without, 1, form.load / 4).await?.median_us();
-        let sync = tokio::task::block_in_place(|| raw_appends(cluster.folder(), 1, form.load / 4))?;
+        let delay = load(with, 1, settings.load / 4).await?.median_us()
+            - load(without, 1, settings.load / 4).await?.median_us();
+        let sync = tokio::task::block_in_place(|| raw_appends(cluster.folder(), 1, settings.load / 4))?;
         delays.push(delay);
         syncs.push(delay / sync.sync_us.value_at_quantile(0.5).max(1) as f64);
     }
@@ -97,7 +99,7 @@ fn search(cluster: &Cluster, node: &NodeName, wanted: &[&str]) -> anyhow::Result
 /// # Errors
 /// When not all are found.
 pub async fn long_trail(cluster: &Cluster, node: &NodeName, records: u64) -> anyhow::Result<Vec<Figure>> {
-    Material::make(&mut cluster.kms(node)?).await?;
+    Fixture::make(&mut cluster.kms(node)?).await?;
     let model = search(cluster, node, &["--event", "Encrypt", "--limit", "1"])?;
     let before = memory(cluster, node)?.resident_bytes;
     cluster.stop(node)?;
@@ -192,7 +194,7 @@ async fn write_month(
         let entry = Entry::new(&event, Record::Plain);
         match record % 4_096 {
             0 => trail.write(entry).await?,
-            _ => trail.write_unheard(entry),
+            _ => trail.write_detached(entry),
         }
     }
     until("old files to be compressed", Duration::from_secs(600), || async {

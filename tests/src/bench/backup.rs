@@ -1,9 +1,9 @@
 //! What a backup takes, and what callers notice of it.
 
-use crate::bench::load::Measured;
-use crate::bench::operations::{CALLERS, Connections, Material, Operation};
+use crate::bench::load::LoadResult;
+use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
 use crate::bench::report::{Figure, Latency, Threshold, median};
-use crate::bench::scale::{at_rest, memory, mib};
+use crate::bench::scale::{memory, mib, wait_until_idle};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
 use std::process::Command;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// How often it is looked whether a backup is there, and at the node's memory.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Callers go on by so much until the backup is there.
 const SLICE: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ async fn back_up(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Backup> {
         resident_bytes = resident_bytes.max(memory(cluster, node)?.resident_bytes);
         match child.try_wait()? {
             Some(status) => break status,
-            None => tokio::time::sleep(LOOK_INTERVAL).await,
+            None => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
     let took = began.elapsed();
@@ -66,40 +66,40 @@ async fn back_up(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Backup> {
     clippy::cast_precision_loss,
     reason = "sizes and times are shown with few digits"
 )]
-pub async fn backed_up(
+pub async fn measure_backup(
     cluster: &Cluster,
     leader: &NodeName,
     connections: &Connections,
-    material: &Arc<Material>,
+    fixture: &Arc<Fixture>,
     keys: u64,
 ) -> anyhow::Result<Vec<Figure>> {
-    at_rest(cluster, &leader.region).await?;
+    wait_until_idle(cluster, &leader.region).await?;
     let load = Duration::from_secs(2);
     let full = connections
-        .closed(Operation::Encrypt, material, CALLERS, load)
+        .closed(Operation::Encrypt, fixture, CALLERS, load)
         .await?;
     let rate = (full.per_second() / 2.0).max(1.0);
     let before = memory(cluster, leader)?.resident_bytes;
     let alone = back_up(cluster, leader).await?;
     let (mut ratios, mut slowest) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
-        let encrypt = |load| connections.open_at(Operation::Encrypt, material, rate, load);
-        let p99_ms = |measured: &Measured| Latency::of(&measured.latency_us).p99_us as f64 / 1_000.0;
-        let is_made = AtomicBool::new(false);
+        let encrypt = |load| connections.open_at(Operation::Encrypt, fixture, rate, load);
+        let p99_ms = |measured: &LoadResult| Latency::of(&measured.latency_us).p99_us as f64 / 1_000.0;
+        let is_finished = AtomicBool::new(false);
         let meanwhile = async {
             let mut all = encrypt(SLICE).await?;
-            while !is_made.load(Ordering::Relaxed) {
+            while !is_finished.load(Ordering::Relaxed) {
                 all.add(&encrypt(SLICE).await?)?;
             }
             all.without_failures()
         };
         let making = async {
-            let made = back_up(cluster, leader).await;
-            is_made.store(true, Ordering::Relaxed);
-            made
+            let backup = back_up(cluster, leader).await;
+            is_finished.store(true, Ordering::Relaxed);
+            backup
         };
-        let (beside, made) = tokio::join!(meanwhile, making);
-        let (beside, quiet) = (p99_ms(&beside?), p99_ms(&encrypt(made?.took).await?));
+        let (beside, backup) = tokio::join!(meanwhile, making);
+        let (beside, quiet) = (p99_ms(&beside?), p99_ms(&encrypt(backup?.took).await?));
         ratios.push(beside / quiet.max(0.001));
         slowest.push(beside);
     }

@@ -6,8 +6,8 @@ use crate::bench::http::callers::{Call, Callers, Signing, Target};
 use crate::bench::load::each_of;
 use crate::bench::operations::{CALLERS, PLAINTEXT_BYTES};
 use crate::bench::report::{Figure, Threshold, median};
-use crate::bench::run::Form;
-use crate::bench::scale::{at_rest, processor_seconds};
+use crate::bench::run::Settings;
+use crate::bench::scale::{processor_seconds, wait_until_idle};
 use crate::cluster::{ACCOUNT, Cluster, Endpoint};
 use crate::names::NodeName;
 use anyhow::Context;
@@ -22,10 +22,10 @@ use tonic::transport::Channel;
 /// An account with one user, and one key without a policy.
 const EMPTY_ACCOUNT: &str = "444455556666";
 
-struct Part<'a> {
+struct DecisionBench<'a> {
     cluster: &'a Cluster,
     node: &'a NodeName,
-    form: &'a Form,
+    settings: &'a Settings,
     callers: Callers,
     iam: IamClient<Channel>,
 }
@@ -34,7 +34,11 @@ struct Part<'a> {
 ///
 /// # Errors
 /// When a call is not answered as its policies say.
-pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyhow::Result<Vec<Figure>> {
+pub async fn decisions(
+    cluster: &Cluster,
+    node: &NodeName,
+    settings: &Settings,
+) -> anyhow::Result<Vec<Figure>> {
     let target = Target::new(
         cluster.port(node, Endpoint::Http),
         &cluster.client_ca(),
@@ -44,21 +48,21 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
         Callers::new(&target, CALLERS),
         IamClient::new(cluster.caller_channel(node)?),
     );
-    let part = Part {
+    let part = DecisionBench {
         cluster,
         node,
-        form,
+        settings,
         callers,
         iam,
     };
-    let thousand = if form.smoke { 10 } else { 1_000 };
+    let thousand = if settings.smoke { 10 } else { 1_000 };
     cluster.make_administrator_at_home(ACCOUNT).await?;
-    let stranger = cluster.make_administrator_at_home(EMPTY_ACCOUNT).await?;
-    let create = Call::new(&target, &node.region, &stranger, "CreateKey", "{}");
-    let made: Value = serde_json::from_slice(&part.callers.call(0, &create.sign()?).await?.1)?;
+    let outsider = cluster.make_administrator_at_home(EMPTY_ACCOUNT).await?;
+    let create = Call::new(&target, &node.region, &outsider, "CreateKey", "{}");
+    let created: Value = serde_json::from_slice(&part.callers.call(0, &create.sign()?).await?.1)?;
     let plain = part.encrypt(
-        &stranger,
-        made["KeyMetadata"]["Arn"]
+        &outsider,
+        created["KeyMetadata"]["Arn"]
             .as_str()
             .context("CreateKey returned no ARN")?,
     );
@@ -72,7 +76,7 @@ pub async fn decisions(cluster: &Cluster, node: &NodeName, form: &Form) -> anyho
         part.compare(name, &part.encrypt(&application, &guarded), &plain, 1.1)
             .await?,
     ];
-    figures.push(part.refusals(&stranger, &guarded, 20 * thousand).await?);
+    figures.push(part.refusals(&outsider, &guarded, 20 * thousand).await?);
 
     let (users, grants) = (5 * thousand, 50 * thousand);
     each_of(users - 3, |number| {
@@ -191,7 +195,7 @@ fn key_policy() -> String {
     }
 }
 
-impl Part<'_> {
+impl DecisionBench<'_> {
     fn iam(
         &self,
         action: &str,
@@ -210,9 +214,9 @@ impl Part<'_> {
 
     async fn user(&self, name: &str) -> anyhow::Result<AwsCredentials> {
         self.iam("CreateUser", &[("UserName", name)]).await?;
-        let made = self.iam("CreateAccessKey", &[("UserName", name)]).await?;
+        let created = self.iam("CreateAccessKey", &[("UserName", name)]).await?;
         let text = |member: &str| {
-            made["AccessKey"][member]
+            created["AccessKey"][member]
                 .as_str()
                 .map(str::to_owned)
                 .context("CreateAccessKey returned no credentials")
@@ -249,7 +253,7 @@ impl Part<'_> {
     }
 
     async fn key(&self, policy: Option<String>) -> anyhow::Result<String> {
-        let made = self
+        let created = self
             .cluster
             .kms(self.node)?
             .create_key(CreateKeyRequest {
@@ -257,23 +261,23 @@ impl Part<'_> {
                 ..Default::default()
             })
             .await?;
-        Ok(made
+        Ok(created
             .into_inner()
             .key_metadata
             .context("CreateKey returned no ARN")?
             .arn)
     }
 
-    fn worked(&self) -> anyhow::Result<f64> {
+    fn cpu_seconds(&self) -> anyhow::Result<f64> {
         processor_seconds(self.cluster, &self.cluster.nodes_of(&self.node.region))
     }
 
     /// Makes a grant for each of so many volumes; gives what one has cost.
     async fn grant(&self, key: &str, first: u64, count: u64) -> anyhow::Result<f64> {
-        if !self.form.smoke {
-            at_rest(self.cluster, &self.node.region).await?;
+        if !self.settings.smoke {
+            wait_until_idle(self.cluster, &self.node.region).await?;
         }
-        let (kms, before) = (self.cluster.kms(self.node)?, self.worked()?);
+        let (kms, before) = (self.cluster.kms(self.node)?, self.cpu_seconds()?);
         each_of(count, |number| {
             let request = CreateGrantRequest {
                 key_id: key.to_owned(),
@@ -290,7 +294,7 @@ impl Part<'_> {
             async move { Ok(kms.create_grant(request).await.map(drop)?) }
         })
         .await?;
-        Ok((self.worked()? - before) / count as f64)
+        Ok((self.cpu_seconds()? - before) / count as f64)
     }
 
     fn encrypt(&self, caller: &AwsCredentials, key: &str) -> Call {
@@ -317,16 +321,16 @@ impl Part<'_> {
         ratio_max: f64,
     ) -> anyhow::Result<Figure> {
         let cost = async |call| {
-            let before = self.worked()?;
+            let before = self.cpu_seconds()?;
             let measured = self
                 .callers
-                .closed(call, Signing::EachCall, self.form.load)
+                .closed(call, Signing::EachCall, self.settings.load)
                 .await?
                 .without_failures()?;
-            anyhow::Ok((self.worked()? - before) / measured.succeeded as f64)
+            anyhow::Ok((self.cpu_seconds()? - before) / measured.succeeded as f64)
         };
         let (mut costs, mut ratios) = (Vec::new(), Vec::new());
-        for _ in 0..self.form.repetitions {
+        for _ in 0..self.settings.repetitions {
             let (without, with) = (cost(plain).await?, cost(call).await?);
             costs.push(with);
             ratios.push(with / without);
@@ -335,13 +339,13 @@ impl Part<'_> {
     }
 
     /// In seconds.
-    async fn refused_after(&self, call: &Call) -> anyhow::Result<f64> {
+    async fn time_denial(&self, call: &Call) -> anyhow::Result<f64> {
         let (signed, began) = (call.sign()?, Instant::now());
-        let (_, answer) = self.callers.call(0, &signed).await?;
+        let (_, response) = self.callers.call(0, &signed).await?;
         let took = began.elapsed().as_secs_f64();
         anyhow::ensure!(
-            String::from_utf8_lossy(&answer).contains("AccessDenied"),
-            "{answer:?}"
+            String::from_utf8_lossy(&response).contains("AccessDenied"),
+            "{response:?}"
         );
         Ok(took)
     }
@@ -349,20 +353,20 @@ impl Part<'_> {
     /// How much longer a call takes than the same about a key without policy and grants.
     async fn slow(&self, name: String, call: &Call, quick: &Call) -> anyhow::Result<Figure> {
         let mut times = Vec::new();
-        for _ in 0..10 * self.form.repetitions {
-            times.push(self.refused_after(call).await? - self.refused_after(quick).await?);
+        for _ in 0..10 * self.settings.repetitions {
+            times.push(self.time_denial(call).await? - self.time_denial(quick).await?);
         }
         Ok(Figure::plain(name, median(&times) * 1e3, "ms").must_be(Threshold::Below(5.0)))
     }
 
     /// A stranger asks for the key, and for one that is not there, in random order.
-    async fn refusals(&self, stranger: &AwsCredentials, key: &str, rounds: u64) -> anyhow::Result<Figure> {
+    async fn refusals(&self, outsider: &AwsCredentials, key: &str, rounds: u64) -> anyhow::Result<Figure> {
         let missing = format!("{}000000000000", &key[..key.len() - 12]);
-        let asked = [self.encrypt(stranger, key), self.encrypt(stranger, &missing)];
+        let requests = [self.encrypt(outsider, key), self.encrypt(outsider, &missing)];
         let mut times_us = [Vec::new(), Vec::new()];
         for _ in 0..rounds {
             let which = rand::random_range(0..2);
-            times_us[which].push(self.refused_after(&asked[which]).await? * 1e6);
+            times_us[which].push(self.time_denial(&requests[which]).await? * 1e6);
         }
         let [forbidden, missing] = times_us.map(|times| median(&times));
         Ok(

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const DRAINED_WITHIN: Duration = Duration::from_secs(1_200);
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// On a cluster of three regions of one node each, which is up.
 ///
@@ -51,7 +51,7 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
         }
     })
     .await?;
-    drained(cluster, sender).await?;
+    wait_until_drained(cluster, sender).await?;
     receivers.iter().try_for_each(|node| cluster.stop(node))?;
     each_of(count, |number| {
         let (mut kms, key_id) = (connections.client(number), keys[number].clone());
@@ -63,14 +63,14 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
     })
     .await?;
     anyhow::ensure!(
-        untold(cluster, sender).await? == count * 2,
+        outbox_depth(cluster, sender).await? == count * 2,
         "the outboxes do not hold every changed key"
     );
     tokio::time::sleep(rest).await;
     let before = memory(cluster, sender)?.resident_bytes;
     let (began, worked) = (Instant::now(), processor_seconds(cluster, &nodes[..1])?);
     cluster.start_all()?;
-    let most = drained(cluster, sender).await?;
+    let most = wait_until_drained(cluster, sender).await?;
     let took = began.elapsed().as_secs_f64();
     let worked = processor_seconds(cluster, &nodes[..1])? - worked;
     Ok(vec![
@@ -91,7 +91,7 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
     ])
 }
 
-async fn untold(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
+async fn outbox_depth(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
     let request = DescribeReplicationRequest {
         limit: Some(1),
         ..Default::default()
@@ -105,17 +105,17 @@ async fn untold(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
 }
 
 /// Waits until nothing is left to tell; gives the most memory that the sender had.
-async fn drained(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
+async fn wait_until_drained(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
     let (began, mut most) = (Instant::now(), 0);
     loop {
         most = most.max(memory(cluster, sender)?.resident_bytes);
-        match untold(cluster, sender).await? {
+        match outbox_depth(cluster, sender).await? {
             0 => return Ok(most),
             left => anyhow::ensure!(
                 began.elapsed() < DRAINED_WITHIN,
                 "timed out with an outbox depth of {left}"
             ),
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

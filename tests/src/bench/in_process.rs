@@ -5,7 +5,7 @@ use crate::bench::operations::{Operation, PLAINTEXT_BYTES};
 use crate::bench::report::{Figure, Threshold, median};
 use anyhow::Context;
 use kms_crypto::material::{KeyMaterial, MaterialName};
-use kms_crypto::wrap::{MaterialPlace, WrappingKey};
+use kms_crypto::wrap::{MaterialContext, WrappingKey};
 use kms_crypto::{signing, symmetric};
 use kms_domain::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::vocabulary::{
@@ -232,8 +232,8 @@ fn material_name(material_id: MaterialId) -> anyhow::Result<MaterialName> {
     })
 }
 
-fn place(region: &RegionName, name: MaterialName) -> MaterialPlace<'_> {
-    MaterialPlace {
+fn place(region: &RegionName, name: MaterialName) -> MaterialContext<'_> {
+    MaterialContext {
         cluster: "bench",
         region,
         name,

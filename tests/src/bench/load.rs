@@ -17,11 +17,11 @@ const SIGNIFICANT_DIGITS: u8 = 3;
 /// Requests under way at a time in an open loop; more are sent late, and their lateness is counted.
 const IN_FLIGHT_MAX: usize = 20_000;
 /// Calls under way at a time where things are made.
-const MADE_AT_ONCE: usize = 128;
+const CONCURRENT_CALLS_MAX: usize = 128;
 
 /// What one load measured.
 #[derive(Debug, Clone)]
-pub struct Measured {
+pub struct LoadResult {
     /// Successful calls.
     pub succeeded: u64,
     /// Failed calls.
@@ -34,7 +34,7 @@ pub struct Measured {
     pub latency_us: Histogram<u64>,
 }
 
-impl Measured {
+impl LoadResult {
     fn new() -> anyhow::Result<Self> {
         Ok(Self {
             succeeded: 0,
@@ -45,16 +45,16 @@ impl Measured {
         })
     }
 
-    fn note(&mut self, outcome: Result<(), String>, latency: Duration) {
+    fn record(&mut self, outcome: Result<(), String>, latency: Duration) {
         match outcome {
             Ok(()) => {
                 self.succeeded += 1;
                 let us = u64::try_from(latency.as_micros()).unwrap_or(LATENCY_US_MAX);
                 self.latency_us.saturating_record(us.min(LATENCY_US_MAX));
             }
-            Err(said) => {
+            Err(error) => {
                 self.failed += 1;
-                self.first_failure.get_or_insert(said);
+                self.first_failure.get_or_insert(error);
             }
         }
     }
@@ -104,7 +104,7 @@ impl Measured {
 ///
 /// # Errors
 /// When a caller panicked.
-pub async fn closed_loop<F, C>(callers: usize, duration: Duration, call: C) -> anyhow::Result<Measured>
+pub async fn closed_loop<F, C>(callers: usize, duration: Duration, call: C) -> anyhow::Result<LoadResult>
 where
     F: Future<Output = Result<(), String>> + Send,
     C: Fn(usize, u64) -> F + Clone + Send + Sync + 'static,
@@ -115,18 +115,18 @@ where
     for caller in 0..callers {
         let call = call.clone();
         tasks.spawn(async move {
-            let mut own = Measured::new()?;
+            let mut own = LoadResult::new()?;
             let mut number = 0;
             while Instant::now() < deadline {
                 let sent = Instant::now();
                 let outcome = call(caller, number).await;
-                own.note(outcome, sent.elapsed());
+                own.record(outcome, sent.elapsed());
                 number += 1;
             }
             anyhow::Ok(own)
         });
     }
-    let mut all = Measured::new()?;
+    let mut all = LoadResult::new()?;
     while let Some(own) = tasks.join_next().await {
         all.add(&own.context("a caller panicked")??)?;
     }
@@ -144,15 +144,15 @@ where
     F: Future<Output = anyhow::Result<T>> + Send + 'static,
 {
     let mut calls = (0..usize::try_from(count)?).map(call);
-    let mut tasks: JoinSet<_> = calls.by_ref().take(MADE_AT_ONCE).collect();
-    let mut answers = Vec::new();
+    let mut tasks: JoinSet<_> = calls.by_ref().take(CONCURRENT_CALLS_MAX).collect();
+    let mut responses = Vec::new();
     while let Some(answer) = tasks.join_next().await {
-        answers.push(answer??);
+        responses.push(answer??);
         if let Some(next) = calls.next() {
             tasks.spawn(next);
         }
     }
-    Ok(answers)
+    Ok(responses)
 }
 
 /// `per_second` calls a second for `duration`, latency counted from when each was to be sent. `call` is given the
@@ -160,7 +160,7 @@ where
 ///
 /// # Errors
 /// When a call panicked.
-pub async fn open_loop<F, C>(per_second: f64, duration: Duration, call: C) -> anyhow::Result<Measured>
+pub async fn open_loop<F, C>(per_second: f64, duration: Duration, call: C) -> anyhow::Result<LoadResult>
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
     C: Fn(u64) -> F,
@@ -169,7 +169,7 @@ where
     let began = Instant::now();
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut tasks = JoinSet::new();
-    let mut all = Measured::new()?;
+    let mut all = LoadResult::new()?;
     for number in 0_u32.. {
         let intended = began + Duration::from_secs_f64(f64::from(number) / per_second);
         if intended >= began + duration {
@@ -185,12 +185,12 @@ where
         });
         while let Some(done) = tasks.try_join_next() {
             let (outcome, latency) = done.context("a call panicked")?;
-            all.note(outcome, latency);
+            all.record(outcome, latency);
         }
     }
     while let Some(done) = tasks.join_next().await {
         let (outcome, latency) = done.context("a call panicked")?;
-        all.note(outcome, latency);
+        all.record(outcome, latency);
     }
     all.took = began.elapsed();
     Ok(all)
@@ -202,7 +202,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     #[tokio::test]
-    async fn an_open_loop_does_not_hide_a_stall() -> anyhow::Result<()> {
+    async fn open_loop_counts_a_stall_as_latency() -> anyhow::Result<()> {
         let began = Instant::now();
         let measured = open_loop(500.0, Duration::from_millis(400), move |_| async move {
             // Nobody is answered in the first 200 ms.
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_loop_counts_failures_apart() -> anyhow::Result<()> {
+    async fn closed_loop_counts_failures_separately() -> anyhow::Result<()> {
         let failed = Arc::new(AtomicBool::new(false));
         let measured = closed_loop(2, Duration::from_millis(100), move |_, _| {
             let fails = !failed.swap(true, Ordering::Relaxed);

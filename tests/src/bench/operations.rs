@@ -1,6 +1,6 @@
 //! The measured calls, and the connections they go over.
 
-use crate::bench::load::{Measured, closed_loop, open_loop};
+use crate::bench::load::{LoadResult, closed_loop, open_loop};
 use crate::client::{Credentials, Kms, exception};
 use crate::cluster::Cluster;
 use anyhow::Context;
@@ -54,7 +54,7 @@ impl fmt::Display for Operation {
 
 /// Keys and a ciphertext to work with.
 #[derive(Debug)]
-pub struct Material {
+pub struct Fixture {
     /// The encrypting key's id.
     pub key_id: String,
     /// The id of a key that signs by ECDSA on P-256.
@@ -67,13 +67,13 @@ pub struct Material {
     pub ciphertext: Vec<u8>,
 }
 
-impl Material {
+impl Fixture {
     /// Makes keys and a ciphertext.
     ///
     /// # Errors
     /// What the node answers.
     pub async fn make(kms: &mut Kms) -> anyhow::Result<Self> {
-        let key_id = make_key(kms, CreateKeyRequest::default()).await?;
+        let key_id = create_key(kms, CreateKeyRequest::default()).await?;
         let plaintext = vec![0x5a; PLAINTEXT_BYTES];
         let request = EncryptRequest {
             key_id: key_id.clone(),
@@ -83,23 +83,23 @@ impl Material {
         let ciphertext = kms.encrypt(request).await?.into_inner().ciphertext_blob;
         Ok(Self {
             key_id,
-            p256_key_id: make_key(kms, signs("ECC_NIST_P256")).await?,
-            rsa_2048_key_id: make_key(kms, signs("RSA_2048")).await?,
+            p256_key_id: create_key(kms, signing_key_request("ECC_NIST_P256")).await?,
+            rsa_2048_key_id: create_key(kms, signing_key_request("RSA_2048")).await?,
             plaintext,
             ciphertext,
         })
     }
 }
 
-async fn make_key(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::Result<String> {
-    let made = kms.create_key(request).await?.into_inner();
-    Ok(made
+async fn create_key(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::Result<String> {
+    let created = kms.create_key(request).await?.into_inner();
+    Ok(created
         .key_metadata
         .context("CreateKey returned no metadata")?
         .key_id)
 }
 
-fn signs(spec: &str) -> CreateKeyRequest {
+fn signing_key_request(spec: &str) -> CreateKeyRequest {
     CreateKeyRequest {
         key_spec: Some(spec.to_owned()),
         key_usage: Some("SIGN_VERIFY".to_owned()),
@@ -145,13 +145,13 @@ impl Connections {
     pub async fn closed(
         &self,
         operation: Operation,
-        material: &Arc<Material>,
+        fixture: &Arc<Fixture>,
         callers: usize,
         duration: Duration,
-    ) -> anyhow::Result<Measured> {
-        let (connections, material) = (self.clone(), Arc::clone(material));
+    ) -> anyhow::Result<LoadResult> {
+        let (connections, fixture) = (self.clone(), Arc::clone(fixture));
         closed_loop(callers, duration, move |caller, _| {
-            call(connections.client(caller), operation, Arc::clone(&material))
+            call(connections.client(caller), operation, Arc::clone(&fixture))
         })
         .await
     }
@@ -163,32 +163,32 @@ impl Connections {
     pub async fn open_at(
         &self,
         operation: Operation,
-        material: &Arc<Material>,
+        fixture: &Arc<Fixture>,
         per_second: f64,
         duration: Duration,
-    ) -> anyhow::Result<Measured> {
+    ) -> anyhow::Result<LoadResult> {
         open_loop(per_second, duration, |number| {
             let connection = usize::try_from(number).unwrap_or(0);
-            call(self.client(connection), operation, Arc::clone(material))
+            call(self.client(connection), operation, Arc::clone(fixture))
         })
         .await
     }
 }
 
-async fn call(mut kms: Kms, operation: Operation, material: Arc<Material>) -> Result<(), String> {
-    let key_id = || material.key_id.clone();
+async fn call(mut kms: Kms, operation: Operation, fixture: Arc<Fixture>) -> Result<(), String> {
+    let key_id = || fixture.key_id.clone();
     match operation {
         Operation::Encrypt => {
             let request = EncryptRequest {
                 key_id: key_id(),
-                plaintext: material.plaintext.clone(),
+                plaintext: fixture.plaintext.clone(),
                 ..Default::default()
             };
             kms.encrypt(request).await.map(drop)
         }
         Operation::Decrypt => {
             let request = DecryptRequest {
-                ciphertext_blob: Some(material.ciphertext.clone()),
+                ciphertext_blob: Some(fixture.ciphertext.clone()),
                 ..Default::default()
             };
             kms.decrypt(request).await.map(drop)
@@ -202,27 +202,27 @@ async fn call(mut kms: Kms, operation: Operation, material: Arc<Material>) -> Re
             kms.generate_data_key(request).await.map(drop)
         }
         Operation::SignP256 => {
-            let request = sign(&material.p256_key_id, "ECDSA_SHA_256", &material);
+            let request = sign(&fixture.p256_key_id, "ECDSA_SHA_256", &fixture);
             kms.sign(request).await.map(drop)
         }
         Operation::SignRsa2048 => {
-            let request = sign(&material.rsa_2048_key_id, "RSASSA_PSS_SHA_256", &material);
+            let request = sign(&fixture.rsa_2048_key_id, "RSASSA_PSS_SHA_256", &fixture);
             kms.sign(request).await.map(drop)
         }
         Operation::CreateKey => kms.create_key(CreateKeyRequest::default()).await.map(drop),
     }
-    .map_err(|status| in_words(&status))
+    .map_err(|status| format_status(&status))
 }
 
-fn sign(key_id: &str, algorithm: &str, material: &Material) -> SignRequest {
+fn sign(key_id: &str, algorithm: &str, fixture: &Fixture) -> SignRequest {
     SignRequest {
         key_id: key_id.to_owned(),
-        message: material.plaintext.clone(),
+        message: fixture.plaintext.clone(),
         signing_algorithm: algorithm.to_owned(),
         ..Default::default()
     }
 }
 
-fn in_words(status: &Status) -> String {
+fn format_status(status: &Status) -> String {
     format!("{:?} {}: {}", status.code(), exception(status), status.message())
 }

@@ -1,7 +1,7 @@
 //! The figures, each with its ratio to its ceiling and, in the full form, whether its threshold is met.
 
 use crate::bench::ceilings::Appends;
-use crate::bench::load::Measured;
+use crate::bench::load::LoadResult;
 use serde::Serialize;
 use std::fmt::Write;
 
@@ -93,7 +93,7 @@ impl Figure {
     }
 
     /// The rate of a load.
-    pub fn rate(name: impl Into<String>, measured: &Measured) -> Self {
+    pub fn rate(name: impl Into<String>, measured: &LoadResult) -> Self {
         Self {
             latency: Some(Latency::of(&measured.latency_us)),
             failed: measured.failed,
@@ -192,10 +192,10 @@ impl Report {
             );
             writeln!(text, "{}", line.trim_end())?;
             if figure.failed > 0 {
-                let said = figure.first_failure.as_deref().unwrap_or_default();
+                let error = figure.first_failure.as_deref().unwrap_or_default();
                 writeln!(
                     text,
-                    "    failed requests: {}; first error: {said}",
+                    "    failed requests: {}; first error: {error}",
                     figure.failed
                 )?;
             }

@@ -1,12 +1,12 @@
 //! The order of a run. Loads take turns with the echo, so that what the machine does beside it hits both alike.
 
-use crate::bench::backup::backed_up;
+use crate::bench::backup::measure_backup;
 use crate::bench::ceilings::{Appends, GROUP, raw_appends, redb_appends};
 use crate::bench::echo::{EchoProcess, Protocol};
 use crate::bench::http::run::aws_clients;
 use crate::bench::in_process::{Signers, decrypt_by_materials};
-use crate::bench::load::Measured;
-use crate::bench::operations::{CALLERS, Connections, Material, Operation};
+use crate::bench::load::LoadResult;
+use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
 use crate::bench::report::{Figure, Latency, Report, Threshold, median};
 use crate::bench::scale::{
     Memory, fill, folder_bytes, memory, mib, replicated_key, restart, visible_in_peer,
@@ -24,11 +24,11 @@ use std::time::Duration;
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
 /// How often memory and disk are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long and how often.
 #[derive(Debug, Clone)]
-pub struct Form {
+pub struct Settings {
     /// Only whether everything works: short, no thresholds.
     pub smoke: bool,
     /// Only this operation and the echo.
@@ -49,7 +49,7 @@ pub struct Form {
     pub rest: Duration,
 }
 
-impl Form {
+impl Settings {
     /// The full form: many short turns, of which the median counts, because what the host of this machine takes away
     /// comes and goes within seconds.
     pub fn full(keys: u64) -> Self {
@@ -98,7 +98,7 @@ const TURNS: [Turn; 10] = [
     (Operation::CreateKey, true),
 ];
 
-impl Form {
+impl Settings {
     fn turns(&self) -> impl Iterator<Item = Turn> {
         let only = self.only;
         TURNS
@@ -111,66 +111,72 @@ impl Form {
 ///
 /// # Errors
 /// When a step does not work.
-pub async fn run(cluster: &Cluster, form: &Form, out: &mut (impl Write + Send)) -> anyhow::Result<Report> {
+pub async fn run(
+    cluster: &Cluster,
+    settings: &Settings,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<Report> {
     let [here, there] = cluster.regions() else {
         anyhow::bail!("the bench needs two regions");
     };
     let mut figures = Vec::new();
-    tokio::time::sleep(form.rest).await;
+    tokio::time::sleep(settings.rest).await;
     figures.extend(idle_memory(cluster, here)?);
     writeln!(out, "measuring the disk")?;
-    let disk = disk(cluster, form)?;
+    let disk = disk(cluster, settings)?;
     let leader = until("a leader", LEADER_WITHIN, || cluster.leader(here)).await?;
     writeln!(out, "measuring {here}, led by {leader}")?;
     let mut bench = Bench::new(cluster, leader).await?;
-    if form.aws_clients_only {
-        return report(form, bench.aws_clients(form, out).await?);
+    if settings.aws_clients_only {
+        return report(settings, bench.aws_clients(settings, out).await?);
     }
-    if form.sizes_only {
-        writeln!(out, "creating {} keys and restarting a node", form.keys)?;
-        return report(form, sizes(cluster, &bench, form.keys).await?);
+    if settings.sizes_only {
+        writeln!(out, "creating {} keys and restarting a node", settings.keys)?;
+        return report(settings, sizes(cluster, &bench, settings.keys).await?);
     }
-    bench.turns(form, out).await?;
+    bench.turns(settings, out).await?;
     figures.extend(bench.signers.figures());
     figures.extend(bench.rates(&disk)?);
-    if form.only.is_some_and(|only| only != Operation::Encrypt) {
-        return report(form, figures);
+    if settings.only.is_some_and(|only| only != Operation::Encrypt) {
+        return report(settings, figures);
     }
-    figures.push(bench.open_loop(form).await?);
+    figures.push(bench.open_loop(settings).await?);
     let storms = Turns {
-        count: form.repetitions.min(3),
-        load: form.load,
-        rest: form.rest / 2,
+        count: settings.repetitions.min(3),
+        load: settings.load,
+        rest: settings.rest / 2,
     };
     writeln!(out, "measuring Encrypt during RSA-4096 key generation")?;
-    figures.extend(encrypt_beside_generation(&bench.leader, &bench.material, storms).await?);
-    if form.only.is_some() {
-        return report(form, figures);
+    figures.extend(encrypt_beside_generation(&bench.leader, &bench.fixture, storms).await?);
+    if settings.only.is_some() {
+        return report(settings, figures);
     }
     writeln!(out, "measuring the HTTP API")?;
-    figures.extend(bench.aws_clients(form, out).await?);
+    figures.extend(bench.aws_clients(settings, out).await?);
     figures.extend(disk.figures());
-    figures.extend(tokio::task::block_in_place(|| decrypt_by_materials(form.load))?);
+    figures.extend(tokio::task::block_in_place(|| {
+        decrypt_by_materials(settings.load)
+    })?);
     let leader = until("a leader", LEADER_WITHIN, || cluster.leader(here)).await?;
-    writeln!(out, "creating {} keys and restarting a node", form.keys)?;
-    let keys = fill(cluster, &leader, &bench.leader, &bench.material, form.keys).await?;
+    writeln!(out, "creating {} keys and restarting a node", settings.keys)?;
+    let keys = fill(cluster, &leader, &bench.leader, &bench.fixture, settings.keys).await?;
     figures.extend(restarted(cluster, &leader, keys).await?);
     writeln!(out, "measuring replication latency to {there}")?;
-    let round_trip = bench.round_trip(form).await?;
-    figures.extend(peer(cluster, here, there, form, &disk, &round_trip).await?);
-    report(form, figures)
+    let round_trip = bench.round_trip(settings).await?;
+    figures.extend(peer(cluster, here, there, settings, &disk, &round_trip).await?);
+    report(settings, figures)
 }
 
 /// The figures of a run.
 ///
 /// # Errors
 /// When the processors cannot be counted.
-pub fn report(form: &Form, mut figures: Vec<Figure>) -> anyhow::Result<Report> {
-    if form.smoke {
+pub fn report(settings: &Settings, mut figures: Vec<Figure>) -> anyhow::Result<Report> {
+    if settings.smoke {
         figures.iter_mut().for_each(|figure| figure.met = None);
     }
     Ok(Report {
-        form: if form.smoke { "smoke" } else { "full" },
+        form: if settings.smoke { "smoke" } else { "full" },
         processors: std::thread::available_parallelism()?.get(),
         figures,
     })
@@ -196,14 +202,14 @@ struct Disk {
     redb_grouped: Appends,
 }
 
-fn disk(cluster: &Cluster, form: &Form) -> anyhow::Result<Disk> {
+fn disk(cluster: &Cluster, settings: &Settings) -> anyhow::Result<Disk> {
     let folder = cluster.folder();
     tokio::task::block_in_place(|| {
         Ok(Disk {
-            raw_single: raw_appends(folder, 1, form.load)?,
-            raw_grouped: raw_appends(folder, GROUP, form.load)?,
-            redb_single: redb_appends(folder, 1, form.load)?,
-            redb_grouped: redb_appends(folder, GROUP, form.load)?,
+            raw_single: raw_appends(folder, 1, settings.load)?,
+            raw_grouped: raw_appends(folder, GROUP, settings.load)?,
+            redb_single: redb_appends(folder, 1, settings.load)?,
+            redb_grouped: redb_appends(folder, GROUP, settings.load)?,
         })
     })
 }
@@ -223,10 +229,10 @@ struct Bench<'a> {
     leader: Connections,
     follower: Connections,
     echo: Connections,
-    material: Arc<Material>,
+    fixture: Arc<Fixture>,
     signers: Signers,
-    loads: BTreeMap<Turn, (Measured, Vec<f64>)>,
-    echoes: Option<Measured>,
+    loads: BTreeMap<Turn, (LoadResult, Vec<f64>)>,
+    echoes: Option<LoadResult>,
     // Ends with the bench.
     _echo: EchoProcess,
     cluster: &'a Cluster,
@@ -242,12 +248,12 @@ impl<'a> Bench<'a> {
             .context("the region has no followers")?;
         let address = |node: &NodeName| cluster.address(node, Endpoint::Client);
         let process = EchoProcess::start(cluster, &leader, Protocol::Grpc).await?;
-        let material = Material::make(&mut cluster.kms(&leader)?).await?;
+        let fixture = Fixture::make(&mut cluster.kms(&leader)?).await?;
         Ok(Self {
             leader: Connections::open(cluster, &address(&leader))?,
             follower: Connections::open(cluster, &address(&follower))?,
             echo: Connections::open(cluster, &process.address())?,
-            material: Arc::new(material),
+            fixture: Arc::new(fixture),
             signers: Signers::new()?,
             loads: BTreeMap::new(),
             echoes: None,
@@ -259,40 +265,40 @@ impl<'a> Bench<'a> {
 
     /// Echo, load, echo, load, ..., echo: each load is held against the mean of the echoes around it, and what signs also
     /// against the time that signing takes without a server, measured in the same turn.
-    async fn turns(&mut self, form: &Form, out: &mut (impl Write + Send)) -> anyhow::Result<()> {
+    async fn turns(&mut self, settings: &Settings, out: &mut (impl Write + Send)) -> anyhow::Result<()> {
         // Connections are opened by their first calls, and caches filled: no part of what is measured.
         for connections in [&self.echo, &self.leader, &self.follower] {
             connections
-                .closed(Operation::Encrypt, &self.material, CALLERS, form.load / 3)
+                .closed(Operation::Encrypt, &self.fixture, CALLERS, settings.load / 3)
                 .await?;
         }
-        for repetition in 1..=form.repetitions {
-            let mut before = self.echo_turn(form).await?;
-            for turn in form.turns() {
+        for repetition in 1..=settings.repetitions {
+            let mut before = self.echo_turn(settings).await?;
+            for turn in settings.turns() {
                 let (operation, on_leader) = turn;
                 let connections = if on_leader { &self.leader } else { &self.follower };
                 let measured = connections
-                    .closed(operation, &self.material, CALLERS, form.load)
+                    .closed(operation, &self.fixture, CALLERS, settings.load)
                     .await?;
                 if operation == Operation::CreateKey {
                     // Nodes go on writing images and snapshots of the new keys for a while.
-                    tokio::time::sleep(form.rest).await;
+                    tokio::time::sleep(settings.rest).await;
                 }
-                let after = self.echo_turn(form).await?;
+                let after = self.echo_turn(settings).await?;
                 let echo = f64::midpoint(before, after).max(1.0);
                 let signers = &mut self.signers;
                 let ceiling =
-                    tokio::task::block_in_place(|| signers.ceiling(operation, echo, form.load / 2))?;
+                    tokio::task::block_in_place(|| signers.ceiling(operation, echo, settings.load / 2))?;
                 let ratio = measured.per_second() / ceiling;
                 before = after;
                 writeln!(
                     out,
                     "  {repetition}/{} {operation:<16} {:<9} {:>9.0}/s  {ratio:.2} of {ceiling:.0}/s",
-                    form.repetitions,
+                    settings.repetitions,
                     place(on_leader),
                     measured.per_second()
                 )?;
-                self.note(turn, &measured, ratio)?;
+                self.record(turn, &measured, ratio)?;
             }
             let leads = self.cluster.leader(&self.leader_name.region).await?;
             anyhow::ensure!(
@@ -304,10 +310,10 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    async fn echo_turn(&mut self, form: &Form) -> anyhow::Result<f64> {
+    async fn echo_turn(&mut self, settings: &Settings) -> anyhow::Result<f64> {
         let measured = self
             .echo
-            .closed(Operation::Encrypt, &self.material, CALLERS, form.load)
+            .closed(Operation::Encrypt, &self.fixture, CALLERS, settings.load)
             .await?;
         match &mut self.echoes {
             Some(all) => all.add(&measured)?,
@@ -316,7 +322,7 @@ impl<'a> Bench<'a> {
         Ok(measured.per_second())
     }
 
-    fn note(&mut self, turn: Turn, measured: &Measured, ratio: f64) -> anyhow::Result<()> {
+    fn record(&mut self, turn: Turn, measured: &LoadResult, ratio: f64) -> anyhow::Result<()> {
         match self.loads.get_mut(&turn) {
             Some((all, ratios)) => {
                 all.add(measured)?;
@@ -361,12 +367,23 @@ impl<'a> Bench<'a> {
         Ok(figures)
     }
 
-    async fn aws_clients(&self, form: &Form, out: &mut (impl Write + Send)) -> anyhow::Result<Vec<Figure>> {
-        aws_clients(self.cluster, &self.leader_name, &self.material.key_id, form, out).await
+    async fn aws_clients(
+        &self,
+        settings: &Settings,
+        out: &mut (impl Write + Send),
+    ) -> anyhow::Result<Vec<Figure>> {
+        aws_clients(
+            self.cluster,
+            &self.leader_name,
+            &self.fixture.key_id,
+            settings,
+            out,
+        )
+        .await
     }
 
     /// Encrypt at half of what the leader can do: what callers of a region that is not overloaded see.
-    async fn open_loop(&self, form: &Form) -> anyhow::Result<Figure> {
+    async fn open_loop(&self, settings: &Settings) -> anyhow::Result<Figure> {
         let (measured, _) = self
             .loads
             .get(&(Operation::Encrypt, true))
@@ -374,7 +391,7 @@ impl<'a> Bench<'a> {
         let rate = (measured.per_second() / 2.0).max(1.0);
         let measured = self
             .leader
-            .open_at(Operation::Encrypt, &self.material, rate, form.load)
+            .open_at(Operation::Encrypt, &self.fixture, rate, settings.load)
             .await?;
         let ratio = measured.per_second() / rate;
         let name = "Encrypt 1 KiB, open loop at half that rate";
@@ -382,10 +399,10 @@ impl<'a> Bench<'a> {
     }
 
     /// One caller of the echo: what a round trip costs here.
-    async fn round_trip(&self, form: &Form) -> anyhow::Result<Latency> {
+    async fn round_trip(&self, settings: &Settings) -> anyhow::Result<Latency> {
         let measured = self
             .echo
-            .closed(Operation::Encrypt, &self.material, 1, form.load)
+            .closed(Operation::Encrypt, &self.fixture, 1, settings.load)
             .await?;
         Ok(Latency::of(&measured.latency_us))
     }
@@ -395,12 +412,12 @@ impl<'a> Bench<'a> {
 async fn sizes(cluster: &Cluster, bench: &Bench<'_>, keys: u64) -> anyhow::Result<Vec<Figure>> {
     let nodes = cluster.nodes_of(&bench.leader_name.region);
     let (mut most_memory, mut most_disk) = (0, 0);
-    let filling = fill(cluster, &bench.leader_name, &bench.leader, &bench.material, keys);
+    let filling = fill(cluster, &bench.leader_name, &bench.leader, &bench.fixture, keys);
     let mut filling = std::pin::pin!(filling);
     let keys = loop {
         tokio::select! {
             keys = &mut filling => break keys?,
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         for node in &nodes {
             most_memory = most_memory.max(memory(cluster, node)?.resident_bytes);
@@ -420,8 +437,8 @@ async fn sizes(cluster: &Cluster, bench: &Bench<'_>, keys: u64) -> anyhow::Resul
         ),
     ];
     figures.extend(restarted(cluster, &bench.leader_name, keys).await?);
-    let (leader, material) = (&bench.leader_name, &bench.material);
-    figures.extend(backed_up(cluster, leader, &bench.leader, material, keys).await?);
+    let (leader, fixture) = (&bench.leader_name, &bench.fixture);
+    figures.extend(measure_backup(cluster, leader, &bench.leader, fixture, keys).await?);
     let disk: anyhow::Result<Vec<u64>> = nodes
         .iter()
         .map(|node| Ok(folder_bytes(&cluster.node(node).data())?))
@@ -461,7 +478,7 @@ async fn peer(
     cluster: &Cluster,
     here: &str,
     there: &str,
-    form: &Form,
+    settings: &Settings,
     disk: &Disk,
     round_trip: &Latency,
 ) -> anyhow::Result<Vec<Figure>> {
@@ -470,7 +487,7 @@ async fn peer(
     let leader_there = until("a leader", LEADER_WITHIN, || cluster.leader(there)).await?;
     let (mut kms_here, mut kms_there) = (cluster.kms(&leader_here)?, cluster.kms(&leader_there)?);
     let key = replicated_key(&mut kms_here, &kms_there, there).await?;
-    let seen = visible_in_peer(&mut kms_here, &mut kms_there, &key, form.changes).await?;
+    let seen = visible_in_peer(&mut kms_here, &mut kms_there, &key, settings.changes).await?;
     let latency = Latency::of(&seen);
     let commit = Latency::of(&disk.redb_single.sync_us).p50_us;
     let unit = round_trip.p50_us + 2 * commit;

@@ -1,6 +1,6 @@
 //! Figures that are no rate: memory at rest, restart with many keys, and how soon a peer region sees a change.
 
-use crate::bench::operations::{CALLERS, Connections, Material, Operation};
+use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
 use crate::client::Kms;
 use crate::cluster::Cluster;
 use crate::names::NodeName;
@@ -114,7 +114,7 @@ pub async fn fill(
     cluster: &Cluster,
     leader: &NodeName,
     connections: &Connections,
-    material: &Arc<Material>,
+    fixture: &Arc<Fixture>,
     count: u64,
 ) -> anyhow::Result<u64> {
     loop {
@@ -122,13 +122,13 @@ pub async fn fill(
         if keys >= count {
             return Ok(keys);
         }
-        let made = connections
-            .closed(Operation::CreateKey, material, CALLERS, KEYS_AT_ONCE)
+        let created = connections
+            .closed(Operation::CreateKey, fixture, CALLERS, KEYS_AT_ONCE)
             .await?;
         anyhow::ensure!(
-            made.succeeded > 0,
+            created.succeeded > 0,
             "cannot create more keys: {:?}",
-            made.first_failure
+            created.first_failure
         );
     }
 }
@@ -157,8 +157,8 @@ pub async fn replicated_key(here: &mut Kms, there: &Kms, region: &str) -> anyhow
         multi_region: Some(true),
         ..Default::default()
     };
-    let made = here.create_key(request).await?.into_inner();
-    let key_id = made
+    let created = here.create_key(request).await?.into_inner();
+    let key_id = created
         .key_metadata
         .context("CreateKey returned no metadata")?
         .key_id;
@@ -223,7 +223,7 @@ pub async fn visible_in_peer(
 }
 
 /// Nodes go on writing images and snapshots of new keys for a while.
-pub(super) async fn at_rest(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
+pub(super) async fn wait_until_idle(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(region);
     until("the nodes to become idle", Duration::from_secs(600), || async {
         let before = processor_seconds(cluster, &nodes)?;

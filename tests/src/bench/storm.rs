@@ -1,7 +1,7 @@
 //! Whether Encrypt on a node feels that RSA-4096 keys are made there as fast as the node makes them.
 
-use crate::bench::load::Measured;
-use crate::bench::operations::{CALLERS, Connections, Material, Operation};
+use crate::bench::load::LoadResult;
+use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
 use crate::bench::report::{Figure, Threshold, median};
 use kms_proto::kms::v1::CreateKeyRequest;
 use std::sync::Arc;
@@ -29,16 +29,16 @@ pub struct Turns {
 /// When a caller panicked.
 pub async fn encrypt_beside_generation(
     leader: &Connections,
-    material: &Arc<Material>,
+    fixture: &Arc<Fixture>,
     turns: Turns,
 ) -> anyhow::Result<Vec<Figure>> {
-    let encrypt = || leader.closed(Operation::Encrypt, material, CALLERS, turns.load);
-    let made = Arc::new(AtomicU32::new(0));
+    let encrypt = || leader.closed(Operation::Encrypt, fixture, CALLERS, turns.load);
+    let created = Arc::new(AtomicU32::new(0));
     let mut ratios = Vec::new();
-    let mut beside: Option<Measured> = None;
+    let mut beside: Option<LoadResult> = None;
     for _ in 0..turns.count {
         let without = encrypt().await?.per_second().max(1.0);
-        let storm = storm(leader, &made);
+        let storm = storm(leader, &created);
         let measured = encrypt().await?;
         drop(storm);
         ratios.push(measured.per_second() / without);
@@ -54,16 +54,16 @@ pub async fn encrypt_beside_generation(
             // Key generation may use half of the processors.
             .ratio_must_be(Threshold::AtLeast(0.5))
     });
-    let keys = f64::from(made.load(Ordering::Relaxed));
-    let made = Figure::plain("RSA-4096 keys generated meanwhile", keys, "keys");
-    Ok(figure.into_iter().chain([made]).collect())
+    let keys = f64::from(created.load(Ordering::Relaxed));
+    let created = Figure::plain("RSA-4096 keys generated meanwhile", keys, "keys");
+    Ok(figure.into_iter().chain([created]).collect())
 }
 
 /// Makes keys until it is dropped, and counts them.
-fn storm(leader: &Connections, made: &Arc<AtomicU32>) -> JoinSet<()> {
+fn storm(leader: &Connections, created: &Arc<AtomicU32>) -> JoinSet<()> {
     let mut callers = JoinSet::new();
     for caller in 0..GENERATORS {
-        let (mut kms, made) = (leader.client(caller), Arc::clone(made));
+        let (mut kms, created) = (leader.client(caller), Arc::clone(created));
         callers.spawn(async move {
             loop {
                 let request = CreateKeyRequest {
@@ -72,7 +72,7 @@ fn storm(leader: &Connections, made: &Arc<AtomicU32>) -> JoinSet<()> {
                     ..Default::default()
                 };
                 if kms.create_key(request).await.is_ok() {
-                    made.fetch_add(1, Ordering::Relaxed);
+                    created.fetch_add(1, Ordering::Relaxed);
                 }
                 // A refusal comes at once; without this the callers and not the keys would be the load.
                 tokio::time::sleep(Duration::from_millis(20)).await;

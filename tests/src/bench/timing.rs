@@ -16,7 +16,7 @@ use std::hint::black_box;
 use std::time::Instant;
 
 /// dudect calls a difference found above this.
-const T_FOUND: f64 = 4.5;
+const T_SIGNIFICANT: f64 = 4.5;
 
 /// Times above this quantile are interrupts and the scheduler, not the code.
 const KEPT_QUANTILE: f64 = 0.9;
@@ -25,7 +25,7 @@ const KEPT_QUANTILE: f64 = 0.9;
 const MESSAGES: usize = 64;
 
 /// One kind of damage, done to many messages.
-struct Damage {
+struct Corruption {
     name: &'static str,
     inputs: Vec<Vec<u8>>,
 }
@@ -36,7 +36,7 @@ struct Damage {
 /// When a key cannot be made, or something damaged opens.
 pub fn compare(rounds: u32) -> anyhow::Result<String> {
     let mut table = format!(
-        "{:<22} {:<22} {:<22} {:>10} {:>10} {:>7}  (significant above {T_FOUND})\n",
+        "{:<22} {:<22} {:<22} {:>10} {:>10} {:>7}  (significant above {T_SIGNIFICANT})\n",
         "SUBJECT", "CORRUPTED", "CORRUPTED", "MEAN NS", "MEAN NS", "|T|"
     );
     symmetric_ciphertexts(rounds, &mut table)?;
@@ -56,36 +56,36 @@ fn symmetric_ciphertexts(rounds: u32, table: &mut String) -> anyhow::Result<()> 
         material_id: MaterialId([9; 32]),
     };
     let context = EncryptionContext::new(BTreeMap::new())?;
-    let seal = || symmetric::encrypt(key, &name, &context, &[0x5a; 4_096], &mut rand::rng());
-    let length = seal()?.len();
-    let damages = vec![
-        Damage::to("salt", 51, seal)?,
-        Damage::to("commitment, first byte", 83, seal)?,
-        Damage::to("commitment, last byte", 114, seal)?,
-        Damage::to("body", 115 + 2_000, seal)?,
-        Damage::to("tag", length - 1, seal)?,
-        Damage::to("tag (control)", length - 1, seal)?,
+    let encrypt = || symmetric::encrypt(key, &name, &context, &[0x5a; 4_096], &mut rand::rng());
+    let length = encrypt()?.len();
+    let corruptions = vec![
+        Corruption::to("salt", 51, encrypt)?,
+        Corruption::to("commitment, first byte", 83, encrypt)?,
+        Corruption::to("commitment, last byte", 114, encrypt)?,
+        Corruption::to("body", 115 + 2_000, encrypt)?,
+        Corruption::to("tag", length - 1, encrypt)?,
+        Corruption::to("tag (control)", length - 1, encrypt)?,
     ];
     let refuse = |input: &[u8]| symmetric::decrypt(key, &name, &context, input).is_err();
-    report("symmetric, 4 KiB", &damages, rounds, refuse, table)
+    report("symmetric, 4 KiB", &corruptions, rounds, refuse, table)
 }
 
 fn rsa_ciphertexts(rounds: u32, table: &mut String) -> anyhow::Result<()> {
     let material = KeyMaterial::generate(KeySpec::Rsa2048, &mut rand::rng())?;
     let algorithm = EncryptionAlgorithm::RsaesOaepSha256;
-    let seal_with = |algorithm| rsa_oaep::encrypt(&material, algorithm, b"attack at dawn");
-    let seal = || seal_with(algorithm);
-    let length = seal()?.len();
-    let damages = vec![
-        Damage::to("first bits", 1, seal)?,
-        Damage::to("last byte", length - 1, seal)?,
-        Damage::to("last byte (control)", length - 1, seal)?,
-        Damage::of("OAEP of another digest", || {
-            Ok(seal_with(EncryptionAlgorithm::RsaesOaepSha1)?)
+    let encrypt_with = |algorithm| rsa_oaep::encrypt(&material, algorithm, b"attack at dawn");
+    let encrypt = || encrypt_with(algorithm);
+    let length = encrypt()?.len();
+    let corruptions = vec![
+        Corruption::to("first bits", 1, encrypt)?,
+        Corruption::to("last byte", length - 1, encrypt)?,
+        Corruption::to("last byte (control)", length - 1, encrypt)?,
+        Corruption::of("OAEP of another digest", || {
+            Ok(encrypt_with(EncryptionAlgorithm::RsaesOaepSha1)?)
         })?,
     ];
     let refuse = |input: &[u8]| rsa_oaep::decrypt(&material, algorithm, input).is_err();
-    report("RSA_2048 OAEP", &damages, rounds / 20, refuse, table)
+    report("RSA_2048 OAEP", &corruptions, rounds / 20, refuse, table)
 }
 
 fn macs(rounds: u32, table: &mut String) -> anyhow::Result<()> {
@@ -93,16 +93,16 @@ fn macs(rounds: u32, table: &mut String) -> anyhow::Result<()> {
     let message = [0x5a; 256];
     let tag = mac::generate(&material, MacAlgorithm::HmacSha256, &message)?;
     let same = || anyhow::Ok(tag.clone());
-    let damages = vec![
-        Damage::to("first byte", 0, same)?,
-        Damage::to("last byte", 31, same)?,
-        Damage::to("last byte (control)", 31, same)?,
+    let corruptions = vec![
+        Corruption::to("first byte", 0, same)?,
+        Corruption::to("last byte", 31, same)?,
+        Corruption::to("last byte (control)", 31, same)?,
     ];
     let refuse = |input: &[u8]| mac::verify(&material, MacAlgorithm::HmacSha256, &message, input).is_err();
-    report("HMAC_256", &damages, rounds, refuse, table)
+    report("HMAC_256", &corruptions, rounds, refuse, table)
 }
 
-impl Damage {
+impl Corruption {
     fn of(name: &'static str, make: impl Fn() -> anyhow::Result<Vec<u8>>) -> anyhow::Result<Self> {
         let inputs: anyhow::Result<Vec<_>> = (0..MESSAGES).map(|_| make()).collect();
         Ok(Self {
@@ -126,12 +126,12 @@ impl Damage {
 
 fn report(
     subject: &str,
-    damages: &[Damage],
+    corruptions: &[Corruption],
     rounds: u32,
     refuse: impl Fn(&[u8]) -> bool,
     table: &mut String,
 ) -> anyhow::Result<()> {
-    let times = time(damages, rounds, refuse)?;
+    let times = time(corruptions, rounds, refuse)?;
     let samples: Vec<Sample> = times.into_iter().map(Sample::of).collect();
     for (i, first) in samples.iter().enumerate() {
         for (j, second) in samples.iter().enumerate().skip(i + 1) {
@@ -139,11 +139,11 @@ fn report(
             writeln!(
                 table,
                 "{subject:<22} {:<22} {:<22} {:>10.0} {:>10.0} {t:>7.2}{}",
-                damages[i].name,
-                damages[j].name,
+                corruptions[i].name,
+                corruptions[j].name,
                 first.mean,
                 second.mean,
-                if t > T_FOUND { "  SIGNIFICANT" } else { "" }
+                if t > T_SIGNIFICANT { "  SIGNIFICANT" } else { "" }
             )?;
         }
     }
@@ -151,21 +151,29 @@ fn report(
 }
 
 /// Nanoseconds of each refusal, by kind of damage; the kinds come in random order.
-fn time(damages: &[Damage], rounds: u32, refuse: impl Fn(&[u8]) -> bool) -> anyhow::Result<Vec<Vec<f64>>> {
-    let kinds: Vec<usize> = (0..damages.len()).collect();
-    let mut times = vec![Vec::new(); damages.len()];
-    let total = usize::try_from(rounds)? * damages.len();
+fn time(
+    corruptions: &[Corruption],
+    rounds: u32,
+    refuse: impl Fn(&[u8]) -> bool,
+) -> anyhow::Result<Vec<Vec<f64>>> {
+    let kinds: Vec<usize> = (0..corruptions.len()).collect();
+    let mut times = vec![Vec::new(); corruptions.len()];
+    let total = usize::try_from(rounds)? * corruptions.len();
     for _ in 0..total {
         let kind = *kinds
             .choose(&mut rand::rng())
             .context("no corruption is defined")?;
         // A copy of its own, so that no kind's bytes are warmer than another's.
-        let input = damages[kind].inputs.choose(&mut rand::rng()).cloned();
+        let input = corruptions[kind].inputs.choose(&mut rand::rng()).cloned();
         let input = input.context("the corruption has no inputs")?;
         let began = Instant::now();
         let refused = refuse(black_box(&input));
         let took = began.elapsed();
-        anyhow::ensure!(refused, "a corrupted input was accepted: {}", damages[kind].name);
+        anyhow::ensure!(
+            refused,
+            "a corrupted input was accepted: {}",
+            corruptions[kind].name
+        );
         times[kind].push(took.as_secs_f64() * 1e9);
     }
     Ok(times)

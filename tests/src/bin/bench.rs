@@ -4,7 +4,7 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use kms_tests::bench::echo::{self, Protocol};
 use kms_tests::bench::operations::Operation;
-use kms_tests::bench::run::{Form, report, run};
+use kms_tests::bench::run::{Settings, report, run};
 use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
 use kms_tests::bench::{audit, decisions, drain, http};
@@ -110,8 +110,8 @@ fn main() -> anyhow::Result<ExitCode> {
         _ => runtime.block_on(async {
             tokio::select! {
                 code = bench(&arguments) => code,
-                told = told_to_end() => {
-                    told?;
+                signal = told_to_end() => {
+                    signal?;
                     anyhow::bail!("interrupted")
                 }
             }
@@ -121,16 +121,16 @@ fn main() -> anyhow::Result<ExitCode> {
 
 async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout();
-    let form = if arguments.smoke {
-        Form::smoke()
+    let settings = if arguments.smoke {
+        Settings::smoke()
     } else {
-        Form::full(arguments.keys)
+        Settings::full(arguments.keys)
     };
-    let form = Form {
+    let settings = Settings {
         only: arguments.only,
         aws_clients_only: arguments.aws_clients_only,
         sizes_only: arguments.sizes_only,
-        ..form
+        ..settings
     };
     let (regions, nodes) = match arguments.part {
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
@@ -147,19 +147,19 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         cluster.bring_up_region(REGIONS[0]).await?;
         let leader = wait_for_leader(&cluster, REGIONS[0]).await?;
         let figures = match arguments.part {
-            Some(Part::Audit) => audit::cost(&cluster, &leader, &form).await?,
+            Some(Part::Audit) => audit::cost(&cluster, &leader, &settings).await?,
             Some(Part::Search { records }) => audit::long_trail(&cluster, &leader, records).await?,
-            Some(Part::Decisions) => decisions::decisions(&cluster, &leader, &form).await?,
+            Some(Part::Decisions) => decisions::decisions(&cluster, &leader, &settings).await?,
             Some(Part::Drain) => {
                 cluster.bring_up().await?;
-                drain::drain(&cluster, arguments.keys, form.rest).await?
+                drain::drain(&cluster, arguments.keys, settings.rest).await?
             }
             _ => {
-                must_be_locked(&cluster, &form)?;
-                return run(&cluster, &form, &mut out).await;
+                must_be_locked(&cluster, &settings)?;
+                return run(&cluster, &settings, &mut out).await;
             }
         };
-        report(&form, figures)
+        report(&settings, figures)
     }
     .await
     .with_context(|| format!("the benchmark was aborted; its logs are in {}", folder.display()));
@@ -191,14 +191,14 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 
 /// What is promised is promised of nodes with locked memory, and the cluster's mode lets them go on without. A part of the bench
 /// says so, and goes on.
-fn must_be_locked(cluster: &Cluster, form: &Form) -> anyhow::Result<()> {
+fn must_be_locked(cluster: &Cluster, settings: &Settings) -> anyhow::Result<()> {
     for node in cluster.nodes_of(REGIONS[0]) {
         if memory(cluster, &node)?.locked_bytes > 0 {
             continue;
         }
         let why = format!("{node} could not lock its memory (mlockall): raise RLIMIT_MEMLOCK");
-        let is_part = form.only.is_some() || form.aws_clients_only || form.sizes_only;
-        anyhow::ensure!(form.smoke || is_part, "{why}");
+        let is_part = settings.only.is_some() || settings.aws_clients_only || settings.sizes_only;
+        anyhow::ensure!(settings.smoke || is_part, "{why}");
         skipped("bench with locked memory", &why);
     }
     Ok(())

@@ -50,8 +50,8 @@ fn main() -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         tokio::select! {
             verdict = chaos(&arguments) => verdict,
-            told = told_to_end() => {
-                told?;
+            signal = told_to_end() => {
+                signal?;
                 anyhow::bail!("interrupted")
             }
         }

@@ -37,8 +37,8 @@ fn main() -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         tokio::select! {
             verdict = soak(&arguments) => verdict,
-            told = told_to_end() => {
-                told?;
+            signal = told_to_end() => {
+                signal?;
                 anyhow::bail!("interrupted")
             }
         }

@@ -35,20 +35,20 @@ const REGION_HELD_AT_LEAST: Duration = Duration::from_secs(4);
 
 /// A fault that was carried out.
 #[derive(Debug, Clone)]
-pub struct Done {
+pub struct FaultResult {
     /// The fault.
     pub fault: Fault,
     /// Which nodes, and what followed.
     pub detail: String,
     /// From the kill of a leader until a write and a read succeeded through every survivor.
-    pub fail_over: Option<Duration>,
+    pub failover: Option<Duration>,
     /// What did not come back, in words.
     pub not_recovered: Option<String>,
 }
 
 /// Hurts and mends a cluster.
 #[derive(Debug)]
-pub struct Conductor<'a> {
+pub struct FaultInjector<'a> {
     cluster: &'a mut Cluster,
     publisher: Publisher,
     random: SmallRng,
@@ -57,7 +57,7 @@ pub struct Conductor<'a> {
     other_program: Option<PathBuf>,
 }
 
-impl<'a> Conductor<'a> {
+impl<'a> FaultInjector<'a> {
     /// Puts links between the regions, and makes a key in each region to probe it with.
     ///
     /// # Errors
@@ -70,11 +70,11 @@ impl<'a> Conductor<'a> {
                 .into_iter()
                 .next()
                 .context("the region has no nodes")?;
-            let answer = cluster
+            let response = cluster
                 .kms(&node)?
                 .create_key(within(CreateKeyRequest::default(), WORKING_WITHIN))
                 .await?;
-            let key = answer
+            let key = response
                 .into_inner()
                 .key_metadata
                 .context("CreateKey returned no metadata")?;
@@ -99,7 +99,7 @@ impl<'a> Conductor<'a> {
     ///
     /// # Errors
     /// When the fault could not be carried out. That it was not recovered from is no error but a result.
-    pub async fn carry_out(&mut self, step: &Step) -> anyhow::Result<Done> {
+    pub async fn inject(&mut self, step: &Step) -> anyhow::Result<FaultResult> {
         tokio::time::sleep(step.quiet).await;
         let region = &step.fault.region;
         let nodes = self.cluster.nodes_of(region);
@@ -120,18 +120,19 @@ impl<'a> Conductor<'a> {
             FaultKind::WipeAndReplace => return self.wipe(step, any).await,
             FaultKind::StopRegion => return self.stop_region(step, region).await,
             FaultKind::KillAll => return self.kill_all(step).await,
-            FaultKind::CutLinks => self.hurt_links(step, FaultProxy::cut).await?,
+            FaultKind::CutLinks => self.impair_links(step, FaultProxy::cut).await?,
             FaultKind::CutLinksOneWay => {
                 let way = self.some_way();
-                self.hurt_links(step, |link| link.cut_one_way(way)).await?
+                self.impair_links(step, |link| link.cut_one_way(way)).await?
             }
             FaultKind::DelayLinks => {
                 let delay = Duration::from_millis(self.random.random_range(50..400));
-                self.hurt_links(step, |link| link.delay(delay)).await?
+                self.impair_links(step, |link| link.delay(delay)).await?
             }
             FaultKind::LimitLinks => {
                 let bytes_per_second = self.random.random_range(1_000..8_000);
-                self.hurt_links(step, |link| link.limit(bytes_per_second)).await?
+                self.impair_links(step, |link| link.limit(bytes_per_second))
+                    .await?
             }
             FaultKind::BreakLinks => self.break_links(step).await?,
             FaultKind::FreezeNode => self.freeze(step, std::slice::from_ref(any)).await?,
@@ -145,12 +146,12 @@ impl<'a> Conductor<'a> {
             FaultKind::PromoteNeedlessly => self.promote_needlessly(step).await?,
             FaultKind::PromoteCutOff => self.promote_cut_off(step).await?,
         };
-        let trouble = self.ready(std::slice::from_ref(region)).await;
-        Ok(done(step, detail, None, &trouble))
+        let problems = self.ready(std::slice::from_ref(region)).await;
+        Ok(done(step, detail, None, &problems))
     }
 
     /// Tells callers and other regions which nodes there are now.
-    async fn make_members_known(&mut self) -> anyhow::Result<()> {
+    async fn publish_members(&mut self) -> anyhow::Result<()> {
         self.publisher.publish(self.cluster)?;
         self.links = until("new links", WORKING_WITHIN, || RegionLinks::between(self.cluster)).await?;
         Ok(())
@@ -161,49 +162,49 @@ impl<'a> Conductor<'a> {
         nodes.into_iter().filter(|other| other != node).collect()
     }
 
-    async fn kill_one(&mut self, step: &Step, victim: &NodeName, leads: bool) -> anyhow::Result<Done> {
+    async fn kill_one(&mut self, step: &Step, victim: &NodeName, leads: bool) -> anyhow::Result<FaultResult> {
         let survivors = self.others(victim);
         let began = Instant::now();
         tokio::task::block_in_place(|| self.cluster.kill(victim))?;
-        let mut trouble = Vec::new();
+        let mut problems = Vec::new();
         let working = self.working(&survivors, began).await;
-        let fail_over = match &working {
+        let failover = match &working {
             Ok(took) => leads.then_some(*took),
             Err(error) => {
-                trouble.push(format!("without {victim}: {error:#}"));
+                problems.push(format!("without {victim}: {error:#}"));
                 None
             }
         };
         tokio::time::sleep(step.held).await;
         self.cluster.start(victim)?;
-        trouble.extend(self.ready(std::slice::from_ref(&victim.region)).await);
+        problems.extend(self.ready(std::slice::from_ref(&victim.region)).await);
         let took = working.map_or_else(|_| "never".to_owned(), |took| format!("{} ms", took.as_millis()));
         Ok(done(
             step,
             format!("{victim}; time until the other nodes served: {took}"),
-            fail_over,
-            &trouble,
+            failover,
+            &problems,
         ))
     }
 
-    async fn wipe(&mut self, step: &Step, victim: &NodeName) -> anyhow::Result<Done> {
+    async fn wipe(&mut self, step: &Step, victim: &NodeName) -> anyhow::Result<FaultResult> {
         let began = Instant::now();
         let newcomer = match wipe_and_replace(self.cluster, victim).await {
             Ok(newcomer) => newcomer,
             Err(error) => {
                 self.leave_members_only(&victim.region).await?;
-                let trouble = [format!("{victim} could not be replaced: {error:#}")];
-                return Ok(done(step, format!("{victim} was not replaced"), None, &trouble));
+                let problems = [format!("{victim} could not be replaced: {error:#}")];
+                return Ok(done(step, format!("{victim} was not replaced"), None, &problems));
             }
         };
-        self.make_members_known().await?;
-        let trouble = self.ready(std::slice::from_ref(&victim.region)).await;
+        self.publish_members().await?;
+        let problems = self.ready(std::slice::from_ref(&victim.region)).await;
         let took = began.elapsed().as_millis();
         Ok(done(
             step,
             format!("{victim} replaced by {newcomer} in {took} ms"),
             None,
-            &trouble,
+            &problems,
         ))
     }
 
@@ -220,16 +221,16 @@ impl<'a> Conductor<'a> {
         self.publisher.publish(self.cluster)
     }
 
-    async fn stop_region(&mut self, step: &Step, region: &str) -> anyhow::Result<Done> {
+    async fn stop_region(&mut self, step: &Step, region: &str) -> anyhow::Result<FaultResult> {
         let nodes = self.cluster.nodes_of(region);
-        let mut trouble = Vec::new();
+        let mut problems = Vec::new();
         for node in &nodes {
             self.cluster.node(node).signal(Signal::SIGTERM)?;
         }
         for node in &nodes {
             let files = self.cluster.node(node);
             if let Err(error) = tokio::task::block_in_place(|| files.wait_gone(STOP_WITHIN)) {
-                trouble.push(format!("SIGTERM to {node}: {error:#}"));
+                problems.push(format!("SIGTERM to {node}: {error:#}"));
                 self.cluster.kill(node)?;
             }
         }
@@ -238,41 +239,41 @@ impl<'a> Conductor<'a> {
         for node in &nodes {
             self.cluster.start(node)?;
         }
-        trouble.extend(self.ready(&[region.to_owned()]).await);
+        problems.extend(self.ready(&[region.to_owned()]).await);
         let took = began.elapsed().as_millis();
         Ok(done(
             step,
             format!("{region} served requests {took} ms after restart"),
             None,
-            &trouble,
+            &problems,
         ))
     }
 
-    async fn kill_all(&mut self, step: &Step) -> anyhow::Result<Done> {
+    async fn kill_all(&mut self, step: &Step) -> anyhow::Result<FaultResult> {
         let nodes = self.cluster.nodes();
         tokio::task::block_in_place(|| self.cluster.kill_all(&nodes))?;
         tokio::time::sleep(step.held).await;
         let began = Instant::now();
         self.cluster.start_all()?;
-        let trouble = self.ready(self.cluster.regions()).await;
+        let problems = self.ready(self.cluster.regions()).await;
         let took = began.elapsed().as_millis();
         Ok(done(
             step,
             format!("all nodes served requests {took} ms after restart"),
             None,
-            &trouble,
+            &problems,
         ))
     }
 
     /// Waits until every node of these regions answers, and says which did not.
     async fn ready(&self, regions: &[String]) -> Vec<String> {
-        let mut trouble = Vec::new();
+        let mut problems = Vec::new();
         for region in regions {
             if let Err(error) = self.cluster.region_ready(region).await {
-                trouble.push(format!("{region}: {error:#}"));
+                problems.push(format!("{region}: {error:#}"));
             }
         }
-        trouble
+        problems
     }
 
     /// Time since `began` until a write and a read have succeeded through each of these nodes.
@@ -316,11 +317,11 @@ async fn probe(mut kms: Kms, key: String) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn done(step: &Step, detail: String, fail_over: Option<Duration>, trouble: &[String]) -> Done {
-    Done {
+fn done(step: &Step, detail: String, failover: Option<Duration>, problems: &[String]) -> FaultResult {
+    FaultResult {
         fault: step.fault.clone(),
         detail,
-        fail_over,
-        not_recovered: (!trouble.is_empty()).then(|| trouble.join("; ")),
+        failover,
+        not_recovered: (!problems.is_empty()).then(|| problems.join("; ")),
     }
 }

@@ -237,16 +237,16 @@ pub struct Claim {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// Which promise.
-    pub promise: &'static str,
+    pub guarantee: &'static str,
     /// What happened.
     pub what: String,
 }
 
 impl Finding {
     /// A broken promise.
-    pub fn new(promise: &'static str, what: impl Into<String>) -> Self {
+    pub fn new(guarantee: &'static str, what: impl Into<String>) -> Self {
         Self {
-            promise,
+            guarantee,
             what: what.into(),
         }
     }

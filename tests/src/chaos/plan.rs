@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_makes_one_plan() {
+    fn same_seed_gives_same_plan() {
         let faults = |seed| {
             Plan::long(seed, &regions())
                 .steps
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_short_form_has_every_fault_and_the_long_one_has_each_often() {
+    fn short_and_long_plans_include_every_fault_kind() {
         let plan = Plan::long(1, &regions());
         assert_eq!(plan.planned(FaultKind::KillLeader), 20);
         assert_eq!(plan.planned(FaultKind::KillAll), 10);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn no_operation_may_be_missing() {
+    fn plan_requires_a_minimum_of_every_operation() {
         let plan = Plan::short(1, &regions());
         for kind in Kind::ALL {
             assert!(plan.least.iter().any(|(k, least)| *k == kind && *least > 0));

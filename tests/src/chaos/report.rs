@@ -1,6 +1,6 @@
 //! The verdict, and the table it stands on.
 
-use crate::chaos::faults::Done;
+use crate::chaos::faults::FaultResult;
 use crate::chaos::history::{Event, Finding, Kind, Outcome};
 use crate::chaos::plan::{FaultKind, Plan};
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use std::fmt::Write;
 use std::time::Duration;
 
 /// Findings shown of one promise; the number of the others is said.
-const SHOWN_PER_PROMISE: usize = 8;
+const SHOWN_PER_GUARANTEE: usize = 8;
 
 /// The longest fail-over that the product promises.
-pub const FAIL_OVER_MAX: Duration = Duration::from_secs(2);
+pub const FAILOVER_MAX: Duration = Duration::from_secs(2);
 
 /// What the run proves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct Report {
     /// All calls.
     pub events: Vec<Event>,
     /// Faults carried out.
-    pub done: Vec<Done>,
+    pub done: Vec<FaultResult>,
     /// Faults that could not be carried out, and why.
     pub not_done: Vec<String>,
     /// Broken promises.
@@ -188,17 +188,17 @@ impl Report {
     }
 
     fn write_checks(&self, text: &mut String) -> std::fmt::Result {
-        let mut fail_overs: Vec<Duration> = self.done.iter().filter_map(|done| done.fail_over).collect();
-        fail_overs.sort_unstable();
-        if let Some(slowest) = fail_overs.last() {
-            let late = fail_overs.iter().filter(|took| **took > FAIL_OVER_MAX).count();
+        let mut failovers: Vec<Duration> = self.done.iter().filter_map(|done| done.failover).collect();
+        failovers.sort_unstable();
+        if let Some(slowest) = failovers.last() {
+            let late = failovers.iter().filter(|took| **took > FAILOVER_MAX).count();
             writeln!(
                 text,
                 "\nslowest leader failover {} ms, median {} ms; {late} of {} above {} ms",
                 slowest.as_millis(),
-                fail_overs[fail_overs.len() / 2].as_millis(),
-                fail_overs.len(),
-                FAIL_OVER_MAX.as_millis()
+                failovers[failovers.len() / 2].as_millis(),
+                failovers.len(),
+                FAILOVER_MAX.as_millis()
             )?;
         }
         let Checks {
@@ -221,14 +221,14 @@ impl Report {
         }
         let mut shown: BTreeMap<&str, usize> = BTreeMap::new();
         for finding in &self.findings {
-            let count = shown.entry(finding.promise).or_insert(0);
+            let count = shown.entry(finding.guarantee).or_insert(0);
             *count += 1;
-            if *count <= SHOWN_PER_PROMISE {
-                writeln!(text, "BROKEN: {}: {}", finding.promise, finding.what)?;
+            if *count <= SHOWN_PER_GUARANTEE {
+                writeln!(text, "BROKEN: {}: {}", finding.guarantee, finding.what)?;
             }
         }
-        for (promise, count) in shown.iter().filter(|(_, count)| **count > SHOWN_PER_PROMISE) {
-            writeln!(text, "BROKEN: {promise}: {} more", count - SHOWN_PER_PROMISE)?;
+        for (guarantee, count) in shown.iter().filter(|(_, count)| **count > SHOWN_PER_GUARANTEE) {
+            writeln!(text, "BROKEN: {guarantee}: {} more", count - SHOWN_PER_GUARANTEE)?;
         }
         let verdict = match self.verdict() {
             Verdict::Passed => "PASSED: every guarantee held",

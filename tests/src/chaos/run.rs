@@ -1,6 +1,6 @@
 //! One run from the first process to the verdict.
 
-use crate::chaos::faults::Conductor;
+use crate::chaos::faults::FaultInjector;
 use crate::chaos::history::{Finding, History};
 use crate::chaos::plan::{FaultKind, Plan};
 use crate::chaos::report::{Checks, Report};
@@ -37,23 +37,23 @@ pub async fn run(
     let (publisher, roster) = roster(cluster)?;
     let history = Arc::new(History::default());
     let keys = Arc::new(Keys::default());
-    let mut conductor = Conductor::new(cluster, publisher, &plan).await?;
+    let mut injector = FaultInjector::new(cluster, publisher, &plan).await?;
     let load = Load::start(&plan, &history, &keys, &roster);
     let watch = Watch::start(plan.seed, &history, &keys, &roster);
     let (mut done, mut not_done) = (Vec::new(), Vec::new());
     for (number, step) in (1..).zip(&plan.steps) {
-        let is_named_lost = matches!(
+        let is_declared_lost = matches!(
             step.fault.kind,
             FaultKind::PromoteNeedlessly | FaultKind::PromoteCutOff
         );
-        if is_named_lost {
+        if is_declared_lost {
             history.left_behind(&step.fault.region, Duration::MAX);
         }
-        let carried_out = conductor.carry_out(step).await;
-        if is_named_lost {
+        let injected = injector.inject(step).await;
+        if is_declared_lost {
             history.left_behind(&step.fault.region, CAUGHT_UP_WITHIN);
         }
-        match carried_out {
+        match injected {
             Ok(result) => {
                 writeln!(
                     out,
@@ -63,14 +63,14 @@ pub async fn run(
                     result.fault,
                     result.detail
                 )?;
-                if let Some(trouble) = &result.not_recovered {
-                    writeln!(out, "          NOT RECOVERED: {trouble}")?;
+                if let Some(problems) = &result.not_recovered {
+                    writeln!(out, "          NOT RECOVERED: {problems}")?;
                     history.finding(Finding::new(
                         "the cluster recovers from every fault",
-                        format!("{}: {trouble}", result.fault),
+                        format!("{}: {problems}", result.fault),
                     ));
                 }
-                if let Some(took) = result.fail_over.filter(|took| *took > FAILOVER_WITHIN) {
+                if let Some(took) = result.failover.filter(|took| *took > FAILOVER_WITHIN) {
                     history.finding(Finding::new(
                         "leader failover completes within 4 s",
                         format!(
@@ -97,7 +97,7 @@ pub async fn run(
         began.elapsed().as_secs_f64()
     )?;
     let mut checks = Checks::default();
-    let found = judge(conductor.cluster(), &roster, &history, &mut checks).await;
+    let found = check_end_state(injector.cluster(), &roster, &history, &mut checks).await;
     checks.watched = watch.stop().await;
     checks.claims = u64::try_from(history.all_claims().len()).unwrap_or(u64::MAX);
     let mut findings = history.findings();
@@ -115,7 +115,12 @@ pub async fn run(
 }
 
 /// Heals, and holds what is there against what was promised.
-async fn judge(cluster: &Cluster, roster: &Roster, history: &History, checks: &mut Checks) -> Vec<Finding> {
+async fn check_end_state(
+    cluster: &Cluster,
+    roster: &Roster,
+    history: &History,
+    checks: &mut Checks,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Err(error) = heal(cluster, roster, CONVERGED_WITHIN).await {
         findings.push(Finding::new(
@@ -147,8 +152,8 @@ async fn judge(cluster: &Cluster, roster: &Roster, history: &History, checks: &m
             format!("{error:#}"),
         ));
     }
-    let (opened, unopened) = decrypt_all(roster, history, &observed).await;
-    checks.ciphertexts = opened;
-    findings.extend(unopened);
+    let (decrypted, failures) = decrypt_all(roster, history, &observed).await;
+    checks.ciphertexts = decrypted;
+    findings.extend(failures);
     findings
 }

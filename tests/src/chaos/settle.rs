@@ -143,8 +143,10 @@ async fn read_key(
         key_id: id.clone(),
         ..Default::default()
     };
-    let answer = kms.describe_key(within(request, CALL_WITHIN)).await?.into_inner();
-    let key = answer.key_metadata.context("DescribeKey returned no metadata")?;
+    let response = kms.describe_key(within(request, CALL_WITHIN)).await?.into_inner();
+    let key = response
+        .key_metadata
+        .context("DescribeKey returned no metadata")?;
     let request = ListKeyRotationsRequest {
         key_id: id.clone(),
         include_key_material: Some("ALL_KEY_MATERIAL".to_owned()),
@@ -225,7 +227,7 @@ pub async fn decrypt_all(roster: &Roster, history: &History, observed: &Observed
     // A history of their own: these calls are a check, not traffic.
     let checks = Arc::new(History::default());
     let mut tasks = JoinSet::new();
-    let mut opened = 0;
+    let mut decrypted = 0;
     for region in roster.regions() {
         let nodes = roster.nodes(&region);
         let here = history
@@ -234,7 +236,7 @@ pub async fn decrypt_all(roster: &Roster, history: &History, observed: &Observed
             .filter(|c| observed.contains_key(&(region.clone(), c.key.clone())));
         for (ciphertext, node) in here.zip(nodes.iter().cycle()) {
             if tasks.len() >= CALLS_AT_ONCE {
-                opened += tasks.join_next().await.map_or(0, |done| done.unwrap_or(0));
+                decrypted += tasks.join_next().await.map_or(0, |done| done.unwrap_or(0));
             }
             tasks.spawn(decrypt_at_last(
                 Arc::clone(&checks),
@@ -245,9 +247,9 @@ pub async fn decrypt_all(roster: &Roster, history: &History, observed: &Observed
         }
     }
     while let Some(done) = tasks.join_next().await {
-        opened += done.unwrap_or(0);
+        decrypted += done.unwrap_or(0);
     }
-    (opened, checks.findings())
+    (decrypted, checks.findings())
 }
 
 async fn decrypt_at_last(checks: Arc<History>, region: Name, node: Node, ciphertext: Arc<Ciphertext>) -> u64 {

@@ -48,11 +48,11 @@ impl Watch {
     /// Ends the watch and gives how often a region was asked and answered.
     pub async fn stop(mut self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
-        let mut answers = 0;
+        let mut responses = 0;
         while let Some(ended) = self.tasks.join_next().await {
-            answers += ended.unwrap_or(0);
+            responses += ended.unwrap_or(0);
         }
-        answers
+        responses
     }
 }
 
@@ -64,7 +64,7 @@ async fn watch_region(
     roster: Roster,
     stop: Arc<AtomicBool>,
 ) -> u64 {
-    let mut answers = 0;
+    let mut responses = 0;
     // Per node and key: a node's own view of a key's epoch never goes back, whatever dies meanwhile.
     let mut highest: BTreeMap<(u64, String), (u64, u64)> = BTreeMap::new();
     while !stop.load(Ordering::Relaxed) {
@@ -72,7 +72,7 @@ async fn watch_region(
         if let Some(node) = one_of(&nodes, &mut random)
             && let Ok((shown, _)) = replication(&mut node.admin.clone()).await
         {
-            answers += 1;
+            responses += 1;
             for key in &shown {
                 let now = (epoch_counter(key), key.shared_revision);
                 let before = highest.entry((node.name.id, key.key_id.clone())).or_insert(now);
@@ -84,13 +84,13 @@ async fn watch_region(
                     history.finding(Finding::new("epochs never decrease", what));
                 }
                 *before = (*before).max(now);
-                tell(&keys, &region, key);
+                update_known_key(&keys, &region, key);
             }
             history.claims(shown.iter().filter_map(|key| claim(&region, key)));
         }
         tokio::time::sleep(EVERY).await;
     }
-    answers
+    responses
 }
 
 fn epoch_counter(key: &KeyReplication) -> u64 {
@@ -109,7 +109,7 @@ pub fn claim(region: &Name, key: &KeyReplication) -> Option<Claim> {
     })
 }
 
-fn tell(keys: &Keys, region: &Name, shown: &KeyReplication) {
+fn update_known_key(keys: &Keys, region: &Name, shown: &KeyReplication) {
     let Some(key) = keys.get(&shown.key_id) else {
         return;
     };

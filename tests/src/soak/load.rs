@@ -31,7 +31,7 @@ const CALL_WITHIN: Duration = Duration::from_secs(10);
 
 /// What a burst did.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Done {
+pub(super) struct BurstStats {
     keys: u64,
     connections: u64,
     uses: u64,
@@ -39,13 +39,13 @@ pub(super) struct Done {
     pub(super) failed: u64,
 }
 
-impl Done {
-    fn note(&mut self, outcome: anyhow::Result<()>) {
+impl BurstStats {
+    fn record(&mut self, outcome: anyhow::Result<()>) {
         self.failed += u64::from(outcome.is_err());
     }
 }
 
-impl fmt::Display for Done {
+impl fmt::Display for BurstStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             keys,
@@ -78,7 +78,7 @@ impl Load {
     }
 
     /// Starts the callers of one burst, who make `keys` keys each.
-    pub(super) fn start(&self, cluster: &Cluster, lasts: Duration, keys: u64) -> UnderWay {
+    pub(super) fn start(&self, cluster: &Cluster, lasts: Duration, keys: u64) -> RunningBurst {
         let ends = Instant::now() + lasts;
         let mut callers = JoinSet::new();
         for node in cluster.nodes_of(REGIONS[0]) {
@@ -87,22 +87,22 @@ impl Load {
                 callers.spawn(async move { call(&cluster, &node, &shared_key, keys, ends).await });
             }
         }
-        UnderWay {
+        RunningBurst {
             callers,
-            done: Done::default(),
+            done: BurstStats::default(),
         }
     }
 }
 
 /// A burst.
-pub(super) struct UnderWay {
-    callers: JoinSet<anyhow::Result<Done>>,
-    done: Done,
+pub(super) struct RunningBurst {
+    callers: JoinSet<anyhow::Result<BurstStats>>,
+    done: BurstStats,
 }
 
-impl UnderWay {
+impl RunningBurst {
     /// Waits for its end. Nothing is lost when this is broken off and called again.
-    pub(super) async fn join(&mut self) -> anyhow::Result<Done> {
+    pub(super) async fn join(&mut self) -> anyhow::Result<BurstStats> {
         while let Some(caller) = self.callers.join_next().await {
             let done = caller??;
             self.done.keys += done.keys;
@@ -121,33 +121,33 @@ async fn call(
     shared_key: &str,
     keys: u64,
     ends: Instant,
-) -> anyhow::Result<Done> {
-    let mut done = Done::default();
+) -> anyhow::Result<BurstStats> {
+    let mut done = BurstStats::default();
     while Instant::now() < ends {
         let mut kms = cluster.kms(node)?;
         done.connections += 1;
         if done.keys < keys {
             done.keys += 1;
-            done.note(life_of_a_key(&mut kms).await);
+            done.record(create_use_and_delete_key(&mut kms).await);
         }
         for _ in 0..USES_PER_CONNECTION {
             done.uses += 1;
-            done.note(used(&mut kms, shared_key).await);
+            done.record(encrypt_and_decrypt(&mut kms, shared_key).await);
         }
         let days = 90 + i32::try_from(done.connections % 1_000)?;
-        done.note(rotate_every(&mut kms, shared_key, days).await);
+        done.record(rotate_every(&mut kms, shared_key, days).await);
     }
     Ok(done)
 }
 
-async fn life_of_a_key(kms: &mut Kms) -> anyhow::Result<()> {
+async fn create_use_and_delete_key(kms: &mut Kms) -> anyhow::Result<()> {
     let request = CreateKeyRequest::default();
-    let made = kms.create_key(within(request, CALL_WITHIN)).await?.into_inner();
-    let key_id = made
+    let created = kms.create_key(within(request, CALL_WITHIN)).await?.into_inner();
+    let key_id = created
         .key_metadata
         .context("CreateKey returned no metadata")?
         .key_id;
-    used(kms, &key_id).await?;
+    encrypt_and_decrypt(kms, &key_id).await?;
     let request = ScheduleKeyDeletionRequest {
         key_id,
         pending_window_in_days: Some(7),
@@ -156,14 +156,14 @@ async fn life_of_a_key(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn used(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
+async fn encrypt_and_decrypt(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
     let request = EncryptRequest {
         key_id: key_id.to_owned(),
         plaintext: vec![7; PLAINTEXT_BYTES],
         ..Default::default()
     };
-    let sealed = kms.encrypt(within(request, CALL_WITHIN)).await?.into_inner();
-    decrypt(kms, &sealed.ciphertext_blob).await?;
+    let encrypted = kms.encrypt(within(request, CALL_WITHIN)).await?.into_inner();
+    decrypt(kms, &encrypted.ciphertext_blob).await?;
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
-const PROMISE: &str = "web identities";
+const GUARANTEE: &str = "web identities";
 const DONE_WITHIN: Duration = Duration::from_secs(120);
 
 /// Lets every node fetch keys from these hosts, whose certificates are issued by `ca.pem` in `folder`.
@@ -39,10 +39,9 @@ fn append_to_configs(cluster: &TestCluster, section: &str) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_region() -> anyhow::Result<()>
-{
+async fn web_identity_survives_provider_and_home_region_outages() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped(PROMISE, "CONCORD_PYTHON is not set");
+        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let cluster = TestCluster::make("web_identity", &REGIONS, 1, |_| ()).await?;
@@ -53,39 +52,39 @@ async fn a_job_needs_no_secret_and_goes_on_without_its_provider_and_without_its_
     let run = async |step: &str, rest: &[&str]| {
         let mut arguments = vec![step.to_owned(), path.clone()];
         arguments.extend(rest.iter().map(|argument| (*argument).to_owned()));
-        let said = hostile_http::run(&cluster, "web_identity.py", &arguments, DONE_WITHIN).await?;
-        anyhow::Ok(said.unwrap_or_default().lines().count())
+        let output = hostile_http::run(&cluster, "web_identity.py", &arguments, DONE_WITHIN).await?;
+        anyhow::Ok(output.unwrap_or_default().lines().count())
     };
     run("prepare", &[]).await?;
     allow_issuer(&cluster, &folder, &[format!("localhost:{port}")])?;
     cluster.bring_up().await?;
     cluster.make_aws_profiles().await?;
     let [home, other] = REGIONS;
-    let mut kept = run("use", &[&port, home, other]).await?;
+    let mut passed = run("use", &[&port, home, other]).await?;
     for node in &cluster.nodes_of(home) {
         cluster.kill(node)?;
         cluster.start(node)?;
     }
     cluster.region_ready(home).await?;
-    kept += run("issuer-away", &[home]).await?;
+    passed += run("issuer-away", &[home]).await?;
     let node = cluster.nodes_of(home)[0].clone();
     move_clock(&cluster, &node, DAY_MS / 12)?;
-    kept += run("hours-later", &[home, &port]).await?;
+    passed += run("hours-later", &[home, &port]).await?;
     move_clock(&cluster, &node, DAY_MS)?;
-    kept += run("a-day-later", &[home]).await?;
+    passed += run("a-day-later", &[home]).await?;
     cluster.kill_all(&cluster.nodes_of(home))?;
-    kept += run("home-away", &[other]).await?;
+    passed += run("home-away", &[other]).await?;
     // Nobody can change the role now, and nobody waits for that.
     let role = format!("arn:aws:iam::{ACCOUNT}:role/orders");
     let blocks = |rest: &[&str]| cluster.kmsctl(&[&["--context", other, "blocks"], rest].concat());
     blocks(&["add", &role, "--reason", "INC-4211"])?;
-    kept += run("blocked", &[other]).await?;
+    passed += run("blocked", &[other]).await?;
     let listed = blocks(&["list"])?;
     anyhow::ensure!(listed.contains(&role) && listed.contains("INC-4211"), "{listed}");
     blocks(&["remove", &role])?;
-    kept += run("home-away", &[other]).await?;
-    anyhow::ensure!(kept == 11, "{kept} checks passed, expected 11");
-    figure(PROMISE, "11 checks passed");
+    passed += run("home-away", &[other]).await?;
+    anyhow::ensure!(passed == 11, "{passed} checks passed, expected 11");
+    figure(GUARANTEE, "11 checks passed");
     cluster.passed();
     Ok(())
 }

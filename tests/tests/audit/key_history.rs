@@ -61,8 +61,8 @@ async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Res
         Ok(())
     })
     .await?;
-    let life = ["CreateKey", "ScheduleKeyDeletion", "DeleteKey"];
-    let deleted = history(&cluster, REGION, &keys[0], &life).await?.remove(0);
+    let events = ["CreateKey", "ScheduleKeyDeletion", "DeleteKey"];
+    let deleted = history(&cluster, REGION, &keys[0], &events).await?.remove(0);
     assert_eq!(deleted["eventType"], "AwsServiceEvent");
     assert_eq!(deleted["userIdentity"]["invokedBy"], "AWS Internal");
     cluster.same_state_hash(REGION, SETTLED).await?;
@@ -123,7 +123,7 @@ async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_has_its_history_in_its_own_region() -> anyhow::Result<()> {
+async fn replica_history_is_recorded_in_its_own_region() -> anyhow::Result<()> {
     const OTHER: &str = "eu-west-1";
     let cluster = TestCluster::start("audit_replica", &[REGION, OTHER], 1).await?;
     let key = create_key(&mut any_kms(&cluster, REGION)?, true).await?;
@@ -150,7 +150,7 @@ async fn a_replica_has_its_history_in_its_own_region() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_have_the_form_of_cloudtrail() -> anyhow::Result<()> {
+async fn records_match_the_cloudtrail_format() -> anyhow::Result<()> {
     let cluster = TestCluster::make("audit_records", &[REGION], 1, |_| ()).await?;
     let node = &cluster.nodes()[0];
     let config = cluster.node(node).config();
@@ -168,13 +168,13 @@ async fn records_have_the_form_of_cloudtrail() -> anyhow::Result<()> {
     let rotated = create_key(&mut any_kms(&cluster, REGION)?, false).await?;
     cluster.kmsctl(&["rotation", "enable", &rotated])?;
     move_clock(&cluster, node, 2 * DAY_MS)?;
-    let life = [
+    let events = [
         "CreateKey",
         "GetParametersForImport",
         "ImportKeyMaterial",
         "DeleteExpiredKeyMaterial",
     ];
-    history(&cluster, REGION, imported.trim(), &life).await?;
+    history(&cluster, REGION, imported.trim(), &events).await?;
     move_clock(&cluster, node, 366 * DAY_MS)?;
     until("the automatic rotation", SETTLED, || async {
         let found = search(&cluster, REGION, &["--on", &rotated, "--event", "RotateKey"])?;

@@ -2,7 +2,7 @@
 //! on a connection of its caller's own that is kept.
 
 use crate::aws_profiles::AwsCredentials;
-use crate::bench::load::{Measured, closed_loop};
+use crate::bench::load::{LoadResult, closed_loop};
 use anyhow::Context;
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
@@ -161,7 +161,7 @@ impl Call {
 
 impl Signed {
     /// A form without a signature.
-    pub fn by_nobody(form: String) -> Self {
+    pub fn unsigned_form(form: String) -> Self {
         let headers = [
             (HOST, SERVER_NAME),
             (CONTENT_TYPE, "application/x-www-form-urlencoded"),
@@ -252,7 +252,7 @@ impl Callers {
         call: &Call,
         signing: Signing,
         duration: Duration,
-    ) -> anyhow::Result<Measured> {
+    ) -> anyhow::Result<LoadResult> {
         let signed_once = match signing {
             Signing::Once => Some(call.sign()?),
             Signing::EachCall => None,
@@ -290,9 +290,9 @@ impl Callers {
             Some(kept) if !kept.is_closed() => kept,
             _ => self.connect().await?,
         };
-        let answer = connection.send(request).await?;
-        let status = answer.status();
-        let body = answer.into_body().collect().await?.to_bytes();
+        let response = connection.send(request).await?;
+        let status = response.status();
+        let body = response.into_body().collect().await?.to_bytes();
         // Only what was answered whole can be used again.
         *place = Some(connection);
         Ok((status, body))

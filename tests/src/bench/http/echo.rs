@@ -18,7 +18,7 @@ use tokio_rustls::server::TlsStream;
 /// What Encrypt is asked.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Question {
+struct EchoRequest {
     key_id: String,
     plaintext: String,
 }
@@ -26,17 +26,17 @@ struct Question {
 /// What Encrypt answers.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Answer {
+struct EchoResponse {
     ciphertext_blob: String,
     key_id: String,
 }
 
 /// Not by axum's extractor, which does not take the media type of AWS JSON for JSON.
-async fn echo(body: Bytes) -> Result<Json<Answer>, StatusCode> {
-    let question: Question = serde_json::from_slice(&body).map_err(|_| StatusCode::BAD_REQUEST)?;
-    Ok(Json(Answer {
-        ciphertext_blob: question.plaintext,
-        key_id: question.key_id,
+async fn echo(body: Bytes) -> Result<Json<EchoResponse>, StatusCode> {
+    let request: EchoRequest = serde_json::from_slice(&body).map_err(|_| StatusCode::BAD_REQUEST)?;
+    Ok(Json(EchoResponse {
+        ciphertext_blob: request.plaintext,
+        key_id: request.key_id,
     }))
 }
 

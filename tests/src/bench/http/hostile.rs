@@ -39,7 +39,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// What they do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Harm {
+pub enum Abuse {
     /// Bodies of 1 GiB, without a length.
     LargeBodies,
     /// 1,000 connections whose headers come a byte a second.
@@ -58,7 +58,7 @@ pub enum Harm {
     BadTokens,
 }
 
-impl Harm {
+impl Abuse {
     /// All there are.
     pub const ALL: [Self; 8] = [
         Self::LargeBodies,
@@ -72,7 +72,7 @@ impl Harm {
     ];
 
     /// How often it must have been done before it counts as being done.
-    pub const fn under_way_at(self) -> u64 {
+    pub const fn concurrency(self) -> u64 {
         match self {
             Self::IdleConnections => IDLE,
             Self::SlowHeaders | Self::SlowBodies => SLOW,
@@ -82,7 +82,7 @@ impl Harm {
     }
 }
 
-impl fmt::Display for Harm {
+impl fmt::Display for Abuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::LargeBodies => "bodies of 1 GiB are sent",
@@ -99,7 +99,7 @@ impl fmt::Display for Harm {
 
 /// Where harm is done, and as whom.
 #[derive(Clone)]
-pub struct Enemies {
+pub struct HostileClients {
     /// The node, over HTTP/1.1.
     pub target: Target,
     /// The node, over HTTP/2.
@@ -111,68 +111,68 @@ pub struct Enemies {
 }
 
 /// Harm under way, until it is dropped.
-pub struct Doing {
+pub struct RunningAbuse {
     _tasks: JoinSet<()>,
     done: Arc<AtomicU64>,
 }
 
-impl Doing {
+impl RunningAbuse {
     /// How often it was done.
     pub fn times(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 }
 
-impl Enemies {
+impl HostileClients {
     /// Begins to do harm.
     ///
     /// # Errors
     /// When a request cannot be signed.
-    pub fn begin(&self, harm: Harm) -> anyhow::Result<Doing> {
+    pub fn begin(&self, abuse: Abuse) -> anyhow::Result<RunningAbuse> {
         let (mut tasks, done) = (JoinSet::new(), Arc::new(AtomicU64::new(0)));
-        let signed = self.signed(harm)?;
-        for _ in 0..harm.under_way_at() {
-            let (enemies, done, signed) = (self.clone(), Arc::clone(&done), signed.clone());
+        let signed = self.signed(abuse)?;
+        for _ in 0..abuse.concurrency() {
+            let (hostile, done, signed) = (self.clone(), Arc::clone(&done), signed.clone());
             tasks.spawn(async move {
                 loop {
                     // Whatever the node does about it is right, as long as others are served.
-                    drop(enemies.once(harm, &signed, &done).await);
-                    let many = harm == Harm::IdleConnections;
+                    drop(hostile.once(abuse, &signed, &done).await);
+                    let many = abuse == Abuse::IdleConnections;
                     tokio::time::sleep(if many { MANY_AGAIN_AFTER } else { AGAIN_AFTER }).await;
                 }
             });
         }
-        Ok(Doing { _tasks: tasks, done })
+        Ok(RunningAbuse { _tasks: tasks, done })
     }
 
-    fn signed(&self, harm: Harm) -> anyhow::Result<Signed> {
-        let body = match harm {
-            Harm::BadTokens => {
+    fn signed(&self, abuse: Abuse) -> anyhow::Result<Signed> {
+        let body = match abuse {
+            Abuse::BadTokens => {
                 let token = format!("eyJhbGciOiJSUzI1NiJ9.{}.{}", "e".repeat(500), "A".repeat(342));
-                return Ok(Signed::by_nobody(format!(
+                return Ok(Signed::unsigned_form(format!(
                     "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleSessionName=flood&WebIdentityToken={token}\
                      &RoleArn=arn:aws:iam::111122223333:role/job"
                 )));
             }
-            Harm::DeepJson => [&b"{\"KeyId\":"[..], &vec![b'['; ACCEPTED_BYTES - 16]].concat(),
-            Harm::InvalidUtf8 => vec![0xff; ACCEPTED_BYTES],
+            Abuse::DeepJson => [&b"{\"KeyId\":"[..], &vec![b'['; ACCEPTED_BYTES - 16]].concat(),
+            Abuse::InvalidUtf8 => vec![0xff; ACCEPTED_BYTES],
             _ => b"{}".to_vec(),
         };
         Call::new(&self.target, &self.region, &self.credentials, "Encrypt", body).sign()
     }
 
-    async fn once(&self, harm: Harm, signed: &Signed, done: &AtomicU64) -> anyhow::Result<()> {
-        match harm {
-            Harm::LargeBodies => self.large_body(signed, done).await,
-            Harm::SlowHeaders => self.slowly(b"POST / HTTP/1.1\r\nx-slow: ", done).await,
-            Harm::SlowBodies => {
+    async fn once(&self, abuse: Abuse, signed: &Signed, done: &AtomicU64) -> anyhow::Result<()> {
+        match abuse {
+            Abuse::LargeBodies => self.large_body(signed, done).await,
+            Abuse::SlowHeaders => self.slowly(b"POST / HTTP/1.1\r\nx-slow: ", done).await,
+            Abuse::SlowBodies => {
                 let length = format!("content-length: {ACCEPTED_BYTES}\r\n");
                 self.slowly(&head(signed, &length), done).await
             }
-            Harm::IdleConnections => self.idle(done).await,
-            Harm::RapidResets => self.rapid_resets(done).await,
-            Harm::DeepJson | Harm::InvalidUtf8 | Harm::BadTokens => {
-                self.refused_bodies(harm, signed, done).await
+            Abuse::IdleConnections => self.idle(done).await,
+            Abuse::RapidResets => self.rapid_resets(done).await,
+            Abuse::DeepJson | Abuse::InvalidUtf8 | Abuse::BadTokens => {
+                self.refused_bodies(abuse, signed, done).await
             }
         }
     }
@@ -230,11 +230,11 @@ impl Enemies {
         Ok(())
     }
 
-    async fn refused_bodies(&self, harm: Harm, signed: &Signed, done: &AtomicU64) -> anyhow::Result<()> {
+    async fn refused_bodies(&self, abuse: Abuse, signed: &Signed, done: &AtomicU64) -> anyhow::Result<()> {
         let callers = Callers::new(&self.target, 1);
         let mut pace = tokio::time::interval(TOKEN_EVERY);
         loop {
-            if harm == Harm::BadTokens {
+            if abuse == Abuse::BadTokens {
                 pace.tick().await;
             }
             let (status, _) = callers.call(0, signed).await?;

@@ -2,11 +2,11 @@
 
 use crate::bench::echo::{EchoProcess, Protocol};
 use crate::bench::http::callers::{Call, Callers, Signing, Target};
-use crate::bench::http::hostile::{Enemies, Harm};
-use crate::bench::load::Measured;
+use crate::bench::http::hostile::{Abuse, HostileClients};
+use crate::bench::load::LoadResult;
 use crate::bench::operations::{CALLERS, PLAINTEXT_BYTES};
 use crate::bench::report::{Figure, Threshold, median};
-use crate::bench::run::Form;
+use crate::bench::run::Settings;
 use crate::cluster::{ACCOUNT, Cluster, Endpoint};
 use crate::names::NodeName;
 use crate::wait::until;
@@ -27,28 +27,28 @@ pub async fn aws_clients(
     cluster: &Cluster,
     node: &NodeName,
     key_id: &str,
-    form: &Form,
+    settings: &Settings,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<Vec<Figure>> {
-    let part = Part::new(cluster, node, key_id).await?;
-    let mut figures = part.beside_echo(Signing::EachCall, form, out).await?;
-    figures.extend(part.beside_echo(Signing::Once, form, out).await?);
-    for harm in Harm::ALL {
-        figures.extend(part.beside_harm(harm, form, out).await?);
+    let part = HttpBench::new(cluster, node, key_id).await?;
+    let mut figures = part.beside_echo(Signing::EachCall, settings, out).await?;
+    figures.extend(part.beside_echo(Signing::Once, settings, out).await?);
+    for abuse in Abuse::ALL {
+        figures.extend(part.under_abuse(abuse, settings, out).await?);
     }
     Ok(figures)
 }
 
-struct Part {
+struct HttpBench {
     node: Callers,
     echo: Callers,
     body: Bytes,
-    enemies: Enemies,
+    hostile: HostileClients,
     // Ends with the part.
     _echo: EchoProcess,
 }
 
-impl Part {
+impl HttpBench {
     async fn new(cluster: &Cluster, node: &NodeName, key_id: &str) -> anyhow::Result<Self> {
         let credentials = cluster.make_administrator_at_home(ACCOUNT).await?;
         let echo = EchoProcess::start(cluster, node, Protocol::Http1).await?;
@@ -64,7 +64,7 @@ impl Part {
             node: Callers::new(&target, CALLERS),
             echo: Callers::new(&echo_target, CALLERS),
             body: body.into(),
-            enemies: Enemies {
+            hostile: HostileClients {
                 http2: Target::new(port, &ca, b"h2")?,
                 target,
                 region: node.region.clone(),
@@ -75,27 +75,32 @@ impl Part {
     }
 
     /// A load of Encrypt, signed within it: signatures do not last for the whole part.
-    async fn load(&self, callers: &Callers, signing: Signing, form: &Form) -> anyhow::Result<Measured> {
-        let Enemies {
+    async fn load(
+        &self,
+        callers: &Callers,
+        signing: Signing,
+        settings: &Settings,
+    ) -> anyhow::Result<LoadResult> {
+        let HostileClients {
             region, credentials, ..
-        } = &self.enemies;
+        } = &self.hostile;
         let body = self.body.clone();
         let call = Call::new(callers.target(), region, credentials, "Encrypt", body);
-        callers.closed(&call, signing, form.load).await
+        callers.closed(&call, signing, settings.load).await
     }
 
     async fn beside_echo(
         &self,
         signing: Signing,
-        form: &Form,
+        settings: &Settings,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<Vec<Figure>> {
-        let echo = || self.load(&self.echo, signing, form);
-        let encrypt = || self.load(&self.node, signing, form);
+        let echo = || self.load(&self.echo, signing, settings);
+        let encrypt = || self.load(&self.node, signing, settings);
         // Opens the connections.
         drop((echo().await?, encrypt().await?));
         let (mut all, mut echoes, mut ratios) = (None, None, Vec::new());
-        for repetition in 1..=form.repetitions {
+        for repetition in 1..=settings.repetitions {
             let before = echo().await?;
             let measured = encrypt().await?;
             let after = echo().await?;
@@ -105,7 +110,7 @@ impl Part {
             writeln!(
                 out,
                 "  {repetition}/{} Encrypt over HTTP/1.1, {signing:<21} {rate:>9.0}/s  {ratio:.2} of {ceiling:.0}/s",
-                form.repetitions
+                settings.repetitions
             )?;
             ratios.push(ratio);
             add(&mut all, measured)?;
@@ -126,42 +131,42 @@ impl Part {
         Ok(echo.into_iter().chain(encrypt).collect())
     }
 
-    async fn beside_harm(
+    async fn under_abuse(
         &self,
-        harm: Harm,
-        form: &Form,
+        abuse: Abuse,
+        settings: &Settings,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<Option<Figure>> {
-        let encrypt = || self.load(&self.node, Signing::Once, form);
+        let encrypt = || self.load(&self.node, Signing::Once, settings);
         let (mut beside, mut ratios, mut times) = (None, Vec::new(), 0);
         let mut paces = Vec::new();
-        for _ in 0..form.repetitions.min(3) {
+        for _ in 0..settings.repetitions.min(3) {
             let without = encrypt().await?.per_second().max(1.0);
-            let doing = self.enemies.begin(harm)?;
-            until(&format!("{harm}"), BEGUN_WITHIN, || async {
-                let (times, wanted) = (doing.times(), harm.under_way_at());
+            let running = self.hostile.begin(abuse)?;
+            until(&format!("{abuse}"), BEGUN_WITHIN, || async {
+                let (times, wanted) = (running.times(), abuse.concurrency());
                 anyhow::ensure!(times >= wanted, "{times} of {wanted} times");
                 Ok(())
             })
             .await?;
-            let before = doing.times();
+            let before = running.times();
             let measured = encrypt().await?;
-            times += doing.times();
-            paces.push((doing.times() - before) as f64 / form.load.as_secs_f64());
-            drop(doing);
+            times += running.times();
+            paces.push((running.times() - before) as f64 / settings.load.as_secs_f64());
+            drop(running);
             ratios.push(measured.per_second() / without);
             add(&mut beside, measured)?;
-            tokio::time::sleep(form.rest / 2).await;
+            tokio::time::sleep(settings.rest / 2).await;
         }
         let (ratio, pace) = (median(&ratios), median(&paces));
         writeln!(
             out,
-            "  while {harm} ({times} times, {pace:.0}/s): {ratio:.2} of the undisturbed rate"
+            "  while {abuse} ({times} times, {pace:.0}/s): {ratio:.2} of the undisturbed rate"
         )?;
         Ok(beside.map(|beside| {
-            Figure::rate(format!("Encrypt over HTTP/1.1 while {harm}"), &beside)
+            Figure::rate(format!("Encrypt over HTTP/1.1 while {abuse}"), &beside)
                 .by("undisturbed", ratio)
-                .ratio_must_be(Threshold::AtLeast(if harm == Harm::BadTokens {
+                .ratio_must_be(Threshold::AtLeast(if abuse == Abuse::BadTokens {
                     0.8
                 } else {
                     0.5
@@ -170,7 +175,7 @@ impl Part {
     }
 }
 
-fn add(sum: &mut Option<Measured>, measured: Measured) -> anyhow::Result<()> {
+fn add(sum: &mut Option<LoadResult>, measured: LoadResult) -> anyhow::Result<()> {
     match sum {
         Some(sum) => sum.add(&measured),
         None => {

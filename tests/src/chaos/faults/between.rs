@@ -1,6 +1,6 @@
 //! What happens between regions: links fail, and operators name a region lost that is not.
 
-use super::{Conductor, WORKING_WITHIN};
+use super::{FaultInjector, WORKING_WITHIN};
 use crate::chaos::plan::Step;
 use crate::fault_proxy::{FaultProxy, Way};
 use crate::wait::until;
@@ -15,11 +15,15 @@ const NOTICED_AFTER: Duration = Duration::from_millis(1_200);
 /// How often connections break while that lasts.
 const BREAKS: u32 = 10;
 
-impl Conductor<'_> {
+impl FaultInjector<'_> {
     /// Does something to all links of the region for a while.
-    pub(super) async fn hurt_links(&self, step: &Step, hurt: impl Fn(&FaultProxy)) -> anyhow::Result<String> {
+    pub(super) async fn impair_links(
+        &self,
+        step: &Step,
+        impair: impl Fn(&FaultProxy),
+    ) -> anyhow::Result<String> {
         self.links_in_use(step).await?;
-        self.links.of(&step.fault.region).for_each(hurt);
+        self.links.of(&step.fault.region).for_each(impair);
         let held = step.held + NOTICED_AFTER;
         tokio::time::sleep(held).await;
         self.links.mend(&step.fault.region);
@@ -89,7 +93,7 @@ impl Conductor<'_> {
             "--lost",
             lost,
             "--to",
-            self.heir_of(lost)?,
+            self.successor_of(lost)?,
             "--although-it-answers",
             "--yes",
         ];
@@ -116,19 +120,25 @@ impl Conductor<'_> {
         .await
     }
 
-    fn heir_of(&self, lost: &str) -> anyhow::Result<&str> {
-        let heir = self.cluster.regions().iter().find(|region| *region != lost);
-        Ok(heir.context("the cluster has no other region")?)
+    fn successor_of(&self, lost: &str) -> anyhow::Result<&str> {
+        let successor = self.cluster.regions().iter().find(|region| *region != lost);
+        Ok(successor.context("the cluster has no other region")?)
     }
 
     /// Runs `kmsctl disaster` in the region that takes over.
     fn disaster(&self, lost: &str, arguments: &[&str]) -> anyhow::Result<Value> {
         let command = [
-            &["--context", self.heir_of(lost)?, "--output", "json", "disaster"],
+            &[
+                "--context",
+                self.successor_of(lost)?,
+                "--output",
+                "json",
+                "disaster",
+            ],
             arguments,
         ]
         .concat();
-        let answer = tokio::task::block_in_place(|| self.cluster.kmsctl(&command))?;
-        Ok(serde_json::from_str(&answer)?)
+        let response = tokio::task::block_in_place(|| self.cluster.kmsctl(&command))?;
+        Ok(serde_json::from_str(&response)?)
     }
 }

@@ -1,6 +1,6 @@
 //! What happens to the machine under a node: it stands still, its clock jumps, its disk fills, fails or flips a bit.
 
-use super::{Conductor, STOP_WITHIN, WORKING_WITHIN};
+use super::{FaultInjector, STOP_WITHIN, WORKING_WITHIN};
 use crate::bench::scale::folder_bytes;
 use crate::block_device::{BlockDevice, Filler};
 use crate::chaos::plan::{Step, one_of};
@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::task::block_in_place;
 
 /// Longer than an election takes.
-const STANDS_AT_LEAST: Duration = Duration::from_millis(1_500);
+const STALL_MIN: Duration = Duration::from_millis(1_500);
 
 /// By how much a clock jumps: a minute, an hour, a year.
 const JUMPS_MS: [i64; 6] = [
@@ -32,7 +32,7 @@ const JUMPS_MS: [i64; 6] = [
 /// What a disk has beyond the node's files, and a quarter of them for the file system.
 const SPARE_MIB: u64 = 96;
 
-impl Conductor<'_> {
+impl FaultInjector<'_> {
     pub(super) async fn freeze(&self, step: &Step, nodes: &[NodeName]) -> anyhow::Result<String> {
         let signal = |signal| {
             nodes
@@ -40,7 +40,7 @@ impl Conductor<'_> {
                 .try_for_each(|node| self.cluster.node(node).signal(signal))
         };
         signal(Signal::SIGSTOP)?;
-        let held = step.held + STANDS_AT_LEAST;
+        let held = step.held + STALL_MIN;
         tokio::time::sleep(held).await;
         signal(Signal::SIGCONT)?;
         Ok(format!("for {} ms", held.as_millis()))
@@ -74,17 +74,17 @@ impl Conductor<'_> {
     /// Moves a node to a file system of its own, fills that for a while, and moves it back.
     pub(super) async fn fill_disk(&self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
         let files = self.cluster.node(victim);
-        let (data, aside, image) = (
+        let (data, staging, image) = (
             files.data(),
             files.folder.join("aside"),
             files.folder.join("disk.ext4"),
         );
         block_in_place(|| self.cluster.stop(victim))?;
         let size_mib = (folder_bytes(&data)? >> 20) * 5 / 4 + SPARE_MIB;
-        fs::rename(&data, &aside)?;
+        fs::rename(&data, &staging)?;
         let device = BlockDevice::make_of(size_mib, image.clone(), data.clone())?;
-        copy(&aside, &data).await?;
-        fs::remove_dir_all(&aside)?;
+        copy(&staging, &data).await?;
+        fs::remove_dir_all(&staging)?;
         let filled = async {
             self.cluster.start(victim)?;
             self.cluster.region_ready(&victim.region).await?;
@@ -98,11 +98,11 @@ impl Conductor<'_> {
                 Ok(())
             })
             .await?;
-            tokio::time::sleep(step.held + STANDS_AT_LEAST).await;
+            tokio::time::sleep(step.held + STALL_MIN).await;
             drop(filler);
             // A node whose log cannot be written ends rather than go on without it.
             if self
-                .said_since(victim, before)?
+                .log_since(victim, before)?
                 .contains("the log cannot be written")
             {
                 block_in_place(|| files.wait_gone(STOP_WITHIN))?;
@@ -113,9 +113,9 @@ impl Conductor<'_> {
         };
         let filled = filled.await;
         block_in_place(|| self.cluster.stop(victim))?;
-        copy(&data, &aside).await?;
+        copy(&data, &staging).await?;
         drop(device);
-        fs::rename(aside, data)?;
+        fs::rename(staging, data)?;
         fs::remove_file(image)?;
         self.cluster.start(victim)?;
         filled
@@ -138,10 +138,10 @@ impl Conductor<'_> {
         kinds.retain(|(path, _)| path.metadata().is_ok_and(|file| file.len() > 0));
         let (path, word) = one_of(&kinds, &mut self.random).context("the node has no data files")?;
         let whole = fs::read(path)?;
-        let mut spoiled = whole.clone();
+        let mut corrupted = whole.clone();
         let at = self.random.random_range(0..whole.len());
-        spoiled[at] ^= 1 << self.random.random_range(0..8);
-        fs::write(path, spoiled)?;
+        corrupted[at] ^= 1 << self.random.random_range(0..8);
+        fs::write(path, corrupted)?;
         let before = self.log_length(victim)?;
         let serves = self.cluster.start(victim).is_ok()
             && until("the node to serve or exit", WORKING_WITHIN, || async {
@@ -152,8 +152,8 @@ impl Conductor<'_> {
             })
             .await?;
         if !serves {
-            let said = self.said_since(victim, before)?;
-            anyhow::ensure!(said.contains(word) && !said.contains("panicked"), "{said}");
+            let log = self.log_since(victim, before)?;
+            anyhow::ensure!(log.contains(word) && !log.contains("panicked"), "{log}");
             fs::write(path, whole)?;
             self.cluster.start(victim)?;
         }
@@ -169,7 +169,7 @@ impl Conductor<'_> {
         Ok(usize::try_from(self.cluster.node(node).log().metadata()?.len())?)
     }
 
-    fn said_since(&self, node: &NodeName, length: usize) -> anyhow::Result<String> {
+    fn log_since(&self, node: &NodeName, length: usize) -> anyhow::Result<String> {
         let log = fs::read(self.cluster.node(node).log())?;
         Ok(String::from_utf8_lossy(&log[length..]).into_owned())
     }

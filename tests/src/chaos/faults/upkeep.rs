@@ -1,13 +1,13 @@
 //! What operators do to a region that serves: another program, other members.
 
-use super::Conductor;
+use super::FaultInjector;
 use crate::chaos::plan::Step;
 use crate::replacement::{add_node, remove_node, start_newcomer};
 use anyhow::Context;
 use std::fs;
 use tokio::task::block_in_place;
 
-impl Conductor<'_> {
+impl FaultInjector<'_> {
     /// Restarts node after node: as a version that knows a later feature level, by the other program if there is one; or back again.
     pub(super) async fn restart_rolling(&self, step: &Step) -> anyhow::Result<String> {
         let region = &step.fault.region;
@@ -41,7 +41,7 @@ impl Conductor<'_> {
         remove_node(self.cluster, &oldest).await?;
         block_in_place(|| self.cluster.stop(&oldest))?;
         self.cluster.forget_node(&oldest)?;
-        self.make_members_known().await?;
+        self.publish_members().await?;
         Ok(format!("{newcomer} replaced {oldest}"))
     }
 }

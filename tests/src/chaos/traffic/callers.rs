@@ -171,8 +171,8 @@ impl Caller {
             self.region.clone(),
             Arc::clone(&self.keys),
         );
-        let made = keys.select(|key| key.made_in == region && key.multi_region == multi_region);
-        if made.len() >= self.keys_max {
+        let created = keys.select(|key| key.created_in == region && key.multi_region == multi_region);
+        if created.len() >= self.keys_max {
             return Ok(());
         }
         let Some(mut calls) = self.calls(&history, &region) else {
@@ -205,7 +205,7 @@ impl Caller {
             return Ok(());
         };
         calls.replicate_key(&key.id, &to).await?;
-        key.replica_asked_for(&to);
+        key.replica_requested(&to);
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! One call each, written down from start to end.
 
 use crate::chaos::history::{Ciphertext, Event, History, Name, Operation, Outcome, Rotated};
-use crate::chaos::validate::ciphertexts::{When, judge};
+use crate::chaos::validate::ciphertexts::{When, check_decrypt};
 use crate::client::Kms;
 use crate::ledger::within;
 use kms_proto::kms::v1::{
@@ -21,7 +21,7 @@ pub const CALL_WITHIN: Duration = Duration::from_secs(2);
 const MATERIALS_MAX: i32 = 1_000;
 
 /// A transport that swallows a call must not hold a caller for ever.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(4);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Calls to one node of one region.
 #[derive(Debug)]
@@ -35,11 +35,11 @@ pub struct Calls<'a> {
 }
 
 /// Waits for an answer, but not for ever, and says what it means.
-pub async fn answered<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Outcome> {
-    match tokio::time::timeout(GIVE_UP_AFTER, call).await {
+pub async fn await_outcome<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Outcome> {
+    match tokio::time::timeout(CLIENT_TIMEOUT, call).await {
         Err(_) => Err(Outcome::Unknown),
         Ok(Err(status)) => Err(Outcome::of(&status)),
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Ok(response)) => Ok(response.into_inner()),
     }
 }
 
@@ -51,8 +51,8 @@ impl Calls<'_> {
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Outcome> {
         let began = self.history.now();
-        let answer = answered(call).await;
-        let outcome = match &answer {
+        let response = await_outcome(call).await;
+        let outcome = match &response {
             Ok(_) => Outcome::Acknowledged,
             Err(outcome) => outcome.clone(),
         };
@@ -64,7 +64,7 @@ impl Calls<'_> {
             ended: self.history.now(),
             outcome,
         });
-        answer
+        response
     }
 
     /// CreateKey; gives the key's id.
@@ -74,9 +74,9 @@ impl Calls<'_> {
             ..Default::default()
         };
         let began = self.history.now();
-        let answer = answered(self.kms.create_key(within(request, CALL_WITHIN))).await;
-        let made = answer.map(|answer| Name::from(answer.key_metadata.unwrap_or_default().key_id));
-        let (key, outcome) = match &made {
+        let response = await_outcome(self.kms.create_key(within(request, CALL_WITHIN))).await;
+        let created = response.map(|response| Name::from(response.key_metadata.unwrap_or_default().key_id));
+        let (key, outcome) = match &created {
             Ok(id) => (id.clone(), Outcome::Acknowledged),
             Err(outcome) => (Name::from(""), outcome.clone()),
         };
@@ -88,7 +88,7 @@ impl Calls<'_> {
             ended: self.history.now(),
             outcome,
         });
-        made
+        created
     }
 
     /// ReplicateKey.
@@ -164,8 +164,8 @@ impl Calls<'_> {
             limit: Some(MATERIALS_MAX),
             marker: None,
         };
-        let answer = answered(self.kms.list_key_rotations(within(request, CALL_WITHIN))).await?;
-        let ids = answer
+        let response = await_outcome(self.kms.list_key_rotations(within(request, CALL_WITHIN))).await?;
+        let ids = response
             .rotations
             .into_iter()
             .filter_map(|entry| entry.key_material_id);
@@ -206,11 +206,11 @@ impl Calls<'_> {
         };
         let mut kms = self.kms.clone();
         let call = async move { kms.encrypt(within(request, CALL_WITHIN)).await };
-        let answer = self.recorded(key, Operation::Encrypt, call).await?;
+        let response = self.recorded(key, Operation::Encrypt, call).await?;
         self.history.ciphertext(Ciphertext {
             key: key.clone(),
             region: self.region.clone(),
-            blob: answer.ciphertext_blob,
+            blob: response.ciphertext_blob,
             plaintext,
         });
         Ok(())
@@ -224,18 +224,18 @@ impl Calls<'_> {
         };
         let mut kms = self.kms.clone();
         let call = async move { kms.decrypt(within(request, CALL_WITHIN)).await };
-        let answer = self.recorded(&ciphertext.key, Operation::Decrypt, call).await;
-        let (outcome, opened) = match &answer {
-            Ok(answer) => (Outcome::Acknowledged, Some(answer.plaintext.as_slice())),
+        let response = self.recorded(&ciphertext.key, Operation::Decrypt, call).await;
+        let (outcome, decrypted) = match &response {
+            Ok(response) => (Outcome::Acknowledged, Some(response.plaintext.as_slice())),
             Err(outcome) => (outcome.clone(), None),
         };
         let when = match when {
             When::Running if self.history.is_behind(self.region) => When::Behind,
             other => other,
         };
-        if let Some(finding) = judge(ciphertext, self.region, &outcome, opened, when) {
+        if let Some(finding) = check_decrypt(ciphertext, self.region, &outcome, decrypted, when) {
             self.history.finding(finding);
         }
-        answer.map(drop)
+        response.map(drop)
     }
 }

@@ -11,7 +11,7 @@ pub struct KnownKey {
     /// Its id.
     pub id: Name,
     /// The region that made it.
-    pub made_in: Name,
+    pub created_in: Name,
     /// Whether it is a multi-Region key.
     pub multi_region: bool,
     beliefs: Mutex<Beliefs>,
@@ -20,7 +20,7 @@ pub struct KnownKey {
 #[derive(Debug)]
 struct Beliefs {
     holders: BTreeSet<Name>,
-    asked_for: BTreeSet<Name>,
+    requested: BTreeSet<Name>,
     primary: Name,
     primary_counter: u64,
     last_number: BTreeMap<Name, u64>,
@@ -41,7 +41,7 @@ impl KnownKey {
     pub fn absent_from(&self, all: &[Name]) -> Vec<Name> {
         let beliefs = self.beliefs();
         let there =
-            |region: &&Name| !beliefs.holders.contains(*region) && !beliefs.asked_for.contains(*region);
+            |region: &&Name| !beliefs.holders.contains(*region) && !beliefs.requested.contains(*region);
         all.iter().filter(there).cloned().collect()
     }
 
@@ -51,8 +51,8 @@ impl KnownKey {
     }
 
     /// Notes a replica that is being made.
-    pub fn replica_asked_for(&self, region: &Name) {
-        self.beliefs().asked_for.insert(region.clone());
+    pub fn replica_requested(&self, region: &Name) {
+        self.beliefs().requested.insert(region.clone());
     }
 
     /// Notes that a region holds it.
@@ -90,17 +90,17 @@ pub struct Keys {
 
 impl Keys {
     /// Notes a key that was made.
-    pub fn add(&self, id: Name, made_in: &Name, multi_region: bool) {
+    pub fn add(&self, id: Name, created_in: &Name, multi_region: bool) {
         let beliefs = Beliefs {
-            holders: BTreeSet::from([made_in.clone()]),
-            asked_for: BTreeSet::new(),
-            primary: made_in.clone(),
+            holders: BTreeSet::from([created_in.clone()]),
+            requested: BTreeSet::new(),
+            primary: created_in.clone(),
             primary_counter: 0,
             last_number: BTreeMap::new(),
         };
         let key = Arc::new(KnownKey {
             id: id.clone(),
-            made_in: made_in.clone(),
+            created_in: created_in.clone(),
             multi_region,
             beliefs: Mutex::new(beliefs),
         });

@@ -2,7 +2,7 @@
 
 use crate::chaos::history::{Ciphertext, Finding, Outcome};
 
-const PROMISE: &str = "every returned ciphertext decrypts";
+const GUARANTEE: &str = "every returned ciphertext decrypts";
 
 /// How a Decrypt is judged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,20 +16,20 @@ pub enum When {
 }
 
 /// Judges one Decrypt of a ciphertext in a region that holds its key.
-pub fn judge(
+pub fn check_decrypt(
     ciphertext: &Ciphertext,
     region: &str,
     outcome: &Outcome,
-    opened: Option<&[u8]>,
+    decrypted: Option<&[u8]>,
     when: When,
 ) -> Option<Finding> {
-    let (key, made_in) = (&ciphertext.key, &ciphertext.region);
+    let (key, created_in) = (&ciphertext.key, &ciphertext.region);
     let finding = |what: String| {
-        let what = format!("{key}: encrypted in {made_in}, {what} in {region}");
-        Some(Finding::new(PROMISE, what))
+        let what = format!("{key}: encrypted in {created_in}, {what} in {region}");
+        Some(Finding::new(GUARANTEE, what))
     };
-    match (outcome, opened) {
-        (Outcome::Acknowledged, Some(opened)) if opened == ciphertext.plaintext => None,
+    match (outcome, decrypted) {
+        (Outcome::Acknowledged, Some(decrypted)) if decrypted == ciphertext.plaintext => None,
         (Outcome::Acknowledged, _) => finding("decrypted to the wrong plaintext".to_owned()),
         (Outcome::Unknown, _) if when != When::AtTheEnd => None,
         (Outcome::Unknown, _) => finding("no response".to_owned()),

@@ -4,7 +4,7 @@ use crate::chaos::history::{Finding, Name};
 use crate::chaos::validate::observed::{Observed, ObservedKey};
 use std::collections::BTreeMap;
 
-const PROMISE: &str = "regions converge after recovery";
+const GUARANTEE: &str = "regions converge after recovery";
 
 /// Keys that are stuck, or that regions show differently in what they share.
 pub fn disagreements(observed: &Observed) -> Vec<Finding> {
@@ -13,7 +13,7 @@ pub fn disagreements(observed: &Observed) -> Vec<Finding> {
     for ((region, id), key) in observed {
         if matches!(key.state.as_str(), "Creating" | "Updating") {
             findings.push(Finding::new(
-                PROMISE,
+                GUARANTEE,
                 format!("{id} in {region} is still {}", key.state),
             ));
         }
@@ -38,20 +38,20 @@ fn of_one_key(id: &Name, copies: &[(&Name, &ObservedKey)]) -> Vec<Finding> {
             .collect();
         if primaries.len() != 1 {
             findings.push(Finding::new(
-                PROMISE,
+                GUARANTEE,
                 format!("{id} must have exactly one primary, but has {primaries:?}"),
             ));
         }
     } else if !rest.is_empty() {
         findings.push(Finding::new(
-            PROMISE,
+            GUARANTEE,
             format!("{id} is a single-Region key in several regions"),
         ));
     }
     for (region, key) in rest {
         if shared(key) != shared(first) {
             findings.push(Finding::new(
-                PROMISE,
+                GUARANTEE,
                 format!(
                     "{id} is {:?} in {first_region} and {:?} in {region}",
                     shared(first),

@@ -4,7 +4,7 @@
 use crate::chaos::history::{Event, Finding, Name, Operation, Outcome};
 use std::collections::BTreeMap;
 
-const PROMISE: &str = "no Encrypt succeeds after DisableKey";
+const GUARANTEE: &str = "no Encrypt succeeds after DisableKey";
 
 #[derive(Default)]
 struct OfOneKey<'a> {
@@ -34,7 +34,7 @@ pub fn late_encrypts(events: &[Event]) -> (Vec<Finding>, u64) {
             };
             if encrypt.acknowledged() {
                 findings.push(Finding::new(
-                    PROMISE,
+                    GUARANTEE,
                     format!(
                         "{key} in {region}: Encrypt from {} to {} us succeeded, but DisableKey was acknowledged at {} us",
                         encrypt.began, encrypt.ended, disable.ended

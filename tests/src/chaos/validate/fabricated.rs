@@ -3,7 +3,7 @@
 use crate::chaos::history::{
     Ciphertext, Claim, Event, LATE_EFFECT_MAX, Moment, Name, Operation, Outcome, Rotated, micros,
 };
-use crate::chaos::validate::ciphertexts::{When, judge};
+use crate::chaos::validate::ciphertexts::{When, check_decrypt};
 use crate::chaos::validate::convergence::disagreements;
 use crate::chaos::validate::disabled_keys::late_encrypts;
 use crate::chaos::validate::lost_changes;
@@ -78,7 +78,7 @@ fn a_lost_update_is_found() {
 }
 
 #[test]
-fn an_unknown_update_may_show_or_not() {
+fn unknown_update_may_or_may_not_take_effect() {
     let events = [created(), done(describe(1), 10, 20), unknown(describe(2), 30, 40)];
     assert_eq!(lost(&events, key("1", true)), 0);
     assert_eq!(lost(&events, key("2", true)), 0);
@@ -86,7 +86,7 @@ fn an_unknown_update_may_show_or_not() {
 }
 
 #[test]
-fn an_unknown_update_may_come_late_but_not_for_ever() {
+fn unknown_update_takes_effect_only_within_the_limit() {
     let late = [created(), unknown(describe(1), 10, 20), done(describe(2), 30, 40)];
     assert_eq!(lost(&late, key("1", true)), 0);
     let long_ago = micros(LATE_EFFECT_MAX) + 100;
@@ -99,7 +99,7 @@ fn an_unknown_update_may_come_late_but_not_for_ever() {
 }
 
 #[test]
-fn a_refused_update_must_not_show() {
+fn rejected_update_must_not_take_effect() {
     let events = [created(), done(describe(1), 10, 20), refused(describe(2), 30, 40)];
     assert_eq!(lost(&events, key("2", true)), 1);
 }
@@ -123,7 +123,7 @@ fn a_lost_key_and_a_lost_replica_are_found() {
 }
 
 #[test]
-fn a_lost_switch_is_found_and_an_unknown_one_allows_either() {
+fn lost_disable_is_found_unless_an_enable_is_unknown() {
     let disabled = [created(), done(Operation::DisableKey, 10, 20)];
     assert_eq!(lost(&disabled, key("", false)), 0);
     assert_eq!(lost(&disabled, key("", true)), 1);
@@ -162,7 +162,7 @@ fn a_lost_rotation_and_a_lost_move_are_found() {
 }
 
 #[test]
-fn an_unknown_rotation_cannot_stand_in_for_a_lost_acknowledged_one() {
+fn unknown_rotation_does_not_mask_a_lost_rotation() {
     let ids = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let rotated = |before: &[&str], after: &[&str]| Rotated {
         key: KEY.into(),
@@ -207,7 +207,7 @@ fn an_encrypt_after_disable_is_found() {
 }
 
 #[test]
-fn an_encrypt_after_enable_was_started_is_no_finding() {
+fn encrypt_is_allowed_once_enable_has_started() {
     let disable = done(Operation::DisableKey, 10, 20);
     for enable in [
         done(Operation::EnableKey, 25, 40),
@@ -231,7 +231,7 @@ fn an_encrypt_after_enable_was_started_is_no_finding() {
 }
 
 #[test]
-fn an_unknown_disable_promises_nothing() {
+fn encrypt_is_allowed_after_an_unknown_disable() {
     let events = [
         unknown(Operation::DisableKey, 10, 20),
         done(Operation::Encrypt, 28, 35),
@@ -279,15 +279,15 @@ fn two_primaries_in_one_epoch_are_found() {
 }
 
 #[test]
-fn a_ciphertext_that_does_not_open_is_found() {
+fn undecryptable_ciphertext_is_found() {
     let ciphertext = Ciphertext {
         key: KEY.into(),
         region: HERE.into(),
         blob: vec![1],
         plaintext: vec![2],
     };
-    let found = |outcome: Outcome, opened: Option<&[u8]>, when| {
-        judge(&ciphertext, HERE, &outcome, opened, when).is_some()
+    let found = |outcome: Outcome, decrypted: Option<&[u8]>, when| {
+        check_decrypt(&ciphertext, HERE, &outcome, decrypted, when).is_some()
     };
     let no = |exception: &str| Outcome::Refused(exception.to_owned());
     assert!(!found(Outcome::Acknowledged, Some(&[2]), When::Running));

@@ -4,7 +4,7 @@ use crate::chaos::history::{Event, Finding, Name, Operation, Rotated};
 use crate::chaos::validate::observed::{Observed, ObservedKey};
 use std::collections::{BTreeMap, BTreeSet};
 
-const PROMISE: &str = "no acknowledged change is lost";
+const GUARANTEE: &str = "no acknowledged change is lost";
 
 /// Epochs of a key begin at this counter: it is created in it, before any move.
 const FIRST_EPOCH: u64 = 1;
@@ -35,7 +35,7 @@ pub fn check(events: &[Event], rotated: &[Rotated], observed: &Observed) -> (Vec
 type Place = (Name, Name);
 
 fn lost(place: &Place, what: &str) -> Finding {
-    Finding::new(PROMISE, format!("{} in {}: {what}", place.1, place.0))
+    Finding::new(GUARANTEE, format!("{} in {}: {what}", place.1, place.0))
 }
 
 fn by_place(events: &[Event]) -> BTreeMap<Place, Vec<&Event>> {
@@ -115,11 +115,11 @@ fn enabled(place: &Place, of_place: &[&Event], key: &ObservedKey) -> Option<Find
 
 fn replicas(events: &[Event], observed: &Observed) -> Vec<Finding> {
     let acknowledged = events.iter().filter(|event| event.acknowledged());
-    let promised = acknowledged.filter_map(|event| match &event.operation {
+    let expected = acknowledged.filter_map(|event| match &event.operation {
         Operation::ReplicateKey { to } => Some((to.clone(), event.key.clone())),
         _ => None,
     });
-    promised
+    expected
         .filter(|place| !observed.contains_key(place))
         .map(|place| lost(&place, "the replica is missing"))
         .collect()
@@ -141,9 +141,9 @@ fn acknowledged_per_key(events: &[Event], wanted: impl Fn(&Operation) -> bool) -
 fn materials(rotated: &[Rotated], observed: &Observed) -> Vec<Finding> {
     let mut findings = Vec::new();
     for rotation in rotated {
-        let asked = (rotation.region.clone(), rotation.key.clone());
+        let origin = (rotation.region.clone(), rotation.key.clone());
         if rotation.after.is_subset(&rotation.before) {
-            findings.push(lost(&asked, "an acknowledged rotation added no key material"));
+            findings.push(lost(&origin, "an acknowledged rotation added no key material"));
         }
         let holders = observed.iter().filter(|(place, _)| place.1 == rotation.key);
         for (place, key) in holders {

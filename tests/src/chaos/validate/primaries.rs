@@ -3,7 +3,7 @@
 use crate::chaos::history::{Claim, Finding, Moment, Name};
 use std::collections::BTreeMap;
 
-const PROMISE: &str = "at most one primary per epoch";
+const GUARANTEE: &str = "at most one primary per epoch";
 
 /// Claims that contradict each other, or their own epoch. Planned moves raise the counter each time, so here two
 /// regions may not even share a counter.
@@ -20,14 +20,14 @@ pub fn contradictions(claims: &BTreeMap<Claim, Moment>) -> Vec<Finding> {
         } = claim;
         if **claimant != **epoch_region {
             findings.push(Finding::new(
-                PROMISE,
+                GUARANTEE,
                 format!("{key}: {claimant} claims epoch {counter}, which names {epoch_region} (first seen at {seen} us)"),
             ));
         }
         match holders.get(&(key, *counter)) {
             Some(other) if other.claimant != *claimant || other.incarnation != claim.incarnation => {
                 findings.push(Finding::new(
-                    PROMISE,
+                    GUARANTEE,
                     format!(
                         "{key}: {} and {claimant} both claim epoch {counter} (the latter since {seen} us)",
                         other.claimant
