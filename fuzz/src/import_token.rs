@@ -4,7 +4,7 @@ use crate::Seed;
 use crate::inputs::mutate;
 use crate::world::{NOW, World, multi_region_key, plain_key};
 use kms_crypto::import_token::{ImportToken, ImportTokens};
-use kms_domain::rows::Region;
+use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::ImportTokenId;
 use std::sync::LazyLock;
 

@@ -1,8 +1,9 @@
 //! A stand-in for cryptography that accepts everything, so that inputs reach the protocol's rules.
 
-use kms_domain::key::{KeyName, Material, WrappedMaterial};
-use kms_domain::multi_region::{HandoverProof, MaterialBinding, Reseal, ResealError, Said, SecretBinding};
-use kms_domain::rows::{PeerRegion, Region};
+use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
+use kms_domain::model::multi_region::HandoverProof;
+use kms_domain::model::rows::{PeerRegion, Region};
+use kms_domain::multi_region::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
 use std::sync::Arc;
 
 /// Accepts every ciphertext and signature. Only the protocol's rules then check a shipment, as they would for

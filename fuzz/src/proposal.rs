@@ -3,7 +3,7 @@
 use crate::Seed;
 use crate::applying::apply;
 use crate::world::{World, create_key, multi_region_key, plain_key, proposal as user_proposal};
-use kms_domain::command::DeleteAlias;
+use kms_domain::model::command::DeleteAlias;
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_encoding::{decode_proposal, encode_proposal};
 

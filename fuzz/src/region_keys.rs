@@ -6,8 +6,8 @@ use kms_crypto::SecretBytes;
 use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKey};
 use kms_crypto::wrap::WrappingKey;
 use kms_domain::Command;
-use kms_domain::command::Bootstrap;
-use kms_domain::rows::{HpkeKeyRow, PeerRegion, WrappingKeyRow};
+use kms_domain::model::command::Bootstrap;
+use kms_domain::model::rows::{HpkeKeyRow, PeerRegion, WrappingKeyRow};
 use kms_domain::vocabulary::Incarnation;
 use std::sync::{Arc, LazyLock};
 

@@ -11,9 +11,10 @@ use kms_crypto::region::{
 };
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{Fields, KeyMaterial, MaterialName, SecretBytes};
-use kms_domain::key::{KeyName, Material, WrappedMaterial};
-use kms_domain::multi_region::{HandoverProof, MaterialBinding, Reseal, ResealError, Said, SecretBinding};
-use kms_domain::rows::{HpkeKeyRow, PeerRegion, Region, WrappingKeyRow};
+use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
+use kms_domain::model::multi_region::HandoverProof;
+use kms_domain::model::rows::{HpkeKeyRow, PeerRegion, Region, WrappingKeyRow};
+use kms_domain::multi_region::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Proposal, State};
 use kms_proto::internal::replication::v1 as pb;

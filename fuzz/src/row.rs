@@ -3,7 +3,7 @@
 use crate::Seed;
 use crate::proposal::golden;
 use crate::world::{NOW, World, plain_key, proposal};
-use kms_domain::command::Pulse;
+use kms_domain::model::command::Pulse;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, KmsError, Reply, Row, State};
 use kms_encoding::{

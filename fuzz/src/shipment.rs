@@ -5,7 +5,7 @@ use crate::applying::apply;
 use crate::no_crypto::NoCrypto;
 use crate::region_keys::PEER_KEYS;
 use crate::world::{World, proposal};
-use kms_domain::multi_region::{AnyReceipt, AnyShipment, any_outcome, any_receipt, receive_record};
+use kms_domain::messages::{AnyReceipt, AnyShipment, any_outcome, any_receipt, receive_record};
 use kms_raft::{decode_receipt, decode_sealed_shipment, encode_receipt, encode_sealed_shipment};
 use std::sync::Arc;
 

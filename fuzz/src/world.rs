@@ -6,17 +6,16 @@
 
 use crate::no_crypto::NoCrypto;
 use crate::region_keys::{LOCAL_KEYS, PEER_KEYS, RegionKeys, WRAPPING_KEY};
-use kms_domain::command::{
+use kms_domain::messages::{AnyReceipt, AnyShipment, any_outcome, any_receipt, receive_record, ship_record};
+use kms_domain::model::command::{
     CreateAccessKey, CreateAccount, CreateKey, EnableKeyRotation, ImportKeyMaterial, NewMaterial, Pulse,
     ReplicateKey, ScheduleKeyDeletion, SetAlias, UpdatePrimaryRegion,
 };
-use kms_domain::identity::IdentityId;
-use kms_domain::key::{KeyName, WrappedMaterial};
-use kms_domain::multi_region::{
-    AnyReceipt, AnyShipment, HandoverProof, RecordId, Reseal, any_outcome, any_receipt, receive_record,
-    ship_record,
-};
-use kms_domain::rows::{ImportParameters, Region};
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::{KeyName, WrappedMaterial};
+use kms_domain::model::multi_region::{HandoverProof, RecordId};
+use kms_domain::model::rows::{ImportParameters, Region};
+use kms_domain::multi_region::Reseal;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, Epoch, ImportTokenId, ImportType, Incarnation, KeyId, KeyOrigin, KeySpec,
     KeyUsage, MaterialId, Principal, RegionName, Timestamp, WrappingAlgorithm, WrappingKeySpec,

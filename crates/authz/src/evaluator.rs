@@ -7,10 +7,10 @@ use crate::identity::Identity;
 use crate::key_policy::{find_iam_resource, find_principal};
 use crate::services::ServicePrincipals;
 use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict};
-use kms_domain::iam::IamResource;
-use kms_domain::identity::IdentityId;
-use kms_domain::key::Key;
-use kms_domain::rows::{AccessKeyStatus, AccountStatus};
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
+use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal, Timestamp};
 use kms_domain::{Guard, Operation, State};
 use kms_policy::{

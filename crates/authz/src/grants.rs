@@ -2,9 +2,9 @@
 
 use crate::{Action, Request};
 use kms_domain::State;
-use kms_domain::grant::Grant;
-use kms_domain::grant_index::Sought;
-use kms_domain::key::KeyName;
+use kms_domain::model::grant::Grant;
+use kms_domain::model::key::KeyName;
+use kms_domain::state::Sought;
 use kms_domain::vocabulary::GrantOperation;
 use std::iter::once;
 

@@ -2,7 +2,7 @@
 //! and session policies.
 
 use crate::{Caller, Decision};
-use kms_domain::iam::{ADMINISTRATOR_ACCESS, BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
+use kms_domain::model::iam::{ADMINISTRATOR_ACCESS, BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::{IamId, IamKind};
 use kms_domain::{Guard, State};
 use kms_policy::{Document, Kind};

@@ -3,7 +3,7 @@
 //! A stored policy refers to users and roles by unique id, so that a user recreated under the same name
 //! inherits no permissions. The displayed form has ARNs again.
 
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{KmsError, State};
 use kms_policy::{Document, Kind, PrincipalName, SessionArn, with_principals, without_empty_principal_lists};

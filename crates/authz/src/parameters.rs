@@ -3,8 +3,8 @@
 //! See <https://docs.aws.amazon.com/kms/latest/developerguide/conditions-kms.html>.
 
 use kms_domain::Operation;
-use kms_domain::grant::GrantConstraint;
-use kms_domain::key::Key;
+use kms_domain::model::grant::GrantConstraint;
+use kms_domain::model::key::Key;
 use kms_domain::vocabulary::Timestamp;
 use kms_policy::Fact;
 use std::borrow::Cow;

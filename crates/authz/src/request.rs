@@ -1,8 +1,8 @@
 //! The input to authorization: caller, action, resources and request context.
 
 use crate::{ConfiguredServices, Parameters, Session, WebIdentity};
-use kms_domain::grant::Grant;
-use kms_domain::key::KeyName;
+use kms_domain::model::grant::Grant;
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, EncryptionContext, Principal, RegionName, Timestamp,

@@ -1,8 +1,8 @@
 //! Sessions: temporary credentials for a role or user.
 
 use crate::Caller;
-use kms_domain::identity::IdentityId;
-use kms_domain::policy_text::PolicyText;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::policy_text::PolicyText;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, IamId, Principal, Timestamp};
 use kms_domain::{Guard, State};

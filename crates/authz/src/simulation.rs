@@ -1,7 +1,7 @@
 //! Evaluates a hypothetical request with the policies and evaluator used for real requests.
 
 use crate::identity::{Identity, policy_name};
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{Guard, State};
 use kms_policy::{

@@ -7,9 +7,11 @@ use crate::{
     Action, Authorized, Caller, Context, Decision, Denied, Parameters, Reason, Request, Resource, Verdict,
     authorize, evaluate,
 };
-use kms_domain::command::{Bootstrap, CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus};
-use kms_domain::key::{KeyName, WrappedMaterial};
-use kms_domain::rows::{HpkeKeyRow, WrappingKeyRow};
+use kms_domain::model::command::{
+    Bootstrap, CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus,
+};
+use kms_domain::model::key::{KeyName, WrappedMaterial};
+use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, Incarnation, KeyId, Timestamp};
 use kms_domain::{Command, Guard, KmsError, Operation, Proposal, State};
 use std::sync::Arc;

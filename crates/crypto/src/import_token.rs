@@ -5,8 +5,8 @@
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use aws_lc_rs::hmac;
-use kms_domain::key::KeyName;
-use kms_domain::rows::Region;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::{ImportTokenId, Timestamp};
 
 const LABEL: &str = "concord.kms/import-token/v1";

@@ -3,7 +3,7 @@
 //! A sender sets the typed code and keeps the text for released receivers. A receiver parses the text only if
 //! the code is absent, which means that the sender is a released version.
 //!
-//! The text in receipts and replicated state is in `kms_domain::protocol_text`.
+//! The text in receipts and replicated state is in `kms_domain::model::protocol_text`.
 //! `crates/encoding/tests/golden/protocol_text.txt` lists and pins the contents of both modules.
 
 /// The key in `google.rpc.ErrorInfo.metadata` that distinguishes errors with the same AWS exception.

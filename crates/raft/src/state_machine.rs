@@ -13,8 +13,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use kms_domain::key_event::{KeyEvent, key_events};
-use kms_domain::rows::RowChange;
+use kms_domain::model::key_event::KeyEvent;
+use kms_domain::model::rows::RowChange;
+use kms_domain::rules::events::key_events;
 use kms_domain::{KmsError, Reply, State};
 use kms_storage::{SnapshotStore, StateHash, StorageError};
 use openraft::OptionalSend;

@@ -1,11 +1,11 @@
 //! Encodes the copies of a region's blocks (deny list entries) that its peers store. See
-//! [`kms_domain::peer_blocks`].
+//! [`kms_domain::model::peer_blocks`].
 
 use std::sync::Arc;
 
 use kms_domain::Row;
-use kms_domain::identity::Block;
-use kms_domain::peer_blocks::PeerBlock;
+use kms_domain::model::identity::Block;
+use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_row, encode_row};

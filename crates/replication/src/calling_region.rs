@@ -1,7 +1,7 @@
 //! Identifies callers from other regions.
 
 use kms_domain::State;
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{NodeId, RegionName};
 use std::sync::Arc;
 use tonic::Status;

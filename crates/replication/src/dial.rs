@@ -1,7 +1,7 @@
 //! Connections to other regions. This crate does not handle certificates: the server supplies mutually
 //! authenticated channels.
 
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::rows::PeerRegion;
 use tonic::transport::Channel;
 
 /// Why a channel to a peer region cannot be created, for example an invalid endpoint.

@@ -22,8 +22,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kms_domain::key::KeyName;
-use kms_domain::multi_region::RecordId;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::RecordId;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
@@ -176,7 +176,7 @@ impl Handle {
     }
 
     /// Whether a paired region's last heartbeat response showed that it was rolled back.
-    pub(crate) fn is_rolled_back(&self, peer: &kms_domain::rows::PeerRegion) -> bool {
+    pub(crate) fn is_rolled_back(&self, peer: &kms_domain::model::rows::PeerRegion) -> bool {
         self.shared.heartbeats.is_rolled_back(peer)
     }
 

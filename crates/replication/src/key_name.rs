@@ -1,6 +1,6 @@
 //! Converts key names to and from their form in replication messages.
 
-use kms_domain::key::KeyName;
+use kms_domain::model::key::KeyName;
 use kms_proto::internal::replication::v1 as pb;
 
 /// Converts a key name to its message form.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kms_crypto::region::{HpkeKeyPair, RegionSigningKey};
 use kms_crypto::wrap::WrappingKey;
-use kms_domain::rows::{HpkeKeyRow, Region, WrappingKeyRow};
+use kms_domain::model::rows::{HpkeKeyRow, Region, WrappingKeyRow};
 
 /// Why a key could not be unwrapped. The text contains no key material.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

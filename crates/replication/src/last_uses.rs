@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use kms_domain::identity::IdentityId;
-use kms_domain::last_use::{LastUse, RecordLastUses};
+use kms_domain::model::command::RecordLastUses;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::last_use::LastUse;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_domain::{Command, Guard, Proposal};
 use kms_proto::internal::replication::v1 as pb;

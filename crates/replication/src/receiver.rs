@@ -11,7 +11,7 @@ mod hpke_key;
 use std::sync::Arc;
 
 use kms_domain::State;
-use kms_domain::rows::Region;
+use kms_domain::model::rows::Region;
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_server::{
     ReplicationInternal, ReplicationInternalServer,
@@ -164,7 +164,7 @@ fn acquire_permit(permits: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
 /// The context of a request that passed [`Receiver::admit`].
 struct Admitted {
     state: Arc<State>,
-    peer: Arc<kms_domain::rows::PeerRegion>,
+    peer: Arc<kms_domain::model::rows::PeerRegion>,
     route: Route,
 }
 

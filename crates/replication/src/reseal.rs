@@ -15,9 +15,10 @@ use kms_crypto::region::{
 };
 use kms_crypto::wrap::{MaterialContext, WrappingKey};
 use kms_domain::State;
-use kms_domain::key::{KeyName, Material, WrappedMaterial};
-use kms_domain::multi_region::{HandoverProof, MaterialBinding, Reseal, ResealError, Said, SecretBinding};
-use kms_domain::rows::{ACCESS_KEY_ROW_FORMAT, MATERIAL_ROW_FORMAT, PeerRegion, Region};
+use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
+use kms_domain::model::multi_region::HandoverProof;
+use kms_domain::model::rows::{ACCESS_KEY_ROW_FORMAT, MATERIAL_ROW_FORMAT, PeerRegion, Region};
+use kms_domain::multi_region::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
 use kms_domain::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName, WrappingKeyId};
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;

@@ -282,8 +282,8 @@ pub fn status(error: &OperationError) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_domain::error::StateProblem;
-    use kms_domain::identity::IdentityId;
+    use kms_domain::model::error::StateProblem;
+    use kms_domain::model::identity::IdentityId;
     use kms_domain::vocabulary::AliasArn;
 
     const KEY: &str = "arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab";

@@ -1,7 +1,7 @@
 //! Faults that tests inject into a node through the variable `CONCORD_FAULT_PLANTED`, to verify that the
 //! checks detect them. Compiled only with the `faults` feature.
 //!
-//! Faults in the multi-Region protocol are in `kms_domain::planted`.
+//! Faults in the multi-Region protocol are in `kms_domain::fault_injection`.
 
 use kms_raft::View;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};

@@ -23,7 +23,7 @@ use fetch_locks::{FetchGuard, FetchLocks, FetchResult};
 use key_set::read_keys;
 use kms_authz::WebIdentity;
 use kms_authz::key_policy::find_principal;
-use kms_domain::iam::{IamResource, ProviderKeys};
+use kms_domain::model::iam::{IamResource, ProviderKeys};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_raft::Node;

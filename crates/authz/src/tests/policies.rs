@@ -8,10 +8,10 @@ mod stale_guards;
 use super::{Identities, access_key_id, account, request, signer};
 use crate::key_policy::{default_policy, display_policy, display_principals, read_policy, stored_policy};
 use crate::{Action, Caller, Context, Federated, Reason, Resource, Session, Verdict, authorize, evaluate};
-use kms_domain::command::{CreateKey, EndGrant, NewMaterial, PutKeyPolicy, RaiseFeatureLevel};
-use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
-use kms_domain::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
-use kms_domain::key::{KeyName, WrappedMaterial};
+use kms_domain::model::command::{CreateKey, EndGrant, NewMaterial, PutKeyPolicy, RaiseFeatureLevel};
+use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use kms_domain::model::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
+use kms_domain::model::key::{KeyName, WrappedMaterial};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
     AccessKeyId, EncryptionContext, GrantId, GrantOperation, IamId, IamKind, KeyId, KeyOrigin, KeyReference,

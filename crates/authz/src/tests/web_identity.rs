@@ -3,8 +3,8 @@
 use super::{account, context, request};
 use crate::{Action, Caller, Parameter, Resource, Verdict, WebIdentity, evaluate};
 use kms_domain::State;
-use kms_domain::iam::{IamResource, Provider};
-use kms_domain::rows::Row;
+use kms_domain::model::iam::{IamResource, Provider};
+use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::{IamId, IamKind, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::fields::Fields;
 use aws_lc_rs::digest::{SHA256, digest};
-use kms_domain::council::{BallotId, Motion};
+use kms_domain::model::council::{BallotId, Motion};
 
 const MOTION_LABEL: &str = "concord.kms/motion/v1";
 const CONSENT_LABEL: &str = "concord.kms/council-consent/v1";

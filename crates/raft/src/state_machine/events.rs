@@ -1,7 +1,7 @@
 //! The interface through which apply records automatic key events, such as the final deletion of a key.
 
 use futures_util::future::BoxFuture;
-use kms_domain::key_event::KeyEvent;
+use kms_domain::model::key_event::KeyEvent;
 
 /// Records automatic key events at least once.
 ///

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kms_domain::Command;
-use kms_domain::command::ScheduleKeyDeletion;
-use kms_domain::key_event::{KeyEvent, KeyEventKind};
+use kms_domain::model::command::ScheduleKeyDeletion;
+use kms_domain::model::key_event::{KeyEvent, KeyEventKind};
 use tokio::sync::{Semaphore, mpsc};
 
 use super::old_disks::copy_folder;

@@ -1,7 +1,7 @@
 //! New commands wait for the region's feature level, and binaries that are too old cannot join.
 
 use kms_domain::Command;
-use kms_domain::command::RaiseFeatureLevel;
+use kms_domain::model::command::RaiseFeatureLevel;
 
 use super::region::{TestRegion, bootstrap_proposal, in_seconds, proposal, pulse, write};
 use crate::{BootstrapError, MembershipError, Node, ProposeError, RaftSettings};

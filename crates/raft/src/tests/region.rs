@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use kms_domain::command::{Bootstrap, CreateKey, NewMaterial, Pulse};
-use kms_domain::key::{KeyName, WrappedMaterial};
-use kms_domain::rows::{HpkeKeyRow, WrappingKeyRow};
+use kms_domain::model::command::{Bootstrap, CreateKey, NewMaterial, Pulse};
+use kms_domain::model::key::{KeyName, WrappedMaterial};
+use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
 use kms_domain::vocabulary::{Incarnation, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp};
 use kms_domain::{Command, Guard, Proposal};
 use kms_storage::{

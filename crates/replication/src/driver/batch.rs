@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use kms_domain::State;
 use kms_domain::feature_level::IAM_LEVEL;
-use kms_domain::identity::{AccessKeyStatus, IdentityId};
-use kms_domain::multi_region::{AnyReceipt, AnyShipment, RecordId, ShipmentBody, ship_record};
-use kms_domain::rows::PeerRegion;
+use kms_domain::messages::{AnyReceipt, AnyShipment, ship_record};
+use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
+use kms_domain::model::multi_region::{RecordId, ShipmentBody};
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::encode_sealed_shipment;

@@ -1,17 +1,17 @@
 //! Keeps a copy of this region's blocks (deny list entries) in every peer, and fetches those of earlier
-//! incarnations after a restore. See [`kms_domain::peer_blocks`].
+//! incarnations after a restore. See [`kms_domain::model::peer_blocks`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kms_crypto::region::{BlockCopyKey, RegionLife};
-use kms_domain::command::RestoreBlocks;
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
-use kms_domain::identity::Block;
 use kms_domain::limits::{BLOCKS_PER_COMMAND_MAX, PEER_BLOCKS_MAX};
-use kms_domain::new_life::Awaits;
-use kms_domain::rows::{PeerRegion, Region};
+use kms_domain::model::command::RestoreBlocks;
+use kms_domain::model::identity::Block;
+use kms_domain::model::rows::{PeerRegion, Region};
+use kms_domain::recovery::Awaits;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, State};
 use kms_proto::internal::replication::v1 as pb;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kms_domain::multi_region::RecordId;
+use kms_domain::model::multi_region::RecordId;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 
 /// Maximum per-record failures reported for one peer.

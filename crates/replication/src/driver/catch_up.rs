@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::State;
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::rows::PeerRegion;
 use kms_proto::internal::replication::v1 as pb;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};

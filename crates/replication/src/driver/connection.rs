@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::rows::PeerRegion;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use tonic::transport::Channel;
 use tonic::{Response, Status};

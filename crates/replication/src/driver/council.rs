@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_crypto::region::{consent_fields, motion_digest, vote_fields};
-use kms_domain::command::{JoinCouncil, PledgeBallot, VoteForMotion};
-use kms_domain::council::{
-    Candidacy, CouncilAnswer, CouncilMember, Motion, Resolution, Step, Vote, is_known_as,
-};
+use kms_domain::council::{Candidacy, Step, is_known_as};
+use kms_domain::model::command::{JoinCouncil, PledgeBallot, VoteForMotion};
+use kms_domain::model::council::{CouncilAnswer, CouncilMember, Motion, Resolution, Vote};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use kms_domain::State;
-use kms_domain::rows::{PeerRegion, Region};
+use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use kms_crypto::CryptoError;
 use kms_crypto::region::{RegionIdentity, RegionVerifyingKey, SignedHpkeKey};
-use kms_domain::command::RenewPeerHpkeKey;
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::command::RenewPeerHpkeKey;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_proto::internal::replication::v1::SealingKeyResponse;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::State;
-use kms_domain::multi_region::{RecordId, next_retry};
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::multi_region::RecordId;
+use kms_domain::model::rows::PeerRegion;
+use kms_domain::multi_region::next_retry;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use tokio::sync::Notify;
 use tokio::task::{Id, JoinError, JoinSet};

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use kms_domain::State;
-use kms_domain::multi_region::{self, RecordId, RecordStamp};
+use kms_domain::model::multi_region::{RecordId, RecordStamp};
+use kms_domain::multi_region;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use tokio::time::Instant;
 

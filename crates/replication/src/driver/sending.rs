@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_domain::multi_region::{AcceptOutcome, AnyOutcome, AnyReceipt, IdentityOutcome, RecordId};
-use kms_domain::rows::PeerRegion;
+use kms_domain::messages::{AnyOutcome, AnyReceipt};
+use kms_domain::model::multi_region::{AcceptOutcome, IdentityOutcome, RecordId};
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Guard, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;

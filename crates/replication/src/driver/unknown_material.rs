@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kms_domain::key::KeyName;
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{MaterialId, RegionName};
 use kms_proto::internal::replication::v1 as pb;
 use tokio::task::JoinSet;

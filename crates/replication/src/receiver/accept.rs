@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use kms_crypto::region::RegionVerifyingKey;
-use kms_domain::multi_region::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record};
-use kms_domain::rows::PeerRegion;
+use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record};
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Command, Guard, KmsError, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_sealed_shipment, encode_receipt};

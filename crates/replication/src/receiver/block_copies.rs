@@ -1,10 +1,10 @@
 //! Stores a copy of a peer region's blocks (deny list entries), and returns it after that region is restored.
 
-use kms_domain::command::UpdatePeerBlocks;
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
 use kms_domain::limits::BLOCKS_PER_COMMAND_MAX;
-use kms_domain::peer_blocks::BlockTag;
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::command::UpdatePeerBlocks;
+use kms_domain::model::peer_blocks::BlockTag;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Command, Guard, Proposal};
 use kms_proto::internal::replication::v1 as pb;
 use tokio::time::Instant;

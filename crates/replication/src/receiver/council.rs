@@ -3,9 +3,10 @@
 
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, consent_fields, motion_digest, vote_fields};
-use kms_domain::command::{PledgeBallot, VoteForMotion};
-use kms_domain::council::{BallotId, CouncilAnswer, CouncilMember, Motion, Resolution, examine_admission};
-use kms_domain::rows::Region;
+use kms_domain::council::examine_admission;
+use kms_domain::model::command::{PledgeBallot, VoteForMotion};
+use kms_domain::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion, Resolution};
+use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kms_domain::new_life::Awaits;
+use kms_domain::recovery::Awaits;
 use kms_domain::vocabulary::MaterialId;
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::encode_resolution;

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_domain::command::{SettleLoss, TakeHomes};
-use kms_domain::identity::IdentityId;
-use kms_domain::key::KeyName;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
-use kms_domain::succession::Loss;
+use kms_domain::model::command::{SettleLoss, TakeHomes};
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::recovery::Loss;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, State};
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! Lifts the fence of a restored region once its peers have sent everything that it missed.
 
-use kms_domain::command::LiftFence;
+use kms_domain::model::command::LiftFence;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, State};
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Tracks each peer region's log position, to detect rollbacks. The position is saved on this node's disk,
 //! because the outage that rolls a region back often restarts its peers too.
 
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::RegionName;
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;

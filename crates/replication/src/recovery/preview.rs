@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kms_domain::State;
-use kms_domain::council::CouncilMember;
-use kms_domain::key::KeyName;
+use kms_domain::model::council::CouncilMember;
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::RegionName;
 use kms_proto::internal::replication::v1 as pb;
 use pb::council_request::{Question, Survey};

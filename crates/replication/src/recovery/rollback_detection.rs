@@ -6,7 +6,7 @@ use std::time::Duration;
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, log_position_fields};
 use kms_domain::feature_level::{NEW_LIFE_LEVEL, OWN_DOUBT_LEVEL};
-use kms_domain::rows::Region;
+use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::Command;
-use kms_domain::command::{RaiseFeatureLevel, UpdatePeerBlocks};
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
-use kms_domain::identity::{Block, IdentityId};
-use kms_domain::peer_blocks::PeerBlock;
+use kms_domain::model::command::{RaiseFeatureLevel, UpdatePeerBlocks};
+use kms_domain::model::identity::{Block, IdentityId};
+use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;

@@ -11,11 +11,11 @@ use kms_crypto::access_key::{AccessKeyContext, generate_access_key_secret};
 use kms_crypto::material::{KeyMaterial, MaterialCommitment, MaterialName};
 use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKey};
 use kms_crypto::wrap::{MaterialContext, WrappingKey};
-use kms_domain::command::{
+use kms_domain::model::command::{
     Bootstrap, CreateAccessKey, CreateAccount, CreateKey, ImportKeyMaterial, NewMaterial, ReplicateKey,
 };
-use kms_domain::key::{KeyName, WrappedMaterial};
-use kms_domain::rows::{HpkeKeyRow, ImportParameters, PeerRegion, Region, WrappingKeyRow};
+use kms_domain::model::key::{KeyName, WrappedMaterial};
+use kms_domain::model::rows::{HpkeKeyRow, ImportParameters, PeerRegion, Region, WrappingKeyRow};
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, ImportTokenId, ImportType, Incarnation, KeyId, KeyOrigin, KeySpec, KeyUsage,
     MaterialId, RegionName, Timestamp, WrappingAlgorithm, WrappingKeySpec,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::Command;
-use kms_domain::command::RaiseFeatureLevel;
 use kms_domain::feature_level::OWN_DOUBT_LEVEL;
+use kms_domain::model::command::RaiseFeatureLevel;
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
 

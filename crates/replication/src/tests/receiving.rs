@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use kms_domain::multi_region::{AcceptOutcome, AnyReceipt, AnyShipment, Receipt, ShipmentBody, ship};
+use kms_domain::messages::{AnyReceipt, AnyShipment, ship};
+use kms_domain::model::multi_region::{AcceptOutcome, Receipt, ShipmentBody};
 use kms_domain::vocabulary::Incarnation;
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
@@ -17,7 +18,7 @@ use crate::frame::Route;
 use crate::reseal::HpkeReseal;
 use crate::{CallingRegion, LocalRegion, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, Receiver};
 
-type SealedShipment = kms_domain::multi_region::Shipment<Arc<[u8]>>;
+type SealedShipment = kms_domain::model::multi_region::Shipment<Arc<[u8]>>;
 
 /// Two paired regions. The source has three keys waiting to be replicated to the destination.
 struct Pair {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::Command;
-use kms_domain::command::{EnableKeyRotation, Pulse};
-use kms_domain::key::KeyName;
-use kms_domain::multi_region::{RecordId, RecordStamp};
+use kms_domain::model::command::{EnableKeyRotation, Pulse};
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::{RecordId, RecordStamp};
 use tokio::time::Instant;
 
 use super::fixture::{NOW, TestRegion, region_name};

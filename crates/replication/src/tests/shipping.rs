@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use kms_crypto::material::KeyMaterial;
 use kms_domain::Command;
-use kms_domain::command::{EnableKeyRotation, Pulse, RaiseFeatureLevel, SetAccessKeyStatus};
 use kms_domain::feature_level::IAM_LEVEL;
-use kms_domain::identity::IdentityId;
-use kms_domain::multi_region::{
-    AcceptOutcome, AnyReceipt, AnyShipment, IdentityOutcome, IdentityReceipt, Receipt, ReplicaPhase, receipt,
-    ship, ship_record,
+use kms_domain::messages::{AnyReceipt, AnyShipment, receipt, ship, ship_record};
+use kms_domain::model::command::{EnableKeyRotation, Pulse, RaiseFeatureLevel, SetAccessKeyStatus};
+use kms_domain::model::identity::AccessKeyStatus;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::multi_region::{
+    AcceptOutcome, IdentityOutcome, IdentityReceipt, Receipt, ReplicaPhase,
 };
-use kms_domain::rows::AccessKeyStatus;
 use kms_domain::vocabulary::{KeySpec, MaterialId};
 use tokio::time::Instant;
 

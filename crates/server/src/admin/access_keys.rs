@@ -7,7 +7,7 @@ use crate::service::change::AuthorizedChange;
 use crate::service::new_access_key::NewAccessKey;
 use kms_authz::Authorized;
 use kms_domain::Command;
-use kms_domain::command::{CreateAccessKey, SetAccessKeyStatus};
+use kms_domain::model::command::{CreateAccessKey, SetAccessKeyStatus};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, Principal};
 use kms_proto::admin::v1;
 use prost::Message;

@@ -4,7 +4,7 @@ use super::call::AdminCall;
 use super::identities::{Page, account, describe_account, parse_field};
 use crate::errors::OperationError;
 use kms_domain::Command;
-use kms_domain::command::{CreateAccount, SetAccountStatus};
+use kms_domain::model::command::{CreateAccount, SetAccountStatus};
 use kms_domain::vocabulary::AccountId;
 use kms_proto::admin::v1;
 use prost::Message;

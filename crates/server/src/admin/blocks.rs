@@ -7,7 +7,7 @@ use crate::errors::OperationError;
 use crate::service::change::AuthorizedChange;
 use kms_authz::Authorized;
 use kms_authz::key_policy::find_principal;
-use kms_domain::identity::{Block, IdentityId};
+use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
 use std::time::Duration;

@@ -3,9 +3,11 @@
 use super::call::AdminCall;
 use super::convert::{epoch, time};
 use crate::errors::OperationError;
-use kms_domain::key::KeyName;
-use kms_domain::multi_region::{self, KeyReplication, PeerReplication, ReplicaPhase, Role};
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::{ReplicaPhase, Role};
+use kms_domain::model::rows::PeerRegion;
+use kms_domain::multi_region;
+use kms_domain::multi_region::{KeyReplication, PeerReplication};
 use kms_domain::vocabulary::{KeyArn, KeyId, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;

@@ -7,8 +7,8 @@ use crate::errors::OperationError;
 use crate::service::change::AuthorizedChange;
 use kms_authz::Authorized;
 use kms_domain::Command;
-use kms_domain::command::LinkKey;
-use kms_domain::key::KeyName;
+use kms_domain::model::command::LinkKey;
+use kms_domain::model::key::KeyName;
 use kms_proto::admin::v1;
 
 impl AdminCall {

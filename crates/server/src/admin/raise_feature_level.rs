@@ -2,7 +2,7 @@
 
 use super::call::AdminCall;
 use crate::errors::OperationError;
-use kms_domain::command::RaiseFeatureLevel;
+use kms_domain::model::command::RaiseFeatureLevel;
 use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
 use kms_raft::{MemberLevel, NodeId};

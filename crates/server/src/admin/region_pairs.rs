@@ -8,7 +8,7 @@ use super::convert::{time, timestamp};
 use super::region_identity::{SealingKeyParts, is_known_suite, sealing_key};
 use crate::errors::OperationError;
 use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;

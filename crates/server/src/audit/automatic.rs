@@ -5,8 +5,8 @@
 
 use super::recording::{KMS_SOURCE, key_resource};
 use futures_util::future::{BoxFuture, join_all};
-use kms_domain::key::RotationKind;
-use kms_domain::key_event::{KeyEvent, KeyEventKind};
+use kms_domain::model::key::RotationKind;
+use kms_domain::model::key_event::{KeyEvent, KeyEventKind};
 use kms_raft::EventRecorder;
 use kms_trail::{Entry, Event, Identity, NOTE, Query, Record, Term, Trail, digest_of};
 use serde_json::json;

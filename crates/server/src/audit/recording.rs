@@ -10,7 +10,7 @@ use crate::service::call::{Call, RequestId};
 use crate::{admin, http, iam};
 use kms_authz::{Action, Caller, Resource};
 use kms_domain::State;
-use kms_domain::key::KeyName;
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::KeyArn;
 use kms_trail::{
     ADMIN_SOURCE, Additional, CALL, Entry, Event, INTENT, INTERRUPTED, Record, STS_SOURCE, WriteError,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use kms_authz::Caller;
 use kms_crypto::SecretBytes;
-use kms_domain::rows::{AccessKey, AccessKeyStatus, AccountStatus};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_raft::Node;

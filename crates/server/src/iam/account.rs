@@ -4,11 +4,11 @@ use super::documents::{MANAGED_POLICY_CHARS_MAX, TRUST_POLICY_CHARS_MAX, inline_
 use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
-use kms_domain::iam::BUILT_IN_POLICIES;
 use kms_domain::limits::{
     ACCESS_KEYS_PER_PRINCIPAL_MAX, ATTACHED_POLICIES_MAX, GROUPS_PER_ACCOUNT_MAX, GROUPS_PER_USER_MAX,
     POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, ROLES_PER_ACCOUNT_MAX, USERS_PER_ACCOUNT_MAX,
 };
+use kms_domain::model::iam::BUILT_IN_POLICIES;
 use kms_domain::vocabulary::IamKind;
 use std::collections::BTreeSet;
 

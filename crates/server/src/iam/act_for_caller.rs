@@ -12,10 +12,10 @@ use crate::service::change::AuthorizedChange;
 use crate::service::{Call, Service, sessions};
 use kms_authz::{Action, Authorized, Caller, Context, InheritedAttributes, Session, Via};
 use kms_crypto::{KeyMaterial, SecretBytes};
-use kms_domain::command::{CreateKey, CreateServiceKey, NewMaterial};
-use kms_domain::identity::IdentityId;
-use kms_domain::key::KeyName;
-use kms_domain::rows::AccessKeyStatus;
+use kms_domain::model::command::{CreateKey, CreateServiceKey, NewMaterial};
+use kms_domain::model::identity::AccessKeyStatus;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp,
 };

@@ -5,7 +5,7 @@ use super::form::invalid_input;
 use super::service_linked_roles::PATH_PREFIX;
 use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
-use kms_domain::iam::BuiltInPolicy;
+use kms_domain::model::iam::BuiltInPolicy;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{KmsError, State};
 

@@ -10,7 +10,7 @@ use super::{Iam, IamOperation, ResponseValue, groups, roles, users};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use kms_domain::State;
-use kms_domain::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
+use kms_domain::model::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::IamKind;
 use std::sync::Arc;
 

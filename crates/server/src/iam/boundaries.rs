@@ -3,7 +3,7 @@
 use super::attached_policies::{attachable, name_and_arn};
 use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 

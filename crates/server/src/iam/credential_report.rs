@@ -8,9 +8,9 @@ use crate::service::authorization::Authorizer;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kms_domain::State;
-use kms_domain::iam::IamResource;
-use kms_domain::identity::IdentityId;
-use kms_domain::rows::{AccessKey, AccessKeyStatus};
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
 use kms_domain::vocabulary::{IamKind, Timestamp};
 
 const HEADER: &str = "user,arn,user_creation_time,\

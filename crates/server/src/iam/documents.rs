@@ -3,7 +3,7 @@
 use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_authz::key_policy::{display_principals, read_policy, stored_policy};
-use kms_domain::policy_text::PolicyText;
+use kms_domain::model::policy_text::PolicyText;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 use kms_policy::{Kind, counted_length};

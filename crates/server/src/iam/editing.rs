@@ -9,7 +9,7 @@ use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::change::{AppliedChange, AuthorizedChange};
 use kms_authz::{Action, Authorized, Parameter, Parameters};
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{Command, KmsError, State};

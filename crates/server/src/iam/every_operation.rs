@@ -7,10 +7,11 @@ use kms_authz::{
     Action, Caller, Context, Parameters, Request, Resource, Session, Verdict, WebIdentity, evaluate,
 };
 use kms_domain::State;
-use kms_domain::iam::{IamResource, PolicyVersion};
-use kms_domain::key::WrappedMaterial;
-use kms_domain::policy_text::PolicyText;
-use kms_domain::rows::{AccessKey, AccessKeyStatus, Row};
+use kms_domain::model::iam::{IamResource, PolicyVersion};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
+use kms_domain::model::key::WrappedMaterial;
+use kms_domain::model::policy_text::PolicyText;
+use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

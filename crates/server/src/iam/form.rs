@@ -3,8 +3,8 @@
 use crate::errors::OperationError;
 use kms_authz::{Parameter, Parameters, iam_condition_parameter};
 use kms_domain::KmsError;
-use kms_domain::commands::rules::tags_from_list;
 use kms_domain::limits::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_PER_REQUEST_MAX};
+use kms_domain::rules::validation::tags_from_list;
 use kms_domain::vocabulary::tags::Tags;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

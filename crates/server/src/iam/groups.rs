@@ -5,7 +5,7 @@ use super::pages::sort_key;
 use super::users::render_member;
 use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 

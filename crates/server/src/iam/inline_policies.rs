@@ -4,7 +4,7 @@ use super::documents::{check_length, inline_policy_chars_max, render_document};
 use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
-use kms_domain::commands::check_name;
+use kms_domain::rules::iam::check_name;
 use kms_domain::vocabulary::IamKind;
 use kms_policy::counted_length;
 

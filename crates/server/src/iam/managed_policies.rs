@@ -9,8 +9,8 @@ use super::tags::render_tags;
 use super::{Form, Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
-use kms_domain::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource, PolicyVersion};
 use kms_domain::limits::POLICY_VERSIONS_MAX;
+use kms_domain::model::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource, PolicyVersion};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
 

@@ -6,7 +6,7 @@ use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::web_identity::usable_keys;
-use kms_domain::iam::{IamResource, Provider};
+use kms_domain::model::iam::{IamResource, Provider};
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 

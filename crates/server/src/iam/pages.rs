@@ -4,7 +4,7 @@ use super::{Iam, IamOperation, ResponseValue};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use kms_domain::State;
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use std::sync::Arc;
 

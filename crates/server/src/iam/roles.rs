@@ -9,8 +9,8 @@ use super::tags::render_tags;
 use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::State;
-use kms_domain::iam::IamResource;
-use kms_domain::identity::IdentityId;
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::IamKind;
 
 /// The range of `MaxSessionDuration`, in seconds.

@@ -4,7 +4,7 @@
 //! large for the state image would disable the image on every node of every region.
 
 use kms_domain::KmsError;
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 
 /// The limit for all strings of one row together. The image accepts rows of 90 KiB, and the remainder is for
 /// the name, path and ids.

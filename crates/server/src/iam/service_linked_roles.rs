@@ -6,7 +6,7 @@ use super::form::invalid_input;
 use super::{Iam, IamOperation, ResponseValue, roles};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
-use kms_domain::iam::{IamResource, MULTI_REGION_KEYS_SERVICE_ROLE_POLICY};
+use kms_domain::model::iam::{IamResource, MULTI_REGION_KEYS_SERVICE_ROLE_POLICY};
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::{KmsError, State};

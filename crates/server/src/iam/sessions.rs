@@ -16,10 +16,10 @@ use crate::service::sessions::{SESSION_SECONDS_MAX, TOKEN_CHARS_MAX, credentials
 use crate::service::{Call, Service};
 use kms_authz::key_policy::{find_principal, read_policy};
 use kms_authz::{Action, Caller, InheritedAttributes, Parameter, Parameters, Session};
-use kms_domain::commands::rules::tags_from_list;
-use kms_domain::iam::IamResource;
-use kms_domain::identity::IdentityId;
-use kms_domain::policy_text::PolicyText;
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::policy_text::PolicyText;
+use kms_domain::rules::validation::tags_from_list;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};

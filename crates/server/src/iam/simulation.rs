@@ -8,7 +8,7 @@ use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use kms_authz::key_policy::read_policy;
 use kms_authz::{PrincipalPolicies, SimulatedRequest};
-use kms_domain::iam::{BuiltInPolicy, IamResource};
+use kms_domain::model::iam::{BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{KmsError, State};
 use kms_policy::{Decision, Document, Kind, Layer, Reason};

@@ -9,9 +9,9 @@ use kms_authz::{
     Action, Caller, Context, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
     condition_parameters, evaluate,
 };
-use kms_domain::iam::IamResource;
-use kms_domain::identity::IdentityId;
-use kms_domain::rows::AccessKeyStatus;
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::AccessKeyStatus;
+use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, EncryptionContext, IamKind, Malformed, Timestamp};
 use kms_domain::{KmsError, Operation, State};

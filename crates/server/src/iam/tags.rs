@@ -3,8 +3,8 @@
 use super::{Iam, ResponseValue};
 use crate::errors::OperationError;
 use kms_domain::KmsError;
-use kms_domain::iam::IamResource;
 use kms_domain::limits::TAGS_PER_KEY_MAX;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 

@@ -4,8 +4,9 @@ use super::{Keyring, region_of};
 use crate::errors::OperationError;
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::{AccessKeyContext, generate_access_key_secret};
-use kms_domain::key::WrappedMaterial;
-use kms_domain::rows::{ACCESS_KEY_ROW_FORMAT, AccessKey, Region};
+use kms_domain::model::identity::AccessKey;
+use kms_domain::model::key::WrappedMaterial;
+use kms_domain::model::rows::{ACCESS_KEY_ROW_FORMAT, Region};
 use kms_domain::vocabulary::{AccessKeyId, AccountId};
 use kms_domain::{KmsError, State};
 

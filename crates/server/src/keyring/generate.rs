@@ -6,9 +6,9 @@ use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKe
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{CryptoError, Fields};
 use kms_domain::State;
-use kms_domain::command::Bootstrap;
-use kms_domain::new_life::NewLife;
-use kms_domain::rows::{HpkeKeyRow, WrappingKeyRow};
+use kms_domain::model::command::Bootstrap;
+use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
+use kms_domain::recovery::NewLife;
 use kms_domain::vocabulary::{HpkeKeyId, Incarnation, RegionName, Timestamp, WrappingKeyId};
 use std::sync::Arc;
 

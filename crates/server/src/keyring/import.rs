@@ -6,8 +6,8 @@ use crate::errors::OperationError;
 use kms_crypto::import::ImportKeyPair;
 use kms_crypto::{Fields, MaterialCommitment};
 use kms_domain::State;
-use kms_domain::key::{Key, KeyName, Material, WrappedMaterial};
-use kms_domain::rows::{ImportParameters, Region};
+use kms_domain::model::key::{Key, KeyName, Material, WrappedMaterial};
+use kms_domain::model::rows::{ImportParameters, Region};
 use kms_domain::vocabulary::{ImportTokenId, MaterialId};
 
 impl Keyring {

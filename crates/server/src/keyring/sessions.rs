@@ -12,7 +12,7 @@ use aws_lc_rs::digest::{Digest, SHA256, digest};
 use kms_crypto::region::{HpkePublicKey, RegionVerifyingKey, SessionKey, SessionKeyContext, ShipmentHeader};
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{CryptoError, Fields, SecretBytes};
-use kms_domain::rows::{PeerRegion, Region};
+use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use kms_domain::{KmsError, State};
 use kms_replication::{life_of_peer, life_of_region};

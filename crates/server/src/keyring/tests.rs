@@ -2,7 +2,7 @@
 
 use super::*;
 use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
-use kms_domain::rows::{AccessKey, AccessKeyStatus};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
 use kms_domain::vocabulary::{AccessKeyId, KeyId, Timestamp};
 use kms_domain::{Command, Guard, Proposal};
 

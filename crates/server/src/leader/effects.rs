@@ -17,7 +17,6 @@ pub(crate) async fn apply_effects(
         match emitted.effect {
             Effect::Evict { key, material } => cache.evict(&key, material.as_ref()),
             Effect::Ship { peer } => replication.wake(&peer),
-            Effect::Record(_) => {}
             // The leader's next poll, at most a second away, finds the due rotation.
             Effect::MakeRotationMaterial { .. } => {}
         }

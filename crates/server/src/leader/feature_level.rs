@@ -2,7 +2,7 @@
 //! a downgrade is unlikely.
 
 use super::{Leader, propose};
-use kms_domain::command::RaiseFeatureLevel;
+use kms_domain::model::command::RaiseFeatureLevel;
 use kms_domain::{Command, Guard};
 use kms_raft::{MemberLevel, NodeId};
 use std::collections::BTreeMap;

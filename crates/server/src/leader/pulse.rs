@@ -2,7 +2,7 @@
 //! trigger a deletion early.
 
 use super::{Leader, propose};
-use kms_domain::command::Pulse;
+use kms_domain::model::command::Pulse;
 use kms_domain::vocabulary::{NodeId, Timestamp};
 use kms_domain::{Command, Guard};
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use super::{Leader, propose};
 use crate::errors::OperationError;
-use kms_domain::command::{NewMaterial, RotateKey};
-use kms_domain::key::KeyName;
+use kms_domain::model::command::{NewMaterial, RotateKey};
+use kms_domain::model::key::KeyName;
 use kms_domain::state::Deadline;
 use kms_domain::{Command, Guard, State};
 

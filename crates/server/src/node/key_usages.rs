@@ -2,7 +2,7 @@
 
 use crate::clock::Clock;
 use crate::service::usage::{FLUSH_INTERVAL, KeyUsages};
-use kms_domain::command::NoteKeyUsage;
+use kms_domain::model::command::NoteKeyUsage;
 use kms_domain::{Command, Guard, Proposal};
 use kms_raft::Node;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use crate::service::cache::MaterialCache;
 use crate::tls::{NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use crate::web_identity::Fetcher;
 use kms_crypto::wrap::RootKeyId;
-use kms_domain::rows::PeerRegion;
+use kms_domain::model::rows::PeerRegion;
 use kms_raft::{Dial, DialError, EmittedEffect, EventRecorder, Node, NodeOptions, RaftSettings, Started};
 use kms_replication::DialRegion;
 use kms_storage::{DataFolder, FolderOwner, ImageOptions, LogOptions, SnapshotOptions, StorageError};
@@ -89,7 +89,7 @@ pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
 fn inject_key_quota(data_dir: &Path) {
     let text = std::fs::read_to_string(data_dir.join("fault-keys-per-account"));
     if let Some(keys) = text.ok().and_then(|text| text.trim().parse().ok()) {
-        kms_domain::planted::limit_keys_per_account(keys);
+        kms_domain::fault_injection::limit_keys_per_account(keys);
     }
 }
 

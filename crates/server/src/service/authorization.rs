@@ -6,9 +6,9 @@ use super::change::AuthorizedChange;
 use super::validation::{KeyForms, key_reference};
 use crate::errors::OperationError;
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Request, Resource};
-use kms_domain::grant::Grant;
-use kms_domain::key::{Key, KeyName};
 use kms_domain::key_states::check_state;
+use kms_domain::model::grant::Grant;
+use kms_domain::model::key::{Key, KeyName};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
     AccountId, AliasName, EncryptionContext, GrantId, KeyArn, KeyId, KeyReference, MaterialId, RegionName,

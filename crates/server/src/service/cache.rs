@@ -5,7 +5,7 @@
 
 use crate::errors::OperationError;
 use kms_crypto::KeyMaterial;
-use kms_domain::key::{KeyName, Material};
+use kms_domain::model::key::{KeyName, Material};
 use kms_domain::vocabulary::MaterialId;
 use std::sync::Arc;
 use std::time::Duration;

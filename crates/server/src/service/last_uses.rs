@@ -4,8 +4,8 @@
 use super::Service;
 use kms_authz::Caller;
 use kms_domain::State;
-use kms_domain::identity::IdentityId;
-use kms_domain::last_use::{LastUse, SERVICE_NAME_BYTES_MAX};
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::last_use::{LastUse, SERVICE_NAME_BYTES_MAX};
 use kms_domain::vocabulary::{IamKind, RegionName};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

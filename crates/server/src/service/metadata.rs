@@ -1,9 +1,10 @@
 //! Builds the KeyMetadata structure that responses contain.
 
 use kms_domain::State;
-use kms_domain::key::{DeletionDeadline, Key};
 use kms_domain::key_states::KeyState;
-use kms_domain::multi_region::{MultiRegion, Role, is_protected};
+use kms_domain::model::key::{DeletionDeadline, Key};
+use kms_domain::model::multi_region::{MultiRegion, Role};
+use kms_domain::multi_region::is_protected;
 use kms_domain::vocabulary::{AccountId, KeyArn, KeyId, KeySpec, RegionName, Timestamp};
 use kms_proto::kms::v1;
 

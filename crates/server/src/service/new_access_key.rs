@@ -6,7 +6,7 @@
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
 use kms_crypto::SecretBytes;
-use kms_domain::key::WrappedMaterial;
+use kms_domain::model::key::WrappedMaterial;
 use kms_domain::vocabulary::{AccessKeyId, AccountId};
 use kms_domain::{KmsError, Reply, State};
 use std::sync::{Mutex, PoisonError};

@@ -3,7 +3,7 @@
 use super::TokenError;
 use super::claims::{condition_keys, session_tags};
 use kms_authz::{Parameter, WebIdentity};
-use kms_domain::iam::IamResource;
+use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::Timestamp;
 use serde_json::{Map, Value};
 
@@ -92,7 +92,7 @@ mod tests {
     use base64::Engine;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-    use kms_domain::iam::Provider;
+    use kms_domain::model::iam::Provider;
     use kms_domain::vocabulary::{IamId, IamKind};
     use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use super::{Account, account};
 use crate::{Action, Caller, Resource, Session, Verdict, evaluate};
-use kms_domain::grant::{Grant, GrantPrincipal};
-use kms_domain::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
+use kms_domain::model::grant::{Grant, GrantPrincipal};
+use kms_domain::model::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
 use kms_domain::vocabulary::{AccessKeyId, GrantId, GrantOperation, IamId, IamKind, KeyReference, Timestamp};
 use kms_domain::{Command, Operation};
 use std::collections::{BTreeMap, BTreeSet};

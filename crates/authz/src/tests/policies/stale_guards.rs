@@ -5,12 +5,14 @@ use super::Account;
 use crate::tests::{USER, access_key_id, context, request};
 use crate::{Action, Caller, Decision, Resource, Session, Verdict, evaluate};
 use IamKind::{Group, Policy, Role, User};
-use kms_domain::command::{CreateAccessKey, DeleteAlias, EndGrant, SetAlias, TagResource, UntagResource};
-use kms_domain::grant::{Grant, GrantPrincipal};
-use kms_domain::iam::{IamResource, PolicyVersion};
-use kms_domain::identity::{Block, IdentityId};
-use kms_domain::key::WrappedMaterial;
-use kms_domain::policy_text::PolicyText;
+use kms_domain::model::command::{
+    CreateAccessKey, DeleteAlias, EndGrant, SetAlias, TagResource, UntagResource,
+};
+use kms_domain::model::grant::{Grant, GrantPrincipal};
+use kms_domain::model::iam::{IamResource, PolicyVersion};
+use kms_domain::model::identity::{Block, IdentityId};
+use kms_domain::model::key::WrappedMaterial;
+use kms_domain::model::policy_text::PolicyText;
 use kms_domain::vocabulary::{AccessKeyId, GrantId, GrantOperation, IamId, IamKind, KeyReference, Timestamp};
 use kms_domain::{Command, KmsError, Operation};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,8 +6,8 @@ use crate::admin::call::AdminCall;
 use crate::admin::council::refuse;
 use crate::service::marker::Markers;
 use kms_domain::State;
-use kms_domain::council::Motion;
 use kms_domain::feature_level::GLASS_LEVEL;
+use kms_domain::model::council::Motion;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use kms_replication::CouncilError;
 

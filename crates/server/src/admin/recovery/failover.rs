@@ -12,11 +12,12 @@ use crate::admin::council::{
     VOTING_TIMEOUT, council_error, current_members, member, own_name, refuse, region_name,
 };
 use crate::errors::OperationError;
-use kms_domain::council::{CouncilMember, Motion, validate_motion};
+use kms_domain::council::validate_motion;
 use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL};
-use kms_domain::key::KeyName;
-use kms_domain::new_life::Awaits;
-use kms_domain::rows::{Account, AccountStatus};
+use kms_domain::model::council::{CouncilMember, Motion};
+use kms_domain::model::identity::{Account, AccountStatus};
+use kms_domain::model::key::KeyName;
+use kms_domain::recovery::Awaits;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;

@@ -6,9 +6,9 @@ use crate::admin::convert::time;
 use crate::admin::council::council_error;
 use crate::errors::OperationError;
 use crate::service::change::AuthorizedChange;
-use kms_domain::command::LiftFence;
-use kms_domain::identity::AccessKeyStatus;
-use kms_domain::new_life::Awaits;
+use kms_domain::model::command::LiftFence;
+use kms_domain::model::identity::AccessKeyStatus;
+use kms_domain::recovery::Awaits;
 use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
 

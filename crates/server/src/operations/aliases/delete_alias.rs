@@ -5,7 +5,7 @@ use crate::service::authorization::region_of;
 use crate::service::change::AuthorizedChange;
 use crate::service::validation::alias_name;
 use crate::service::{Call, Service};
-use kms_domain::command::DeleteAlias;
+use kms_domain::model::command::DeleteAlias;
 use kms_domain::vocabulary::AliasArn;
 use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;

@@ -6,7 +6,7 @@ use crate::service::metadata::timestamp;
 use crate::service::page::Listing;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
-use kms_domain::key::Alias;
+use kms_domain::model::key::Alias;
 use kms_domain::vocabulary::{AliasArn, AliasName, RegionName};
 use kms_proto::kms::v1;
 

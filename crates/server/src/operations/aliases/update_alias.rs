@@ -4,7 +4,7 @@ use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, alias_name, target_key};
 use crate::service::{Call, Service};
 use kms_domain::Command;
-use kms_domain::command::SetAlias;
+use kms_domain::model::command::SetAlias;
 use kms_proto::kms::v1;
 
 impl Service {

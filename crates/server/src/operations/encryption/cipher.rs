@@ -10,8 +10,8 @@ use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of};
 use crate::service::{Service, material_name};
 use kms_crypto::{CryptoError, KeyMaterial, MaterialName, SecretBytes, rsa_oaep, symmetric};
 use kms_domain::KmsError;
-use kms_domain::key::{KeyName, Material};
 use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
+use kms_domain::model::key::{KeyName, Material};
 use kms_domain::multi_region::may_hold_more;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{

@@ -5,8 +5,8 @@ use crate::service::marker::Markers;
 use crate::service::metadata::timestamp;
 use kms_authz::key_policy::display_session_arn;
 use kms_domain::State;
-use kms_domain::grant::{Grant, GrantPrincipal};
-use kms_domain::key::KeyName;
+use kms_domain::model::grant::{Grant, GrantPrincipal};
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{AccountId, GrantId, KeyArn, RegionName};
 use kms_proto::kms::v1;
 

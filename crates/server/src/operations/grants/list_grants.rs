@@ -6,7 +6,7 @@ use crate::service::authorization::region_of;
 use crate::service::page::Listing;
 use crate::service::validation::{KeyForms, reject_service_member};
 use crate::service::{Call, Service};
-use kms_domain::grant::Grant;
+use kms_domain::model::grant::Grant;
 use kms_domain::vocabulary::GrantId;
 use kms_proto::kms::v1;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use crate::service::page::Listing;
 use crate::service::validation::{reject_service_member, text_within};
 use crate::service::{Call, Service};
 use kms_authz::key_policy::{find_principal, stored_session_arn};
-use kms_domain::grant::Grant;
+use kms_domain::model::grant::Grant;
 use kms_policy::SessionArn;
 use kms_proto::kms::v1;
 use std::sync::Arc;

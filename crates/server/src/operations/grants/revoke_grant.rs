@@ -5,7 +5,7 @@ use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_domain::Command;
-use kms_domain::command::EndGrant;
+use kms_domain::model::command::EndGrant;
 use kms_proto::kms::v1;
 
 impl Service {

@@ -4,7 +4,7 @@ use super::import_key_material::{material_id, symmetric_only, visible_material_i
 use crate::errors::OperationError;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
-use kms_domain::command::DeleteImportedKeyMaterial;
+use kms_domain::model::command::DeleteImportedKeyMaterial;
 use kms_domain::{Command, KmsError, Reply};
 use kms_proto::kms::v1;
 

@@ -8,7 +8,7 @@ use crate::service::validation::{KeyForms, one_of};
 use crate::service::{Call, Service};
 use kms_crypto::import_token::ImportToken;
 use kms_domain::limits::IMPORT_TOKEN_VALIDITY_MS;
-use kms_domain::rows::ImportParameters;
+use kms_domain::model::rows::ImportParameters;
 use kms_domain::vocabulary::{ImportTokenId, KeySpec, WrappingAlgorithm, WrappingKeySpec};
 use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;

@@ -8,7 +8,7 @@ use crate::service::metadata::key_metadata;
 use crate::service::validation::{KeyForms, grant_tokens};
 use crate::service::{Call, Service};
 use kms_domain::Operation;
-use kms_domain::key::KeyName;
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_proto::kms::v1;
 

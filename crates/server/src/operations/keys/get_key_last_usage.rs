@@ -5,7 +5,7 @@ use crate::service::authorization::Authorizer;
 use crate::service::metadata::timestamp;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
-use kms_domain::rows::KeyUsageRow;
+use kms_domain::model::rows::KeyUsageRow;
 use kms_proto::kms::v1;
 
 impl Service {

@@ -4,8 +4,8 @@ use crate::errors::OperationError;
 use crate::service::metadata::timestamp;
 use crate::service::validation::{KeyForms, number_within};
 use crate::service::{Call, Service};
-use kms_domain::command::ScheduleKeyDeletion;
 use kms_domain::limits::{PENDING_WINDOW_DAYS, PENDING_WINDOW_DAYS_DEFAULT};
+use kms_domain::model::command::ScheduleKeyDeletion;
 use kms_domain::{Command, Reply};
 use kms_proto::kms::v1;
 

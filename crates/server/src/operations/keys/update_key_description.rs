@@ -4,8 +4,8 @@ use crate::errors::OperationError;
 use crate::service::validation::text_within;
 use crate::service::{Call, Service};
 use kms_domain::Command;
-use kms_domain::command::UpdateKeyDescription;
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
+use kms_domain::model::command::UpdateKeyDescription;
 use kms_proto::kms::v1;
 
 impl Service {

@@ -3,11 +3,12 @@
 use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, region_name};
 use crate::service::{Call, Service};
-use kms_domain::error::StateProblem;
-use kms_domain::multi_region::Role;
-use kms_domain::protocol_text::{DeclineReason, StoredReason};
+use kms_domain::model::command;
+use kms_domain::model::error::StateProblem;
+use kms_domain::model::multi_region::Role;
+use kms_domain::model::protocol_text::{DeclineReason, StoredReason};
 use kms_domain::vocabulary::KeyArn;
-use kms_domain::{Command, KmsError, State, command};
+use kms_domain::{Command, KmsError, State};
 use kms_proto::kms::v1;
 
 impl Service {

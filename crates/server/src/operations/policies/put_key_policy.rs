@@ -4,7 +4,7 @@ use crate::errors::OperationError;
 use crate::service::policies::SubmittedPolicy;
 use crate::service::validation::{KeyForms, policy_name};
 use crate::service::{Call, Service};
-use kms_domain::command::PutKeyPolicy;
+use kms_domain::model::command::PutKeyPolicy;
 use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;
 

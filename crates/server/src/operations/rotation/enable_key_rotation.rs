@@ -4,8 +4,8 @@ use crate::errors::OperationError;
 use crate::service::validation::number_within;
 use crate::service::{Call, Service};
 use kms_domain::Command;
-use kms_domain::command::EnableKeyRotation;
 use kms_domain::limits::{ROTATION_PERIOD_DAYS, ROTATION_PERIOD_DAYS_DEFAULT};
+use kms_domain::model::command::EnableKeyRotation;
 use kms_proto::kms::v1;
 
 impl Service {

@@ -4,7 +4,7 @@ use crate::errors::OperationError;
 use crate::service::metadata::timestamp;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
-use kms_domain::key::RotationKind;
+use kms_domain::model::key::RotationKind;
 use kms_proto::kms::v1;
 
 impl Service {

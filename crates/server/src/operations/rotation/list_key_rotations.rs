@@ -6,7 +6,7 @@ use crate::service::metadata::{expiration_model, timestamp};
 use crate::service::page::Listing;
 use crate::service::validation::{KeyForms, constraint};
 use crate::service::{Call, Service};
-use kms_domain::key::{Key, Material, RotationKind};
+use kms_domain::model::key::{Key, Material, RotationKind};
 use kms_domain::multi_region::rotation_blocked_by;
 use kms_domain::vocabulary::KeySpec;
 use kms_domain::{KmsError, State};

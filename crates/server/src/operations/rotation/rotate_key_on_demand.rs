@@ -3,7 +3,7 @@
 use crate::errors::OperationError;
 use crate::service::validation::KeyForms;
 use crate::service::{Call, Service};
-use kms_domain::command::{NewMaterial, RotateKey};
+use kms_domain::model::command::{NewMaterial, RotateKey};
 use kms_domain::vocabulary::KeyOrigin;
 use kms_domain::{Command, check_on_demand_quota};
 use kms_proto::kms::v1;

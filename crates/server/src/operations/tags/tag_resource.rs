@@ -4,7 +4,7 @@ use crate::errors::OperationError;
 use crate::service::validation::{KeyForms, tags};
 use crate::service::{Call, Service};
 use kms_domain::Command;
-use kms_domain::command::TagResource;
+use kms_domain::model::command::TagResource;
 use kms_proto::kms::v1;
 
 impl Service {

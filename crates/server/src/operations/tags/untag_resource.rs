@@ -4,7 +4,7 @@ use crate::errors::OperationError;
 use crate::service::validation::tag_keys;
 use crate::service::{Call, Service};
 use kms_domain::Command;
-use kms_domain::command::UntagResource;
+use kms_domain::model::command::UntagResource;
 use kms_proto::kms::v1;
 
 impl Service {

@@ -4,9 +4,11 @@ use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::errors::OperationError;
 use crate::testing::{bootstrapped_state, call};
 use kms_authz::Authorized;
-use kms_domain::command::{CreateKey, DeleteAlias, NewMaterial, PutKeyPolicy, RaiseFeatureLevel, SetAlias};
-use kms_domain::key::{KeyName, WrappedMaterial};
-use kms_domain::proposal::RequestKey;
+use kms_domain::model::command::{
+    CreateKey, DeleteAlias, NewMaterial, PutKeyPolicy, RaiseFeatureLevel, SetAlias,
+};
+use kms_domain::model::key::{KeyName, WrappedMaterial};
+use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp};
 use kms_domain::{Command, Guard, Operation, Proposal, Reply, State};
 use kms_raft::{Applied, AppliedId, ProposeError, ReadError, View};

@@ -4,7 +4,7 @@ use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::errors::OperationError;
 use crate::testing::{bootstrapped_state, call};
 use kms_authz::Authorized;
-use kms_domain::proposal::RequestKey;
+use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, KmsError, Operation, Proposal, Reply};
 use kms_raft::{Applied, AppliedId, ProposeError, ReadError, View};

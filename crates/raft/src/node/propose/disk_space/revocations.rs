@@ -1,10 +1,10 @@
 //! The commands that a region with full disks still accepts, and writes to its reserved space.
 
-use kms_domain::command::{SetAccessKeyStatus, SetAccountStatus};
-use kms_domain::council::Motion;
-use kms_domain::iam::IamResource;
-use kms_domain::identity::{AccessKeyStatus, AccountStatus};
-use kms_domain::multi_region::{IdentityRecord, ShipmentBody};
+use kms_domain::model::command::{SetAccessKeyStatus, SetAccountStatus};
+use kms_domain::model::council::Motion;
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
+use kms_domain::model::multi_region::{IdentityRecord, ShipmentBody};
 use kms_domain::{Command, State};
 
 /// Whether the command deletes, removes or disables something, changes a policy, or completes such a change.

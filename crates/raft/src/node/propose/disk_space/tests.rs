@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
-use kms_domain::command::{SetAccessKeyStatus, UpdateKeyDescription};
-use kms_domain::key::KeyName;
+use kms_domain::model::command::{SetAccessKeyStatus, UpdateKeyDescription};
+use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::KeyId;
 use kms_domain::{Command, State};
 
