@@ -3,12 +3,13 @@
 //! The order is fixed: the region must exist; a repeated request gets its remembered answer; a stale decision is
 //! refused; then the command's handler looks, and one write follows. A handler never writes.
 
-use crate::commands::dispatch;
-use crate::identity::IdentityId;
-use crate::key::{Key, KeyName};
+use crate::commands::dispatch::dispatch;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
-use crate::multi_region::{MultiRegion, keep_linked};
-use crate::rows::{Answer, Row, RowKey};
+use crate::model::identity::IdentityId;
+use crate::model::key::{Key, KeyName};
+use crate::model::multi_region::MultiRegion;
+use crate::model::rows::{Answer, Row, RowKey};
+use crate::multi_region::keys::linking::keep_linked;
 use crate::vocabulary::Principal;
 use crate::{Applied, Changes, Command, Guard, KmsError, Proposal, Reply, RequestKey, State};
 use std::sync::Arc;

@@ -3,16 +3,13 @@
 //! The table is in `table.rs`. `usable.rs` turns a cell into a permission or into the exact refusal, and holds the proof that
 //! a key was checked ([`UsableKey`]).
 
-mod operation;
 mod table;
-mod usable;
+pub(crate) mod usable;
 
-pub use operation::Operation;
 pub use table::{Ability, Refusal, Verdict, verdict};
-pub(crate) use usable::wrong_origin;
 pub use usable::{UsableKey, check_state};
 
-use crate::key::{DeletionDeadline, Key};
+use crate::model::key::{DeletionDeadline, Key};
 
 /// The state of a key, as DescribeKey shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -3,61 +3,54 @@
 //! This crate is pure: no clock, no randomness, no files, no threads. Whatever is non-deterministic arrives
 //! inside a [`Proposal`], so that every node of a region that applies the same log holds the same [`State`].
 //! It knows nothing of Raft, storage, wire formats or cryptography: key material is opaque wrapped bytes here.
+//!
+//! # Layers
+//!
+//! Each layer uses only those above it in this table. `tests/layers.rs` enforces that.
+//!
+//! | Layer | Contents |
+//! |---|---|
+//! | [`vocabulary`], [`limits`], [`feature_level`], [`fault_injection`] | Validated values and constants |
+//! | [`model`] | Stored rows, commands, replies, effects and messages |
+//! | [`state`] | The state, its indexes and read-only queries |
+//! | [`key_states`] | The operations that each key state allows |
+//! | [`rules`] | Checks and row updates that several commands share |
+//! | [`council`] | Paxos among regions |
+//! | [`multi_region`] | Ordinary replication of keys and identities, and the outbox |
+//! | [`recovery`] | Failover, claims, rolled-back changes, abandonment and restore |
+//! | [`messages`] | Builds and verifies shipments on the leader |
+//! | `commands`, [`apply`] | The command handlers, and the function that applies a log entry |
+//!
+//! There is one exception: a copy that follows a record calls `recovery::entry::on_record_followed`.
 
 #![forbid(unsafe_code)]
 
 pub mod apply;
-mod built_in_policies;
-pub mod changes;
-pub mod command;
-pub mod commands;
-pub mod confirmation;
+mod commands;
 pub mod council;
-pub mod effect;
-pub mod error;
+pub mod fault_injection;
 pub mod feature_level;
-pub mod grant;
-pub mod grant_index;
-pub mod guard;
-pub mod iam;
-pub mod identity;
-mod import;
-pub mod key;
-pub mod key_event;
 pub mod key_states;
-pub mod last_use;
 pub mod limits;
+pub mod messages;
+pub mod model;
 pub mod multi_region;
-pub mod new_life;
-pub mod peer_blocks;
-pub mod planted;
-pub mod policy_text;
-pub mod proposal;
-pub mod protocol_text;
-pub mod pulse;
-pub mod reply;
-pub mod resolve;
-pub mod restored_access;
-mod rotation;
-mod row_kinds;
-pub mod rows;
+pub mod recovery;
+pub mod rules;
 pub mod state;
-mod state_iam;
-mod state_write;
-pub mod succession;
 #[cfg(test)]
 mod tests;
 pub mod vocabulary;
 
-pub use changes::Changes;
-pub use command::Command;
-pub use effect::Effect;
-pub use error::KmsError;
-pub use guard::Guard;
-pub use key_states::{KeyState, Operation, UsableKey};
-pub use proposal::{Applied, Proposal, RequestKey};
-pub use reply::Reply;
-pub use resolve::Resolved;
-pub use rotation::check_on_demand_quota;
-pub use rows::{Row, RowKey};
-pub use state::State;
+pub use key_states::{KeyState, UsableKey};
+pub use model::changes::Changes;
+pub use model::command::Command;
+pub use model::effect::Effect;
+pub use model::error::KmsError;
+pub use model::guard::Guard;
+pub use model::proposal::{Applied, Proposal, RequestKey};
+pub use model::reply::Reply;
+pub use model::rows::{Row, RowKey};
+pub use rules::rotation::check_on_demand_quota;
+pub use state::{Resolved, State};
+pub use vocabulary::Operation;

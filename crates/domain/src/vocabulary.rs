@@ -12,6 +12,7 @@ pub mod iam_id;
 pub mod ids;
 pub mod import;
 mod names;
+pub mod operation;
 pub mod principal;
 pub mod region;
 pub mod spec;
@@ -34,6 +35,7 @@ pub use ids::{
     WrappingKeyId,
 };
 pub use import::ImportType;
+pub use operation::Operation;
 pub use principal::Principal;
 pub use region::RegionName;
 pub use spec::{KeyOrigin, KeySpec, KeyUsage};

@@ -1,6 +1,6 @@
-//! The list of the faults in [`kms_domain::planted`], and a way to run code with one of them.
+//! The list of the faults in [`kms_domain::fault_injection`], and a way to run code with one of them.
 
-use kms_domain::planted::{Fault, plant};
+use kms_domain::fault_injection::{Fault, plant};
 
 macro_rules! all_faults {
     ($($fault:ident),+ $(,)?) => {

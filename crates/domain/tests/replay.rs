@@ -17,7 +17,7 @@
 //!
 //! ```sh
 //! export CONCORD_SIM_LOGS=$(mktemp -d)
-//! CONCORD_SIM_SEEDS=30 cargo test -p kms-domain --profile testing --test main simulation:: -- --skip planted
+//! CONCORD_SIM_SEEDS=30 cargo test -p kms-domain --profile testing --test main simulation:: -- --skip fault_detection
 //! cargo test -p kms-domain --profile testing --test main record_newest_level -- --ignored --nocapture
 //! ```
 

@@ -1,13 +1,14 @@
 //! Commands and what they carry.
 
-use kms_domain::command::{self, NewMaterial, RotateKey, SetAlias};
-use kms_domain::council::{Motion, Resolution};
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, FOUNDING_LEVEL, GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, NEW_LIFE_LEVEL,
 };
-use kms_domain::identity::IdentityId;
-use kms_domain::multi_region::AcceptOutcome::{MaterialsWanted, Yielded};
-use kms_domain::multi_region::{IdentityRecord, ShipmentBody};
+use kms_domain::model::command;
+use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
+use kms_domain::model::council::{Motion, Resolution};
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::multi_region::AcceptOutcome::{MaterialsWanted, Yielded};
+use kms_domain::model::multi_region::{IdentityRecord, ShipmentBody};
 use kms_domain::vocabulary::{NodeId, Principal, Timestamp};
 use kms_domain::{Command, Proposal, every_command};
 use kms_proto::internal::state::v1 as pb;

@@ -1,7 +1,7 @@
 //! The council's ballots and resolutions.
 
-use kms_domain::command::{PledgeBallot, VoteForMotion};
-use kms_domain::council::{
+use kms_domain::model::command::{PledgeBallot, VoteForMotion};
+use kms_domain::model::council::{
     BallotId, BallotRow, CouncilAnswer, CouncilMember, Motion, Resolution, Vote, VotedFor,
 };
 use kms_proto::internal::state::v1 as pb;

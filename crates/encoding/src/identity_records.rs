@@ -2,10 +2,11 @@
 //! parts that speak of a key are absent then.
 
 use kms_domain::every_home_row;
-use kms_domain::identity::IdentityId;
-use kms_domain::multi_region::{
-    AccessKeyRecord, AccountRecord, AnyReceipt, AnyShipment, IdentityOutcome, IdentityReceipt,
-    IdentityRecord, IdentityShipment, RecordId,
+use kms_domain::messages::{AnyReceipt, AnyShipment};
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::multi_region::{
+    AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
+    RecordId,
 };
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::internal::state::v1 as pb;

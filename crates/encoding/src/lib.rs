@@ -27,8 +27,8 @@ mod tests;
 
 use std::sync::Arc;
 
-use kms_domain::council::{CouncilAnswer, Motion, Resolution};
-use kms_domain::multi_region::{AnyReceipt, AnyShipment};
+use kms_domain::messages::{AnyReceipt, AnyShipment};
+use kms_domain::model::council::{CouncilAnswer, Motion, Resolution};
 use kms_domain::{KmsError, Proposal, Reply, Row};
 use prost::Message;
 

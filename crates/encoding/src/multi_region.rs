@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use kms_domain::key::WrappedMaterial;
-use kms_domain::multi_region::{
-    Abandonment, AcceptOutcome, ChangesAside, Claim, HandoverProof, KnownMaterial, Link, Linked,
-    MaterialInRecord, Possession, Receipt, ReplicaCreation, RotationSetting, SharedImport, SharedRecord,
-    Shipment, ShipmentBody, Taken,
+use kms_domain::model::key::WrappedMaterial;
+use kms_domain::model::multi_region::{
+    AcceptOutcome, HandoverProof, KnownMaterial, Link, Linked, MaterialInRecord, Possession, Receipt,
+    ReplicaCreation, SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
+use kms_domain::model::recovery::{Abandonment, ChangesAside, Claim, RotationSetting, Taken};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_proto::internal::state::v1 as pb;
 use pb::accept_outcome::Outcome;

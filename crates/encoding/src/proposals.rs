@@ -1,6 +1,6 @@
 //! The encoding of log entries: the command, and who asked for it, when, and on what grounds.
 
-use kms_domain::identity::IdentityId;
+use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamId, Timestamp};
 use kms_domain::{Guard, Proposal, RequestKey};
 use kms_proto::internal::state::v1 as pb;

@@ -1,10 +1,10 @@
 //! The bytes under which a row is held: they sort as [`RowKey`] does, so that an image read in byte order is in the
 //! order of a snapshot.
 
-use kms_domain::identity::IdentityId;
-use kms_domain::key::KeyName;
-use kms_domain::multi_region::RecordId;
-use kms_domain::peer_blocks::BlockTag;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::RecordId;
+use kms_domain::model::peer_blocks::BlockTag;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, IamId, ImportTokenId, MaterialId, Principal, RegionName,

@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
-use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
-use kms_domain::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
-use kms_domain::identity::Block;
-use kms_domain::key::{
+use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
+use kms_domain::model::identity::Block;
+use kms_domain::model::identity::{AccessKey, Account};
+use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
 };
-use kms_domain::last_use::LastUse;
-use kms_domain::multi_region::{Handover, MultiRegion, Replica, Tombstone};
-use kms_domain::peer_blocks::PeerBlock;
-use kms_domain::policy_text::PolicyText;
-use kms_domain::rows::{
-    AccessKey, Account, Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal,
-    Region, UsedFor, WrappingKeyRow,
+use kms_domain::model::last_use::LastUse;
+use kms_domain::model::multi_region::{Handover, MultiRegion, Replica, Tombstone};
+use kms_domain::model::peer_blocks::PeerBlock;
+use kms_domain::model::policy_text::PolicyText;
+use kms_domain::model::recovery::{Loss, Succession, Yield};
+use kms_domain::model::rows::{
+    Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal, Region, UsedFor,
+    WrappingKeyRow,
 };
-use kms_domain::succession::{Loss, Succession, Yield};
 use kms_domain::vocabulary::{KeyOrigin, RegionName, Timestamp};
 use kms_domain::{Row, every_row_kind};
 use kms_proto::internal::state::v1 as pb;

@@ -7,8 +7,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use kms_domain::Operation;
-use kms_domain::policy_text::PolicyText;
-use kms_domain::protocol_text::StoredReason;
+use kms_domain::model::policy_text::PolicyText;
+use kms_domain::model::protocol_text::StoredReason;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, GrantOperation, IamId, ImportTokenId, Incarnation, Malformed,
     MaterialId, Principal, RegionName, Timestamp,

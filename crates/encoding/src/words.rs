@@ -1,9 +1,9 @@
 //! The field's words: ids, ARNs, specs, tags, epochs.
 
-use kms_domain::error::StateProblem;
-use kms_domain::key::{KeyName, PendingRotation, RotationKind, WrappedMaterial};
-use kms_domain::multi_region::{RecordStamp, ReplicaPhase, Role};
-use kms_domain::rows::{AccessKeyStatus, AccountStatus};
+use kms_domain::model::error::StateProblem;
+use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
+use kms_domain::model::key::{KeyName, PendingRotation, RotationKind, WrappedMaterial};
+use kms_domain::model::multi_region::{RecordStamp, ReplicaPhase, Role};
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{
     AliasArn, Epoch, ImportType, KeyArn, KeyId, KeyOrigin, KeySpec, KeyUsage, WrappingAlgorithm,

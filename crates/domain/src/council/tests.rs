@@ -1,9 +1,10 @@
 //! Regions that stand against each other over a bad network decide one resolution a number.
 
-use super::{Candidacy, CouncilAnswer, CouncilMember, Motion, Resolution, Step, Vote};
-use crate::command::{PledgeBallot, VoteForMotion};
-use crate::rows::{PeerRegion, Row};
-use crate::succession::Loss;
+use super::{Candidacy, Step};
+use crate::model::command::{PledgeBallot, VoteForMotion};
+use crate::model::council::{CouncilAnswer, CouncilMember, Motion, Resolution, Vote};
+use crate::model::recovery::Loss;
+use crate::model::rows::{PeerRegion, Row};
 use crate::tests::test_region::{START, TestRegion};
 use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Command, KmsError, Reply};
@@ -317,7 +318,7 @@ fn a_life_that_was_dismissed_while_it_was_lost_is_not_admitted_again() {
         Row::Resolution(Arc::new(Resolution {
             number,
             digest: [0; 32],
-            ballot: crate::council::BallotId {
+            ballot: crate::model::council::BallotId {
                 round: 1,
                 region: name(0),
             },

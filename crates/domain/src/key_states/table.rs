@@ -1,7 +1,8 @@
 //! The table: operation x state -> verdict. Operations with equal rows stand together. docs/reference/semantics.md shows it, and a test
 //! compares the two.
 
-use super::{KeyState, Operation};
+use super::KeyState;
+use crate::Operation;
 
 /// One cell of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

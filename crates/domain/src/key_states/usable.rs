@@ -1,11 +1,11 @@
 //! From a cell of the table to a permission or a refusal.
 
+use super::KeyState;
 use super::table::{Ability, Refusal, Verdict, verdict};
-use super::{KeyState, Operation};
-use crate::error::StateProblem;
-use crate::key::{Key, KeyName};
+use crate::model::error::StateProblem;
+use crate::model::key::{Key, KeyName};
 use crate::vocabulary::{KeyArn, KeyOrigin, KeySpec};
-use crate::{KmsError, State};
+use crate::{KmsError, Operation, State};
 use std::sync::Arc;
 
 /// Whether the key's state allows `operation`. For UpdateAlias the key is the one that the alias is moved **to**. Says

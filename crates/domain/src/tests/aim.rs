@@ -1,10 +1,10 @@
 //! Fits a random command to the state it meets. Untouched, most messages would fall to the first check; fitted, they
 //! come from the right region, at the right epoch, about what is there, and reach what lies behind.
 
-use crate::command::{ImportKeyMaterial, Pulse};
-use crate::identity::IdentityId;
-use crate::key::Key;
-use crate::multi_region::{
+use crate::model::command::{ImportKeyMaterial, Pulse};
+use crate::model::identity::IdentityId;
+use crate::model::key::Key;
+use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
     Receipt, SharedImport, SharedRecord, Shipment, ShipmentBody,
 };

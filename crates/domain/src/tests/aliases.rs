@@ -1,8 +1,8 @@
 //! CreateAlias, UpdateAlias, DeleteAlias and lists of aliases.
 
 use super::test_region::{TestRegion, account, key_name, set_alias};
-use crate::command::DeleteAlias;
-use crate::key::{Deletion, DeletionDeadline};
+use crate::model::command::DeleteAlias;
+use crate::model::key::{Deletion, DeletionDeadline};
 use crate::vocabulary::{AliasName, KeySpec, KeyUsage};
 use crate::{Command, Guard, KmsError, Reply};
 
@@ -13,15 +13,15 @@ fn delete(alias: &str) -> Command {
     })
 }
 
-fn create(alias: &str, key: crate::key::KeyName) -> Command {
+fn create(alias: &str, key: crate::model::key::KeyName) -> Command {
     Command::CreateAlias(set_alias(alias, key))
 }
 
-fn update(alias: &str, key: crate::key::KeyName) -> Command {
+fn update(alias: &str, key: crate::model::key::KeyName) -> Command {
     Command::UpdateAlias(set_alias(alias, key))
 }
 
-fn await_deletion(region: &mut TestRegion, name: crate::key::KeyName) {
+fn await_deletion(region: &mut TestRegion, name: crate::model::key::KeyName) {
     region.edit(name, |key| {
         key.deletion = Some(Deletion {
             pending_window_days: 30,

@@ -6,13 +6,13 @@ use super::test_region::{
     set_alias,
 };
 use crate::Command;
-use crate::command::{
+use crate::model::command::{
     DeleteAlias, DeleteImportedKeyMaterial, EnableKeyRotation, NoteKeyUsage, Pulse, RaiseFeatureLevel,
     RotateKey, ScheduleKeyDeletion, TagResource, UntagResource, UpdateKeyDescription,
 };
-use crate::key::KeyName;
-use crate::key_states::Operation;
-use crate::rows::KeyUsageRow;
+use crate::model::key::KeyName;
+use crate::model::rows::KeyUsageRow;
+use crate::vocabulary::Operation;
 use crate::vocabulary::{
     ImportTokenId, ImportType, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp,
 };

@@ -3,15 +3,15 @@
 use super::any_message::regions;
 use super::test_region::material;
 use crate::Command;
-use crate::command::{CreateAccessKey, CreateAccount, EndGrant, SetAccessKeyStatus, SetAccountStatus};
-use crate::grant::{Grant, GrantPrincipal};
-use crate::iam::{IamResource, PolicyVersion};
-use crate::identity::{AccessKeyStatus, AccountStatus, IdentityId};
-use crate::key::{KeyName, WrappedMaterial};
-use crate::multi_region::{
+use crate::model::command::{CreateAccessKey, CreateAccount, EndGrant, SetAccessKeyStatus, SetAccountStatus};
+use crate::model::grant::{Grant, GrantPrincipal};
+use crate::model::iam::{IamResource, PolicyVersion};
+use crate::model::identity::{AccessKeyStatus, AccountStatus, IdentityId};
+use crate::model::key::{KeyName, WrappedMaterial};
+use crate::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
 };
-use crate::policy_text::PolicyText;
+use crate::model::policy_text::PolicyText;
 use crate::vocabulary::{
     AccessKeyId, AccountId, GrantId, GrantOperation, IamId, IamKind, Incarnation, Principal, RegionName,
     Timestamp,

@@ -6,13 +6,14 @@
 use super::any_command::{names, times};
 use super::test_region::material;
 use crate::Command;
-use crate::command::{RenewPeerHpkeKey, ReplicateKey, UpdatePrimaryRegion};
-use crate::key::{PendingRotation, RotationKind, WrappedMaterial};
-use crate::multi_region::{
-    Abandonment, AcceptOutcome, HandoverProof, MaterialInRecord, Receipt, RecordStamp, ReplicaCreation,
-    SharedImport, SharedRecord, Shipment, ShipmentBody,
+use crate::model::command::{RenewPeerHpkeKey, ReplicateKey, UpdatePrimaryRegion};
+use crate::model::key::{PendingRotation, RotationKind, WrappedMaterial};
+use crate::model::multi_region::{
+    AcceptOutcome, HandoverProof, MaterialInRecord, Receipt, RecordStamp, ReplicaCreation, SharedImport,
+    SharedRecord, Shipment, ShipmentBody,
 };
-use crate::rows::{HpkeKeyRow, PeerRegion};
+use crate::model::recovery::Abandonment;
+use crate::model::rows::{HpkeKeyRow, PeerRegion};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{
     Epoch, Incarnation, KeyOrigin, KeySpec, KeyUsage, MaterialId, RegionName, Timestamp,

@@ -1,10 +1,10 @@
 //! ScheduleKeyDeletion, CancelKeyDeletion, and the end of a key.
 
 use super::test_region::{START, TestRegion, make_multi_region};
-use crate::command::ScheduleKeyDeletion;
-use crate::key::{DeletionDeadline, KeyName};
 use crate::limits::KEYS_PER_PULSE_MAX;
-use crate::multi_region::Role;
+use crate::model::command::ScheduleKeyDeletion;
+use crate::model::key::{DeletionDeadline, KeyName};
+use crate::model::multi_region::Role;
 use crate::vocabulary::KeyId;
 use crate::{Command, Effect, KeyState, Reply};
 

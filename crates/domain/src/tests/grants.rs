@@ -1,9 +1,9 @@
 //! Grants are looked up, not gone through.
 
-use crate::grant::{Grant, GrantConstraint, GrantPrincipal};
-use crate::grant_index::Sought;
-use crate::key::KeyName;
-use crate::rows::Row;
+use crate::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use crate::model::key::KeyName;
+use crate::model::rows::Row;
+use crate::state::Sought;
 use crate::vocabulary::{AccountId, EncryptionContext, GrantId, GrantOperation, Timestamp};
 use crate::{Changes, State};
 use std::cell::Cell;

@@ -1,11 +1,11 @@
 //! Users, groups, roles, managed policies and grants: what rows promise each other.
 
 use super::test_region::{START, TestRegion, material};
-use crate::command::{CreateAccessKey, CreateAccount, EndGrant, RaiseFeatureLevel};
 use crate::feature_level::IAM_LEVEL;
-use crate::grant::{Grant, GrantConstraint, GrantPrincipal};
-use crate::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
-use crate::key::KeyName;
+use crate::model::command::{CreateAccessKey, CreateAccount, EndGrant, RaiseFeatureLevel};
+use crate::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use crate::model::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
+use crate::model::key::KeyName;
 use crate::vocabulary::{AccessKeyId, AccountId, EncryptionContext, GrantId, GrantOperation, IamId, IamKind};
 use crate::{Command, KmsError, Reply};
 use std::collections::{BTreeMap, BTreeSet};
@@ -199,7 +199,7 @@ fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
 fn access_keys_in_a_backup_from_before_there_were_users_get_theirs() {
     let mut region = region_at(IAM_LEVEL - 1);
     region.run(access_key(1, "app")).expect("made");
-    super::new_life::restore(&mut region);
+    super::restore::restore(&mut region);
     let user = region
         .state
         .iam_named(account(), IamKind::User, "app")
@@ -287,7 +287,7 @@ fn a_constraint_wants_its_pairs_exactly_or_at_least() {
 
 #[test]
 fn built_in_policy_cannot_be_attached_below_its_feature_level() {
-    for policy in crate::iam::BUILT_IN_POLICIES {
+    for policy in crate::model::iam::BUILT_IN_POLICIES {
         let mut region = region_at(crate::feature_level::NEWEST_RELEASED_LEVEL);
         let user = IamResource {
             attached_policies: policy.id().into_iter().collect(),
@@ -309,8 +309,9 @@ fn built_in_policy_cannot_be_attached_below_its_feature_level() {
 
 #[test]
 fn last_use_keeps_the_newest_and_skips_unknown_identities() {
-    use crate::identity::IdentityId;
-    use crate::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse, RecordLastUses};
+    use crate::model::command::RecordLastUses;
+    use crate::model::identity::IdentityId;
+    use crate::model::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse};
 
     let mut region = region_at(crate::feature_level::LAST_USE_LEVEL);
     region.run(access_key(1, "alice")).expect("created");

@@ -2,16 +2,16 @@
 
 use super::any_message::pairing;
 use super::test_region::{START, TestRegion, account, make_multi_region, material};
-use crate::command::{CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus};
-use crate::identity::{AccessKeyStatus, AccountStatus, IdentityId};
-use crate::key::WrappedMaterial;
-use crate::multi_region::{
+use crate::model::command::{CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus};
+use crate::model::identity::{AccessKeyStatus, AccountStatus, IdentityId};
+use crate::model::key::WrappedMaterial;
+use crate::model::multi_region::{
     AcceptOutcome, AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord,
-    IdentityShipment, MaterialInRecord, RecordId, ReplicaCreation, Shipment, ShipmentBody, due,
-    shared_record,
+    IdentityShipment, MaterialInRecord, RecordId, ReplicaCreation, Shipment, ShipmentBody,
 };
-use crate::proposal::RequestKey;
-use crate::rows::OutboxRow;
+use crate::model::proposal::RequestKey;
+use crate::model::rows::OutboxRow;
+use crate::multi_region::{due, shared_record};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{AccessKeyId, Incarnation, Principal, RegionName};
 use crate::{Command, Guard, KmsError, Reply};

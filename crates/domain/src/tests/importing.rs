@@ -1,12 +1,12 @@
 //! Importing key material into a key of one region: tokens, what the bytes become, deletion, expiry, rotation.
 
 use super::test_region::{TestRegion, import_of, import_parameters, make_imported, material};
-use crate::command::{DeleteImportedKeyMaterial, ImportKeyMaterial, ScheduleKeyDeletion};
-use crate::key::KeyName;
 use crate::limits::{
     EXPIRIES_PER_PULSE_MAX, IMPORT_TOKENS_PER_KEY_MAX, IMPORTED_MATERIALS_PER_KEY_MAX,
     ON_DEMAND_ROTATIONS_MAX,
 };
+use crate::model::command::{DeleteImportedKeyMaterial, ImportKeyMaterial, ScheduleKeyDeletion};
+use crate::model::key::KeyName;
 use crate::vocabulary::{ImportType, KeySpec, KeyUsage, MaterialId, Timestamp};
 use crate::{Command, Effect, Guard, KeyState, KmsError, Reply};
 

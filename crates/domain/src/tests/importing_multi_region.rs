@@ -3,12 +3,13 @@
 
 use super::any_message::pairing;
 use super::test_region::{TestRegion, import_of, make_imported, make_multi_region, material};
-use crate::command::{DeleteImportedKeyMaterial, ImportKeyMaterial};
-use crate::key::KeyName;
-use crate::multi_region::{
+use crate::model::command::{DeleteImportedKeyMaterial, ImportKeyMaterial};
+use crate::model::key::KeyName;
+use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, MaterialInRecord, Receipt, RecordStamp, ReplicaCreation, Role,
-    SharedImport, SharedRecord, Shipment, ShipmentBody, is_protected, rotation_blocked_by, shared_record,
+    SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
+use crate::multi_region::{is_protected, rotation_blocked_by, shared_record};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{Epoch, ImportType, Incarnation, MaterialId, RegionName};
 use crate::{Command, KeyState, Reply};
@@ -186,7 +187,7 @@ impl Replica {
         outcome(&mut self.region, Command::AcceptShipment(Box::new(shipment)))
     }
 
-    fn shipment(&self, commitments: &[u8]) -> Shipment<crate::key::WrappedMaterial> {
+    fn shipment(&self, commitments: &[u8]) -> Shipment<crate::model::key::WrappedMaterial> {
         let commitment = |number: &u8| MaterialInRecord {
             material_id: id(*number),
             rotation_date: None,
@@ -514,11 +515,12 @@ fn nothing_shared_changes_while_the_role_is_being_moved() {
     region.delete_import(key, 2).result.expect("deleted");
     region.import(key, 4).expect("imported");
     region.edit(key, |key| {
-        key.multi_region.as_mut().expect("multi-Region").handover = Some(crate::multi_region::Handover {
-            target: at(DUBLIN),
-            epoch,
-            since: crate::vocabulary::Timestamp(0),
-        });
+        key.multi_region.as_mut().expect("multi-Region").handover =
+            Some(crate::model::multi_region::Handover {
+                target: at(DUBLIN),
+                epoch,
+                since: crate::vocabulary::Timestamp(0),
+            });
     });
     let stamp =
         |region: &TestRegion| -> RecordStamp { region.key(key).multi_region.expect("multi-Region").stamp() };

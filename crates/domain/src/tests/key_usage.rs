@@ -1,10 +1,10 @@
 //! NoteKeyUsage: the newest usage of each key.
 
 use super::test_region::{START, TestRegion, key_name};
-use crate::command::{NoteKeyUsage, ScheduleKeyDeletion};
-use crate::key::KeyName;
 use crate::limits::KEY_USAGES_PER_COMMAND_MAX;
-use crate::rows::KeyUsageRow;
+use crate::model::command::{NoteKeyUsage, ScheduleKeyDeletion};
+use crate::model::key::KeyName;
+use crate::model::rows::KeyUsageRow;
 use crate::{Command, Operation, Reply};
 
 fn usage(key: KeyName, after_ms: u64, operation: Operation) -> KeyUsageRow {

@@ -1,9 +1,9 @@
 //! CreateKey, descriptions, switching on and off, bootstrap.
 
 use super::test_region::{TestRegion, bootstrap, create_key, key_name, make_multi_region, material, tags};
-use crate::command::{CreateKey, RaiseFeatureLevel, TagResource, UpdateKeyDescription};
-use crate::multi_region::{Handover, Role, Tombstone};
-use crate::rows::Row;
+use crate::model::command::{CreateKey, RaiseFeatureLevel, TagResource, UpdateKeyDescription};
+use crate::model::multi_region::{Handover, Role, Tombstone};
+use crate::model::rows::Row;
 use crate::vocabulary::{Incarnation, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp};
 use crate::{Command, Effect, Guard, KeyState, KmsError, Reply, State};
 use std::sync::Arc;
@@ -308,10 +308,10 @@ fn a_description_is_replaced_unless_the_key_awaits_deletion() {
     let too_long = region.refusal(update("x".repeat(8_193)));
     assert_eq!(too_long.0, "ValidationException");
     region.edit(name, |key| {
-        key.deletion = Some(crate::key::Deletion {
+        key.deletion = Some(crate::model::key::Deletion {
             pending_window_days: 7,
             shown_date: None,
-            deadline: crate::key::DeletionDeadline::StartsAtNextPulse,
+            deadline: crate::model::key::DeletionDeadline::StartsAtNextPulse,
             is_final: false,
         });
     });

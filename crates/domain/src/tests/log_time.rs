@@ -1,7 +1,7 @@
 //! Log time: no single clock can end a waiting period early.
 
 use super::test_region::{DAY_MS, START, TestRegion, bootstrap};
-use crate::command::{Pulse, ScheduleKeyDeletion};
+use crate::model::command::{Pulse, ScheduleKeyDeletion};
 use crate::vocabulary::{NodeId, Timestamp};
 use crate::{Command, KmsError, Reply, State};
 

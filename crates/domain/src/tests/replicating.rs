@@ -2,16 +2,16 @@
 //! whole protocol holds together is the simulation's to show (`tests/simulation`).
 
 use super::test_region::{TestRegion, account, make_multi_region, rotate};
-use crate::command::{
+use crate::limits::KEYS_PER_ACCOUNT_MAX;
+use crate::model::command::{
     RaiseFeatureLevel, RenewPeerHpkeKey, ReplicateKey, ScheduleKeyDeletion, UpdatePrimaryRegion,
 };
-use crate::key::{DeletionDeadline, KeyName};
-use crate::limits::KEYS_PER_ACCOUNT_MAX;
-use crate::multi_region::{
-    AcceptOutcome, HandoverProof, Receipt, ReplicaCreation, ReplicaPhase, Shipment, ShipmentBody, due,
-    is_protected, next_retry, rotation_blocked_by, shared_record,
+use crate::model::key::{DeletionDeadline, KeyName};
+use crate::model::multi_region::{
+    AcceptOutcome, HandoverProof, Receipt, ReplicaCreation, ReplicaPhase, Shipment, ShipmentBody,
 };
-use crate::rows::PeerRegion;
+use crate::model::rows::PeerRegion;
+use crate::multi_region::{due, is_protected, next_retry, rotation_blocked_by, shared_record};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Command, KeyState, KmsError, Reply};

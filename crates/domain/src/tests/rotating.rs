@@ -1,9 +1,9 @@
 //! Automatic rotation, and rotation on demand.
 
 use super::test_region::{START, TestRegion, bootstrap, material, rotate};
-use crate::command::EnableKeyRotation;
-use crate::key::{Import, KeyName, RotationKind};
-use crate::multi_region::Role;
+use crate::model::command::EnableKeyRotation;
+use crate::model::key::{Import, KeyName, RotationKind};
+use crate::model::multi_region::Role;
 use crate::vocabulary::{KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp};
 use crate::{Command, Effect, KmsError, Reply, State};
 

@@ -1,9 +1,9 @@
 //! The state table is the documented one, and so is each refusal.
 
 use super::test_region::{TestRegion, make_multi_region};
-use crate::key::{Deletion, DeletionDeadline, Key};
 use crate::key_states::{Ability, Refusal, Verdict, check_state, verdict};
-use crate::multi_region::Handover;
+use crate::model::key::{Deletion, DeletionDeadline, Key};
+use crate::model::multi_region::Handover;
 use crate::vocabulary::{KeyOrigin, KeySpec, Timestamp};
 use crate::{KeyState, KmsError, Operation, UsableKey};
 

@@ -2,8 +2,8 @@
 
 use super::test_region::{TestRegion, tags};
 use crate::Command;
-use crate::command::{TagResource, UntagResource};
-use crate::key::KeyName;
+use crate::model::command::{TagResource, UntagResource};
+use crate::model::key::KeyName;
 
 fn tag(key: KeyName, pairs: &[(&str, &str)]) -> Command {
     Command::TagResource(TagResource {
@@ -89,10 +89,10 @@ fn a_key_that_awaits_deletion_keeps_its_tags() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.edit(name, |key| {
-        key.deletion = Some(crate::key::Deletion {
+        key.deletion = Some(crate::model::key::Deletion {
             pending_window_days: 7,
             shown_date: None,
-            deadline: crate::key::DeletionDeadline::StartsAtNextPulse,
+            deadline: crate::model::key::DeletionDeadline::StartsAtNextPulse,
             is_final: false,
         });
     });

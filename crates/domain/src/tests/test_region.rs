@@ -1,12 +1,12 @@
 //! A bootstrapped region to run commands in.
 
-use crate::command::{
+use crate::model::command::{
     Bootstrap, CreateKey, DeleteImportedKeyMaterial, ImportKeyMaterial, NewMaterial, Pulse, RotateKey,
     SetAlias,
 };
-use crate::key::{Key, KeyName, Material, WrappedMaterial};
-use crate::multi_region::{Replica, ReplicaPhase};
-use crate::rows::{HpkeKeyRow, ImportParameters, Row, WrappingKeyRow};
+use crate::model::key::{Key, KeyName, Material, WrappedMaterial};
+use crate::model::multi_region::{Replica, ReplicaPhase};
+use crate::model::rows::{HpkeKeyRow, ImportParameters, Row, WrappingKeyRow};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{
     AccountId, ImportTokenId, ImportType, Incarnation, KeyArn, KeyId, KeyOrigin, KeySpec, KeyUsage,

@@ -6,9 +6,9 @@
 use super::format::Log;
 use super::player::{Replayed, level_of, replay};
 use crate::injected_faults::{ALL_FAULTS, with_fault};
-use kms_domain::command::RaiseFeatureLevel;
-use kms_domain::key::Key;
-use kms_domain::rows::{Region, RowChange};
+use kms_domain::model::command::RaiseFeatureLevel;
+use kms_domain::model::key::Key;
+use kms_domain::model::rows::{Region, RowChange};
 use kms_domain::{Command, Proposal, Row, State};
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Write};

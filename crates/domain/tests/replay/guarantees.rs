@@ -4,11 +4,11 @@ use super::coverage::variant;
 use super::format::{self, Log};
 use super::player::{Replayed, level_of, replay};
 use crate::injected_faults::{ALL_FAULTS, with_fault};
+use kms_domain::fault_injection::Fault;
 use kms_domain::feature_level::{
     ASIDE_LEVEL, FEATURE_LEVEL, FIRST_LEVEL, GIVEN_UP_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL,
     NEWEST_RELEASED_LEVEL,
 };
-use kms_domain::planted::Fault;
 use kms_domain::{Command, Row, every_command};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -1,7 +1,7 @@
 //! Applies a log as a node does, and compares each result and state hash with the recorded one.
 
 use super::format::{Entry, Log};
-use kms_domain::multi_region::{AcceptOutcome, IdentityOutcome};
+use kms_domain::model::multi_region::{AcceptOutcome, IdentityOutcome};
 use kms_domain::{Applied, KmsError, Proposal, Reply, Row, State};
 use kms_encoding::{decode_error, decode_proposal, decode_reply, decode_row, encode_row, encode_row_key};
 use kms_storage::StateHash;

@@ -1,12 +1,12 @@
 //! Random runs: much of everything at once, then heal, converge and compare.
 
-use super::census::Census;
-use super::levels::Levels;
-use super::network::Weather;
-use super::region::SimRegion;
-use super::released_faults::waits_for_upgrade;
+use super::harness::census::Census;
+use super::harness::levels::Levels;
+use super::harness::network::Weather;
+use super::harness::region::SimRegion;
+use super::harness::released_faults::waits_for_upgrade;
+use super::harness::world::World;
 use super::seeds;
-use super::world::World;
 use kms_domain::feature_level::{GIVEN_UP_LEVEL, IAM_LEVEL, LOSS_LEVEL};
 
 /// Steps of a run before it heals: some are short, because what ends them early may be cured by more steps.

@@ -4,23 +4,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kms_domain::command::{
+use kms_domain::model::command::{
     Bootstrap, CreateKey, CreateServiceKey, DeleteAlias, EnableKeyRotation, LinkKey, NewMaterial, Pulse,
     PutKeyPolicy, RaiseFeatureLevel, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion,
     SetAlias, TagResource, UntagResource, UpdateKeyDescription, UpdatePrimaryRegion,
 };
-use kms_domain::key::{
+use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Key, KeyName, Material, PendingRotation, Revisions, Rotation,
     RotationKind, WrappedMaterial,
 };
-use kms_domain::multi_region::{
+use kms_domain::model::multi_region::{
     AcceptOutcome, Handover, HandoverProof, Link, Linked, MaterialInRecord, MultiRegion, Receipt,
     RecordStamp, Replica, ReplicaCreation, ReplicaPhase, Role, SharedRecord, Shipment, ShipmentBody,
     Tombstone,
 };
-use kms_domain::protocol_text::StoredReason;
-use kms_domain::rows::{Answer, HpkeKeyRow, OutboxRow, PeerRegion, Refusal, Region, WrappingKeyRow};
-use kms_domain::succession::{Succession, Yield};
+use kms_domain::model::protocol_text::StoredReason;
+use kms_domain::model::recovery::{Succession, Yield};
+use kms_domain::model::rows::{Answer, HpkeKeyRow, OutboxRow, PeerRegion, Refusal, Region, WrappingKeyRow};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
     AccountId, AliasName, Epoch, Incarnation, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Principal,

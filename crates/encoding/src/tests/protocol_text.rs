@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use kms_domain::multi_region::{AcceptOutcome, IdentityOutcome, IdentityReceipt, Receipt};
-use kms_domain::protocol_text::{DeclineReason, RetryReason, StoredReason, replica_rejected, report_pending};
+use kms_domain::model::multi_region::{AcceptOutcome, IdentityOutcome, IdentityReceipt, Receipt};
+use kms_domain::model::protocol_text::{
+    DeclineReason, RetryReason, StoredReason, replica_rejected, report_pending,
+};
 use kms_domain::vocabulary::RegionName;
 use kms_proto::protocol_text::{
     CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE, disk_full, is_disk_full, is_unconfirmed_change, unconfirmed_change,

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use kms_domain::multi_region::{AcceptOutcome, AnyReceipt, AnyShipment, IdentityRecord, ShipmentBody};
+use kms_domain::messages::{AnyReceipt, AnyShipment};
+use kms_domain::model::multi_region::{AcceptOutcome, IdentityRecord, ShipmentBody};
 use kms_domain::{KmsError, Proposal, Reply, Row};
 
 use super::sample::{Sample, Source};
@@ -101,7 +102,7 @@ fn a_sealed_shipment_decodes_to_itself() {
 fn wrapped_material_never_passes_for_sealed_material() {
     let mut carried = 0;
     for seed in 0..SAMPLES {
-        let shipment: AnyShipment<kms_domain::key::WrappedMaterial> = Source(seed).draw();
+        let shipment: AnyShipment<kms_domain::model::key::WrappedMaterial> = Source(seed).draw();
         if !carries_material(&shipment) {
             continue;
         }

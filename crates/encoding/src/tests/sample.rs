@@ -6,11 +6,11 @@ use std::fmt::Debug;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use kms_domain::identity::IdentityId;
-use kms_domain::key::{KeyName, PendingRotation, RotationKind, WrappedMaterial};
-use kms_domain::multi_region::{RecordId, RecordStamp};
-use kms_domain::policy_text::PolicyText;
-use kms_domain::protocol_text::StoredReason;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::{KeyName, PendingRotation, RotationKind, WrappedMaterial};
+use kms_domain::model::multi_region::{RecordId, RecordStamp};
+use kms_domain::model::policy_text::PolicyText;
+use kms_domain::model::protocol_text::StoredReason;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{

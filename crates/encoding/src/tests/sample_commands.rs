@@ -1,6 +1,7 @@
 //! Arbitrary log entries.
 
-use kms_domain::command::{
+use kms_domain::messages::{AnyReceipt, AnyShipment};
+use kms_domain::model::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, EnableKeyRotation, EndGrant, ExcludeReplicas, ImportKeyMaterial, JoinCouncil,
     LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel,
@@ -9,11 +10,11 @@ use kms_domain::command::{
     TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion,
     VoteForMotion,
 };
-use kms_domain::multi_region::{
-    Abandonment, AccessKeyRecord, AccountRecord, AnyReceipt, AnyShipment, Claim, IdentityReceipt,
-    IdentityRecord, IdentityShipment, KnownMaterial, Link, Linked, MaterialInRecord, Possession, Receipt,
-    SharedImport, SharedRecord, Shipment, ShipmentBody,
+use kms_domain::model::multi_region::{
+    AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
+    Linked, MaterialInRecord, Possession, Receipt, SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
+use kms_domain::model::recovery::{Abandonment, Claim};
 use kms_domain::{Command, Guard, Proposal, RequestKey};
 
 use super::sample::{Sample, Source, sampled};

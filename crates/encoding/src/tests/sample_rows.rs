@@ -3,28 +3,30 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kms_domain::council::{
+use kms_domain::model::council::{
     BallotId, BallotRow, CouncilAnswer, CouncilMember, Motion, Resolution, Vote, VotedFor,
 };
-use kms_domain::error::StateProblem;
-use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
-use kms_domain::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
-use kms_domain::identity::Block;
-use kms_domain::key::{
+use kms_domain::model::error::StateProblem;
+use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
+use kms_domain::model::identity::Block;
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
+use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
 };
-use kms_domain::key_states::Operation;
-use kms_domain::last_use::LastUse;
-use kms_domain::multi_region::{
-    AcceptOutcome, ChangesAside, Handover, HandoverProof, IdentityOutcome, MultiRegion, Replica,
-    ReplicaCreation, ReplicaPhase, Role, RotationSetting, Taken, Tombstone,
+use kms_domain::model::last_use::LastUse;
+use kms_domain::model::multi_region::{
+    AcceptOutcome, Handover, HandoverProof, IdentityOutcome, MultiRegion, Replica, ReplicaCreation,
+    ReplicaPhase, Role, Tombstone,
 };
-use kms_domain::peer_blocks::PeerBlock;
-use kms_domain::rows::{
-    AccessKey, AccessKeyStatus, Account, AccountStatus, Answer, HpkeKeyRow, ImportParameters, KeyUsageRow,
-    OutboxRow, PeerRegion, Refusal, Region, UsedFor, WrappingKeyRow,
+use kms_domain::model::peer_blocks::PeerBlock;
+use kms_domain::model::recovery::{ChangesAside, RotationSetting, Taken};
+use kms_domain::model::recovery::{Loss, Succession, Yield};
+use kms_domain::model::rows::{
+    Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal, Region, UsedFor,
+    WrappingKeyRow,
 };
-use kms_domain::succession::{Loss, Succession, Yield};
+use kms_domain::vocabulary::Operation;
 use kms_domain::vocabulary::{GrantOperation, KeyOrigin};
 use kms_domain::{KmsError, Reply, Row};
 

@@ -1,9 +1,9 @@
 //! The events whose orders are explored, and their effect on the regions.
 
 use super::node::{Node, REGIONS};
-use crate::simulation::prng::Prng;
+use crate::simulation::harness::prng::Prng;
 use kms_domain::Command;
-use kms_domain::command::{AbandonReplicas, ExcludeReplicas, RotateKey, ScheduleKeyDeletion};
+use kms_domain::model::command::{AbandonReplicas, ExcludeReplicas, RotateKey, ScheduleKeyDeletion};
 use kms_domain::vocabulary::Incarnation;
 
 /// Something that happens once to the key or to its regions. Region 0 starts as the primary.

@@ -1,10 +1,10 @@
 //! Hashes of what later steps depend on, by which the search recognizes a state that it has visited.
 
 use super::node::REGIONS;
-use crate::simulation::network::Message;
-use crate::simulation::world::World;
+use crate::simulation::harness::network::Message;
+use crate::simulation::harness::world::World;
 use kms_domain::State;
-use kms_domain::key::{DeletionDeadline, KeyName};
+use kms_domain::model::key::{DeletionDeadline, KeyName};
 use std::fmt::{Debug, Write};
 use std::hash::{DefaultHasher, Hash, Hasher};
 

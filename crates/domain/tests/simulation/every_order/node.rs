@@ -2,12 +2,12 @@
 
 use super::events::Event;
 use super::fingerprint::Fingerprints;
-use crate::simulation::handovers::key_of;
-use crate::simulation::network::{Message, Weather};
-use crate::simulation::prng::Prng;
-use crate::simulation::world::World;
+use crate::simulation::harness::network::{Message, Weather};
+use crate::simulation::harness::prng::Prng;
+use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::key_of;
 use kms_domain::State;
-use kms_domain::key::{DeletionDeadline, KeyName};
+use kms_domain::model::key::{DeletionDeadline, KeyName};
 use kms_domain::multi_region::due;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::vocabulary::time::DAY_MS;

@@ -3,18 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kms_domain::command::{
+use kms_domain::model::command::{
     AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RemakeReplicas, SettleAside,
     SettleLoss, TakeHomes, VoteForMotion,
 };
-use kms_domain::council::{BallotId, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor};
-use kms_domain::identity::IdentityId;
-use kms_domain::key::{Key, WrappedMaterial};
-use kms_domain::multi_region::{
-    Abandonment, ChangesAside, Claim, Possession, RotationSetting, Shipment, ShipmentBody, Taken, Tombstone,
-};
-use kms_domain::rows::Region;
-use kms_domain::succession::{Loss, Succession};
+use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor};
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::{Key, WrappedMaterial};
+use kms_domain::model::multi_region::{Possession, Shipment, ShipmentBody, Tombstone};
+use kms_domain::model::recovery::{Abandonment, ChangesAside, Claim, RotationSetting, Taken};
+use kms_domain::model::recovery::{Loss, Succession};
+use kms_domain::model::rows::Region;
 use kms_domain::{Command, Row};
 
 use super::{

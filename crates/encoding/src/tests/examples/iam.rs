@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kms_domain::command::{CreateAccessKey, EndGrant, RestoreBlocks, UpdatePeerBlocks};
-use kms_domain::grant::{Grant, GrantConstraint, GrantPrincipal};
-use kms_domain::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
-use kms_domain::identity::{Block, IdentityId};
-use kms_domain::last_use::{LastUse, RecordLastUses};
-use kms_domain::multi_region::{IdentityRecord, IdentityShipment};
-use kms_domain::peer_blocks::PeerBlock;
-use kms_domain::rows::{AccessKey, AccessKeyStatus, Answer};
+use kms_domain::model::command::RecordLastUses;
+use kms_domain::model::command::{CreateAccessKey, EndGrant, RestoreBlocks, UpdatePeerBlocks};
+use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
+use kms_domain::model::identity::{Block, IdentityId};
+use kms_domain::model::last_use::LastUse;
+use kms_domain::model::multi_region::{IdentityRecord, IdentityShipment};
+use kms_domain::model::peer_blocks::PeerBlock;
+use kms_domain::model::rows::Answer;
 use kms_domain::vocabulary::{AccessKeyId, GrantId, GrantOperation, IamId, IamKind, Incarnation};
 use kms_domain::{Command, Guard, Proposal, Reply, Row};
 
@@ -226,7 +228,7 @@ pub(super) fn iam_rows() -> Vec<(&'static str, Row)> {
         remembered_at: NOW,
         sequence: 79,
     };
-    let outbox = kms_domain::rows::OutboxRow {
+    let outbox = kms_domain::model::rows::OutboxRow {
         peer: other_region(),
         record: IdentityId::IamResource(id(IamKind::User)).into(),
         since: NOW,

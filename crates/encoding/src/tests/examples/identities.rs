@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use kms_domain::command::{CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus};
-use kms_domain::identity::IdentityId;
-use kms_domain::key::WrappedMaterial;
-use kms_domain::multi_region::{
+use kms_domain::model::command::{CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus};
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
+use kms_domain::model::key::WrappedMaterial;
+use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
 };
-use kms_domain::rows::{AccessKey, AccessKeyStatus, Account, AccountStatus, Answer, OutboxRow};
+use kms_domain::model::rows::{Answer, OutboxRow};
 use kms_domain::vocabulary::AccessKeyId;
 use kms_domain::{Command, Guard, Proposal, Reply, Row};
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kms_domain::command::{DeleteImportedKeyMaterial, ImportKeyMaterial, NoteKeyUsage};
-use kms_domain::key::{Import, Imported, Key, Material};
-use kms_domain::key_states::Operation;
-use kms_domain::multi_region::{
+use kms_domain::model::command::{DeleteImportedKeyMaterial, ImportKeyMaterial, NoteKeyUsage};
+use kms_domain::model::key::{Import, Imported, Key, Material};
+use kms_domain::model::multi_region::{
     AcceptOutcome, MultiRegion, Receipt, Replica, SharedImport, Shipment, ShipmentBody,
 };
-use kms_domain::rows::{ImportParameters, KeyUsageRow, UsedFor};
+use kms_domain::model::rows::{ImportParameters, KeyUsageRow, UsedFor};
+use kms_domain::vocabulary::Operation;
 use kms_domain::vocabulary::{
     ImportTokenId, ImportType, KeyOrigin, MaterialId, WrappingAlgorithm, WrappingKeySpec,
 };
@@ -53,15 +53,15 @@ fn usage() -> KeyUsageRow {
     }
 }
 
-fn commitment() -> kms_domain::key::WrappedMaterial {
-    kms_domain::key::WrappedMaterial {
+fn commitment() -> kms_domain::model::key::WrappedMaterial {
+    kms_domain::model::key::WrappedMaterial {
         wrapping_key: 2,
         bytes: bytes(0x80),
     }
 }
 
 /// A record of an imported key: its materials are commitments.
-fn imported_record() -> Shipment<kms_domain::key::WrappedMaterial> {
+fn imported_record() -> Shipment<kms_domain::model::key::WrappedMaterial> {
     let mut shipment = shipment();
     if let ShipmentBody::Record { record, .. } = &mut shipment.body {
         record.origin = KeyOrigin::External;
@@ -73,7 +73,7 @@ fn imported_record() -> Shipment<kms_domain::key::WrappedMaterial> {
     shipment
 }
 
-fn word() -> Shipment<kms_domain::key::WrappedMaterial> {
+fn word() -> Shipment<kms_domain::model::key::WrappedMaterial> {
     Shipment {
         from: other_region(),
         from_incarnation: incarnation(),

@@ -1,0 +1,5 @@
+//! Handlers for aliases.
+
+pub(super) mod create_alias;
+pub(super) mod delete_alias;
+pub(super) mod update_alias;

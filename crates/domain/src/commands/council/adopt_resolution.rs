@@ -1,0 +1,77 @@
+//! A resolution, as the council has decided it. Whoever proposes it has verified the votes' signatures; what they are worth
+//! is judged here.
+
+use crate::commands::Outcome;
+use crate::model::council::Resolution;
+use crate::model::recovery::Loss;
+use crate::model::rows::{Row, RowKey};
+use crate::recovery::homes::{gets_new_life, tell_heirs};
+use crate::rules::region::current_region;
+use crate::vocabulary::RegionName;
+use crate::{Changes, KmsError, Reply, State};
+use std::sync::Arc;
+
+/// Keeps it. One that is kept already changes nothing.
+pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
+    current_region(state)?;
+    if let Some(held) = state.resolution(resolution.number) {
+        return match held.digest == resolution.digest {
+            true => Ok((Reply::Done, Changes::none())),
+            false => refuse("another resolution of this number is held"),
+        };
+    }
+    let newest = state.newest_resolution();
+    if resolution.number != newest.map_or(0, |newest| newest.number) + 1 {
+        return refuse("the resolution before it is not held yet");
+    }
+    if resolution.motion.previous != newest.map_or([0; 32], |newest| newest.digest) {
+        return refuse("it follows another resolution than the one that is held");
+    }
+    let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
+    let known = |voter: &&RegionName| {
+        let mut electorate = resolution.motion.electorate(state.council()).iter();
+        electorate.any(|member| member.region == **voter)
+    };
+    if !voters.is_sorted_by(|a, b| a < b) || !voters.iter().all(known) {
+        return refuse("its votes are not those of members, each once and in order");
+    }
+    if !resolution.motion.is_decided_by(state.council(), &voters) {
+        return refuse("it has too few votes");
+    }
+    let pledged = state.ballot(resolution.number).map(|row| &row.pledged);
+    if resolution.motion.is_unfenced() && pledged.is_some_and(|pledged| *pledged > resolution.ballot) {
+        return refuse("this region has taken part in a later ballot since");
+    }
+    if let Some(reason) = state.disbelieves(resolution) {
+        return refuse(&reason);
+    }
+    let mut changes = Changes::none();
+    changes.put(Row::Resolution(Arc::new(resolution.clone())));
+    for number in state
+        .ballots
+        .keys()
+        .filter(|number| **number <= resolution.number)
+    {
+        changes.remove(RowKey::Ballot(*number));
+    }
+    if !resolution.motion.lost.is_empty() {
+        tell_heirs(state, &mut changes, resolution);
+    }
+    let own = &current_region(state)?.name;
+    for region in &resolution.motion.lost {
+        let before = state.loss(region).map(|loss| loss.resolutions.clone());
+        let mut resolutions = before.unwrap_or_default();
+        resolutions.push(resolution.number);
+        changes.put(Row::Loss(Arc::new(Loss {
+            region: region.clone(),
+            resolutions,
+            away: region != own && resolution.motion.leaves_out(region),
+            renewed: state.was_renewed(region) || gets_new_life(state, resolution, region),
+        })));
+    }
+    Ok((Reply::Done, changes))
+}
+
+fn refuse(text: &str) -> Outcome {
+    Err(KmsError::Validation(format!("a resolution is refused: {text}")))
+}

@@ -1,0 +1,100 @@
+//! What a region promises to those who want a resolution: a pledge, and a vote.
+
+use crate::commands::Outcome;
+use crate::council::validation::examine_motion;
+use crate::model::command::{PledgeBallot, VoteForMotion};
+use crate::model::council::{BallotId, BallotRow, CouncilAnswer, VotedFor};
+use crate::model::rows::Row;
+use crate::rules::region::current_region;
+use crate::{Changes, KmsError, Reply, State};
+use std::sync::Arc;
+
+/// How far a ballot may be above the one before it: rounds never run out, whatever a region asks for.
+const ROUNDS_AHEAD_MAX: u64 = 1 << 20;
+
+/// Pledges to take part in no lower ballot.
+pub(crate) fn pledge(state: &State, command: &PledgeBallot) -> Outcome {
+    let voted = match standing(state, command.number, &command.ballot)? {
+        Ok(voted) => voted,
+        Err(answer) => return answered(answer, Changes::none()),
+    };
+    let mut changes = Changes::none();
+    changes.put(Row::Ballot(Arc::new(BallotRow {
+        number: command.number,
+        pledged: command.ballot.clone(),
+        voted: voted.clone(),
+    })));
+    answered(CouncilAnswer::Pledged(voted.map(Box::new)), changes)
+}
+
+/// Votes for a motion, once in a ballot.
+pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
+    let voted = match standing(state, command.number, &command.ballot)? {
+        Ok(voted) => voted,
+        Err(answer) => return answered(answer, Changes::none()),
+    };
+    if voted.is_some_and(|voted| voted.ballot == command.ballot && !voted.motion.is_same(&command.motion)) {
+        return refuse("this region has voted for another motion in the same ballot");
+    }
+    if !command.motion.founds_anew() && state.may_found_council() && !state.council().is_empty() {
+        return refuse("the region was restored, and votes on founding the council anew alone");
+    }
+    examine_motion(state, &command.motion)?;
+    let mut changes = Changes::none();
+    changes.put(Row::Ballot(Arc::new(BallotRow {
+        number: command.number,
+        pledged: command.ballot.clone(),
+        voted: Some(VotedFor {
+            ballot: command.ballot.clone(),
+            motion: command.motion.clone(),
+        }),
+    })));
+    answered(CouncilAnswer::Voted, changes)
+}
+
+fn answered(answer: CouncilAnswer, changes: Changes) -> Outcome {
+    Ok((Reply::Council(answer), changes))
+}
+
+fn refuse<T>(text: &str) -> Result<T, KmsError> {
+    Err(KmsError::Validation(text.to_owned()))
+}
+
+/// What this region has voted for, if it may take part in this ballot; its answer otherwise.
+#[allow(clippy::type_complexity)]
+fn standing(
+    state: &State,
+    number: u64,
+    ballot: &BallotId,
+) -> Result<Result<Option<VotedFor>, CouncilAnswer>, KmsError> {
+    let region = current_region(state)?;
+    // What it promised before the council gave it its place again counts no longer. The first council takes all, and has decided nothing
+    // yet that could be forgotten.
+    let is_first = number == 1 && state.council().is_empty() && region.doubted_by.is_empty();
+    // What is to be voted for is known only with the vote.
+    let may_found = state.may_found_council();
+    if !state.may_ask() && !is_first && !may_found {
+        return refuse("the region is fenced: it was restored and does not vote");
+    }
+    let newest = state.newest_resolution().map_or(0, |newest| newest.number);
+    if number != newest + 1 {
+        return Ok(Err(CouncilAnswer::Newest(newest)));
+    }
+    let council = state.council();
+    let may_stand = match council.is_empty() || may_found {
+        true => ballot.region == region.name || state.peer(&ballot.region).is_some(),
+        false => council.iter().any(|member| member.region == ballot.region),
+    };
+    if !may_stand || !(council.is_empty() || may_found || state.is_council_member()) {
+        return refuse("only members of the council stand and vote");
+    }
+    let row = state.ballot(number);
+    let heard = row.map_or(0, |row| row.pledged.round);
+    if ballot.round > heard.saturating_add(ROUNDS_AHEAD_MAX) {
+        return refuse("the ballot's round is too far ahead");
+    }
+    if let Some(row) = row.filter(|row| row.pledged > *ballot) {
+        return Ok(Err(CouncilAnswer::Outbid(row.pledged.clone())));
+    }
+    Ok(Ok(row.and_then(|row| row.voted.clone())))
+}

@@ -1,0 +1,58 @@
+//! Calls the handler of a command.
+
+use super::Outcome;
+use super::aliases::{create_alias, delete_alias, update_alias};
+use super::council::{adopt_resolution, ballots};
+use super::grants::{create_grant, end_grant};
+use super::identities::{
+    block_identity, create_access_key, create_account, delete_access_key, delete_account, put_iam_resource,
+    put_provider_keys, record_last_uses, set_access_key_status, set_account_status,
+};
+use super::import::{delete_imported_key_material, import_key_material, put_import_parameters};
+use super::keys::{
+    cancel_key_deletion, create_key, create_service_key, disable_key, enable_key, put_key_policy,
+    record_key_usage, schedule_key_deletion, tag_resource, untag_resource, update_key_description,
+};
+use super::messages::{accept_identity, accept_shipment, record_identity_receipt, record_receipt};
+use super::multi_region::{link_key, replicate_key, update_primary_region};
+use super::recovery::{
+    abandon_replicas, exclude_replicas, join_council, lift_fence, record_return, record_rollback,
+    remake_replicas, restore_blocks, settle_loss, settle_rolled_back, take_homes,
+};
+use super::regions::{
+    add_hpke_key, bootstrap, mark_all_dirty, pair_region, pulse, raise_feature_level, renew_peer_hpke_key,
+    unpair_region, update_peer_blocks,
+};
+use super::rotation::{
+    disable_key_rotation, enable_key_rotation, rotate_key_automatically, rotate_key_on_demand,
+    rotate_to_imported_material,
+};
+use crate::{Command, Proposal, State};
+
+/// Calls a handler, which looks at the proposal around its command or does not.
+macro_rules! handled {
+    ($state:ident, $proposal:ident, $command:ident, $module:ident, $handler:ident, proposal) => {
+        $module::$handler($state, $proposal, $command)
+    };
+    ($state:ident, $proposal:ident, $command:ident, $module:ident, $handler:ident,) => {
+        $module::$handler($state, $command)
+    };
+}
+
+macro_rules! dispatch {
+    ($(
+        $(#[$doc:meta])* $level:literal $name:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
+            by $module:ident::$handler:ident($($given:ident)?);
+    )+) => {
+        /// Calls the handler of the proposal's command.
+        pub(crate) fn dispatch(state: &State, proposal: &Proposal) -> Outcome {
+            match &proposal.command {
+                $(Command::$name(command) => {
+                    handled!(state, proposal, command, $module, $handler, $($given)?)
+                })+
+            }
+        }
+    };
+}
+
+crate::every_command!(dispatch);

@@ -1,0 +1,4 @@
+//! Handlers for grants.
+
+pub(super) mod create_grant;
+pub(super) mod end_grant;

@@ -1,0 +1,51 @@
+//! CreateGrant.
+
+use crate::commands::Outcome;
+use crate::limits::{GRANT_CONSTRAINT_PAIRS_MAX, GRANT_NAME_CHARS_MAX, GRANTS_PER_KEY_MAX};
+use crate::model::grant::Grant;
+use crate::model::rows::Row;
+use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
+use std::sync::Arc;
+
+/// Makes a grant. One that has a name is made once, however often it is asked for in the same words. A grant takes nothing from anybody, so that
+/// no decision becomes stale by it.
+pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
+    UsableKey::check(state, &grant.key, Operation::CreateGrant)?;
+    check(grant)?;
+    if !grant.name.is_empty()
+        && let Some(made) = state
+            .grants_named(grant.key, &grant.name)
+            .find(|made| made.says_the_same(grant))
+    {
+        return Ok((Reply::GrantCreated { id: made.id }, Changes::none()));
+    }
+    if state.grant_count_on(&grant.key) >= GRANTS_PER_KEY_MAX {
+        return Err(KmsError::LimitExceeded(format!(
+            "key {} has reached its quota of {GRANTS_PER_KEY_MAX} grants",
+            grant.key.key_id
+        )));
+    }
+    if state.grant(&grant.key, &grant.id).is_some() {
+        return Err(KmsError::StaleGuard);
+    }
+    let mut changes = Changes::none();
+    changes.put(Row::Grant(Arc::new(grant.clone())));
+    Ok((Reply::GrantCreated { id: grant.id }, changes))
+}
+
+fn check(grant: &Grant) -> Result<(), KmsError> {
+    let pairs = grant
+        .constraint
+        .as_ref()
+        .map_or(0, |constraint| constraint.context.len());
+    let fits = grant.name.chars().count() <= GRANT_NAME_CHARS_MAX
+        && pairs <= GRANT_CONSTRAINT_PAIRS_MAX
+        && !grant.operations.is_empty();
+    match fits {
+        true => Ok(()),
+        false => Err(KmsError::Validation(format!(
+            "a grant has operations, a name of at most {GRANT_NAME_CHARS_MAX} characters, and a constraint of at most \
+             {GRANT_CONSTRAINT_PAIRS_MAX} pairs"
+        ))),
+    }
+}

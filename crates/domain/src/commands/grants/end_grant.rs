@@ -1,0 +1,20 @@
+//! RetireGrant and RevokeGrant.
+
+use crate::commands::Outcome;
+use crate::model::command::EndGrant;
+use crate::model::rows::RowKey;
+use crate::rules::keys::replace_key;
+use crate::{Changes, KmsError, Reply, State};
+
+/// Removes a grant. What somebody was allowed by it, and has not done yet, is decided again.
+pub(crate) fn handle(state: &State, command: &EndGrant) -> Outcome {
+    if state.grant(&command.key, &command.id).is_none() {
+        return Err(KmsError::NotFound(format!("Grant ID {} not found", command.id)));
+    }
+    let mut changes = Changes::none();
+    changes.remove(RowKey::Grant(command.key, command.id));
+    if let Some(key) = state.key(&command.key) {
+        replace_key(&mut changes, key, crate::model::key::Key::raise_authz_revision);
+    }
+    Ok((Reply::Done, changes))
+}

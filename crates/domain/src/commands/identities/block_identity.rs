@@ -1,0 +1,48 @@
+//! An operator takes everything away from somebody in this region, or gives it back: what can be done at once, wherever the home of that
+//! somebody is, and whether it can be reached.
+
+use crate::commands::Outcome;
+use crate::limits::{BLOCKS_MAX, REASON_CHARS_MAX};
+use crate::model::identity::{Block, IdentityId};
+use crate::model::rows::{Row, RowKey};
+use crate::rules::region::current_region;
+use crate::vocabulary::IamKind;
+use crate::{Changes, KmsError, Reply, State};
+use std::sync::Arc;
+
+/// Blocks somebody who is known here. Blocking again says why anew.
+pub(crate) fn block(state: &State, block: &Block) -> Outcome {
+    current_region(state)?;
+    let acts = match block.of {
+        IdentityId::IamResource(id) => matches!(id.kind(), IamKind::User | IamKind::Role),
+        IdentityId::Account(_) | IdentityId::AccessKey(_) => true,
+    };
+    if !acts || block.reason.chars().count() > REASON_CHARS_MAX {
+        let text = format!(
+            "accounts, access keys, users and roles are blocked, for a reason of at most {REASON_CHARS_MAX} characters"
+        );
+        return Err(KmsError::Validation(text));
+    }
+    if state.home_row(block.of).is_none() {
+        return Err(KmsError::IdentityNotFound(block.of));
+    }
+    if state.blocks.len() >= BLOCKS_MAX && state.block(&block.of).is_none() {
+        return Err(KmsError::LimitExceeded(format!(
+            "a region has at most {BLOCKS_MAX} blocks"
+        )));
+    }
+    let mut changes = Changes::none();
+    changes.put(Row::Block(Arc::new(block.clone())));
+    Ok((Reply::Done, changes))
+}
+
+/// Lets somebody do again what the home says.
+pub(crate) fn unblock(state: &State, of: &IdentityId) -> Outcome {
+    current_region(state)?;
+    if state.block(of).is_none() {
+        return Err(KmsError::NotFound(format!("{of} is not blocked in this region")));
+    }
+    let mut changes = Changes::none();
+    changes.remove(RowKey::Block(*of));
+    Ok((Reply::Done, changes))
+}

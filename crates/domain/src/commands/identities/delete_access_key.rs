@@ -1,0 +1,24 @@
+//! An operator deletes an access key.
+
+use crate::commands::Outcome;
+use crate::model::identity::{AccessKey, AccessKeyStatus};
+use crate::multi_region::identities::home_row::change_home_row;
+use crate::rules::identities::home_access_key;
+use crate::vocabulary::AccessKeyId;
+use crate::{Changes, Reply, State};
+
+/// Says what the command changes: nothing, when the access key is deleted already. The row stays without its secret.
+pub(crate) fn handle(state: &State, id: &AccessKeyId) -> Outcome {
+    let held = home_access_key(state, id)?;
+    let mut changes = Changes::none();
+    if held.status != AccessKeyStatus::Deleted {
+        let access_key = AccessKey {
+            status: AccessKeyStatus::Deleted,
+            revision: held.revision.saturating_add(1),
+            secret: None,
+            ..AccessKey::clone(held)
+        };
+        change_home_row(state, &mut changes, access_key);
+    }
+    Ok((Reply::Done, changes))
+}

@@ -1,0 +1,32 @@
+//! An operator deletes an account.
+
+use crate::commands::Outcome;
+use crate::model::identity::{Account, AccountStatus};
+use crate::multi_region::identities::home_row::change_home_row;
+use crate::rules::identities::home_account;
+use crate::vocabulary::AccountId;
+use crate::{Changes, KmsError, Reply, State};
+
+/// Says what the command changes: nothing, when the account is deleted already. One that owns keys or active access
+/// keys here is kept. Keys that it owns in other regions stay there, and nobody may use them any more.
+pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
+    let held = home_account(state, *id)?;
+    let mut changes = Changes::none();
+    if held.status == AccountStatus::Deleted {
+        return Ok((Reply::Done, changes));
+    }
+    let keys = state.key_count_of(*id);
+    let access_keys = state.active_access_key_count_of(*id);
+    if keys > 0 || access_keys > 0 {
+        return Err(KmsError::IdentityConflict(format!(
+            "account {id} owns {keys} keys and {access_keys} active access keys in this region; delete or disable them first"
+        )));
+    }
+    let account = Account {
+        status: AccountStatus::Deleted,
+        revision: held.revision.saturating_add(1),
+        ..Account::clone(held)
+    };
+    change_home_row(state, &mut changes, account);
+    Ok((Reply::Done, changes))
+}

@@ -1,0 +1,130 @@
+//! A user, a group, a role or a managed policy is made, changed or deleted. The proposer says what it is to be from now on, and which
+//! revision it has read; all that rows promise each other is looked at here.
+
+use crate::commands::Outcome;
+use crate::feature_level::IAM_HOME_LEVEL;
+use crate::limits::{
+    GROUPS_PER_ACCOUNT_MAX, IAM_ROWS_MAX, POLICIES_PER_ACCOUNT_MAX, PROVIDERS_PER_ACCOUNT_MAX,
+    ROLES_PER_ACCOUNT_MAX, USERS_PER_ACCOUNT_MAX,
+};
+use crate::model::iam::IamResource;
+use crate::model::identity::IdentityId;
+use crate::multi_region::identities::home_row::change_home_row;
+use crate::rules::iam::{check_resource, is_built_in, name_taken};
+use crate::rules::identities::{active_home_account, deciding_region};
+use crate::vocabulary::{IamId, IamKind};
+use crate::{Changes, KmsError, Reply, State};
+
+/// Says what the command changes.
+pub(crate) fn handle(state: &State, wanted: &IamResource) -> Outcome {
+    let region = deciding_region(state)?;
+    active_home_account(state, wanted.account)?;
+    let held = state.iam_resource(&wanted.id);
+    let read = held.map_or(0, |held| held.revision);
+    let lasts = held.is_none_or(|held| held.account == wanted.account && !held.deleted);
+    if wanted.revision != read || !lasts {
+        return Err(KmsError::StaleGuard);
+    }
+    // After a split brain, this region may be the account's home while the other side still holds one of its
+    // rows.
+    if let Some(held) = held.filter(|_| state.has_level(IAM_HOME_LEVEL))
+        && held.home != region.name
+        && !state.has_lost_home(&held.home, held.revision)
+    {
+        let id = IdentityId::IamResource(held.id);
+        return Err(KmsError::NotHomeRegion(id, held.home.clone()));
+    }
+    check_resource(wanted)?;
+    match wanted.deleted {
+        true => check_unused(state, wanted)?,
+        false => {
+            check_references(state, wanted)?;
+            let is_named = held.is_some_and(|held| held.name == wanted.name);
+            if !is_named {
+                check_name_is_free(state, wanted)?;
+            }
+            if held.is_none() {
+                check_quota(state, wanted)?;
+            }
+        }
+    }
+    let revision = read.saturating_add(1);
+    let row = IamResource {
+        home: region.name.clone(),
+        revision,
+        changed: revision,
+        creation_date: held.map_or(wanted.creation_date, |held| held.creation_date),
+        ..wanted.clone()
+    };
+    let mut changes = Changes::none();
+    change_home_row(state, &mut changes, row);
+    Ok((Reply::Done, changes))
+}
+
+/// What is deleted must be named by nobody, and prove nobody.
+fn check_unused(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
+    if state.access_keys_of_user(wanted.id).next().is_some() {
+        return Err(KmsError::IdentityConflict(
+            "Cannot delete entity, must delete access keys first.".into(),
+        ));
+    }
+    if state.iam_referring_to(wanted.id).next().is_some() {
+        let text = match wanted.kind() {
+            IamKind::Group => "Cannot delete entity, must remove users from group first.",
+            _ => "Cannot delete a policy attached to entities.",
+        };
+        return Err(KmsError::IdentityConflict(text.into()));
+    }
+    Ok(())
+}
+
+/// Whatever it names is there, in the same account. What it named before may be gone meanwhile only where another region decided so.
+fn check_references(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
+    let check = |id: &IamId, kind: IamKind| {
+        let row = state.iam_resource(id);
+        let is_there = row.is_some_and(|row| !row.deleted && row.account == wanted.account);
+        match id.kind() == kind && (is_there || is_built_in(state, id)) {
+            true => Ok(()),
+            false => Err(KmsError::NotFound(format!(
+                "The {} with id {id} cannot be found.",
+                kind.as_str()
+            ))),
+        }
+    };
+    let policies = wanted.attached_policies.iter().chain(&wanted.boundary);
+    policies
+        .map(|id| check(id, IamKind::Policy))
+        .chain(wanted.groups.iter().map(|id| check(id, IamKind::Group)))
+        .collect()
+}
+
+fn check_name_is_free(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
+    let (kind, name) = (wanted.kind(), &wanted.name);
+    let mut alike = state.iam_named_alike(wanted.account, kind, name);
+    match alike.any(|row| row.id != wanted.id) {
+        true => Err(name_taken(kind, name)),
+        false => Ok(()),
+    }
+}
+
+fn check_quota(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
+    let kind = wanted.kind();
+    let (quota, max) = match kind {
+        IamKind::User => ("UsersPerAccount", USERS_PER_ACCOUNT_MAX),
+        IamKind::Group => ("GroupsPerAccount", GROUPS_PER_ACCOUNT_MAX),
+        IamKind::Role => ("RolesPerAccount", ROLES_PER_ACCOUNT_MAX),
+        IamKind::Policy => ("PoliciesPerAccount", POLICIES_PER_ACCOUNT_MAX),
+        IamKind::Provider => ("OpenIdConnectProvidersPerAccount", PROVIDERS_PER_ACCOUNT_MAX),
+    };
+    if state.iam_of(wanted.account, kind).count() >= max {
+        return Err(KmsError::LimitExceeded(format!(
+            "Cannot exceed quota for {quota}: {max}"
+        )));
+    }
+    if state.iam_row_count() >= IAM_ROWS_MAX {
+        return Err(KmsError::LimitExceeded(format!(
+            "a region knows at most {IAM_ROWS_MAX} users, groups, roles and policies, deleted ones included"
+        )));
+    }
+    Ok(())
+}

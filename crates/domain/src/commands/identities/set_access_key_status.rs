@@ -1,0 +1,30 @@
+//! An operator disables an access key, or enables it again.
+
+use crate::commands::Outcome;
+use crate::model::command::SetAccessKeyStatus;
+use crate::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
+use crate::multi_region::identities::home_row::change_home_row;
+use crate::rules::identities::home_access_key;
+use crate::{Changes, KmsError, Reply, State};
+
+/// Says what the command changes: nothing, when the access key is so already.
+pub(crate) fn handle(state: &State, command: &SetAccessKeyStatus) -> Outcome {
+    let held = home_access_key(state, &command.id)?;
+    if held.status == AccessKeyStatus::Deleted {
+        return Err(KmsError::IdentityNotFound(IdentityId::AccessKey(command.id)));
+    }
+    let status = match command.enabled {
+        true => AccessKeyStatus::Active,
+        false => AccessKeyStatus::Inactive,
+    };
+    let mut changes = Changes::none();
+    if held.status != status {
+        let access_key = AccessKey {
+            status,
+            revision: held.revision.saturating_add(1),
+            ..AccessKey::clone(held)
+        };
+        change_home_row(state, &mut changes, access_key);
+    }
+    Ok((Reply::Done, changes))
+}

@@ -1,0 +1,30 @@
+//! An operator disables an account, or enables it again.
+
+use crate::commands::Outcome;
+use crate::model::command::SetAccountStatus;
+use crate::model::identity::{Account, AccountStatus, IdentityId};
+use crate::multi_region::identities::home_row::change_home_row;
+use crate::rules::identities::home_account;
+use crate::{Changes, KmsError, Reply, State};
+
+/// Says what the command changes: nothing, when the account is so already.
+pub(crate) fn handle(state: &State, command: &SetAccountStatus) -> Outcome {
+    let held = home_account(state, command.id)?;
+    if held.status == AccountStatus::Deleted {
+        return Err(KmsError::IdentityNotFound(IdentityId::Account(command.id)));
+    }
+    let status = match command.enabled {
+        true => AccountStatus::Active,
+        false => AccountStatus::Disabled,
+    };
+    let mut changes = Changes::none();
+    if held.status != status {
+        let account = Account {
+            status,
+            revision: held.revision.saturating_add(1),
+            ..Account::clone(held)
+        };
+        change_home_row(state, &mut changes, account);
+    }
+    Ok((Reply::Done, changes))
+}

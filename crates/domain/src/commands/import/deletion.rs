@@ -1,0 +1,70 @@
+//! Deletes imported key material, on request or when it expires.
+
+use crate::model::key::{Imported, Key, KeyName, Material};
+use crate::model::rows::Row;
+use crate::multi_region::keys::reports::report_imports;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::rules::keys::key_after;
+use crate::rules::materials::{evict, import_of, material_after, remove_material};
+use crate::vocabulary::MaterialId;
+use crate::{Changes, State};
+use std::sync::Arc;
+
+/// Whether this copy may change what the key's copies have in common.
+pub(crate) fn may_change_shared_state(state: &State, key: &Key) -> bool {
+    state.decides(key)
+}
+
+/// Deletes the bytes of imported materials of a key, and of the waiting material also the row where this copy may: it
+/// was never current, so nobody needs it back. Materials whose bytes are not here stay as they are.
+pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyName, ids: &[MaterialId]) {
+    let (Some(before), Some(key)) = (state.key(name), key_after(state, changes, name)) else {
+        return;
+    };
+    let mut key = key.as_ref().clone();
+    let drops_row = may_change_shared_state(state, &key);
+    let (mut changed, mut shared) = (false, false);
+    for id in ids {
+        let Some(material) = material_after(state, changes, name, id).filter(|m| m.imported.is_some()) else {
+            continue;
+        };
+        let waits = key.imported_pending() == Some(*id);
+        if waits && drops_row {
+            remove_material(changes, &material);
+            import_of(&mut key).pending = None;
+            shared = true;
+        } else if material.wrapped.is_some() {
+            remove_bytes(changes, &material);
+            // A key that imports nothing has nothing absent, whatever a damaged row says.
+            if let Some(import) = key.import.as_mut().filter(|_| !waits) {
+                import.absent.insert(*id);
+            }
+            changed = true;
+        }
+    }
+    if !(changed || shared) {
+        return;
+    }
+    // One log entry raises it once, whatever else in this entry did.
+    key.revisions.authz = before.revisions.authz.saturating_add(1);
+    key.revisions.material = key.revisions.material.saturating_add(1);
+    if shared {
+        shared_change(state, changes, key);
+    } else {
+        report_imports(state, changes, &mut key);
+        changes.put(Row::Key(Arc::new(key)));
+    }
+}
+
+fn remove_bytes(changes: &mut Changes, material: &Material) {
+    changes.put(Row::Material(Arc::new(Material {
+        wrapped: None,
+        revision: material.revision.saturating_add(1),
+        imported: material.imported.as_ref().map(|imported| Imported {
+            expires: None,
+            ..imported.clone()
+        }),
+        ..material.clone()
+    })));
+    evict(changes, material);
+}

@@ -1,0 +1,50 @@
+//! A service needs a key of its own in an account.
+
+use super::create_key;
+use crate::commands::Outcome;
+use crate::model::command::CreateServiceKey;
+use crate::model::key::{Alias, Rotation};
+use crate::model::rows::Row;
+use crate::rules::aliases::next_revision;
+use crate::vocabulary::Timestamp;
+use crate::{KmsError, Proposal, Reply, State};
+use std::sync::Arc;
+
+/// How often the keys of services rotate, in days.
+const PERIOD_DAYS: u32 = 365;
+
+/// Makes the key and its alias, unless the account has them: then it is answered with that key.
+pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateServiceKey) -> Outcome {
+    let (account, alias) = (command.key.name.account, &command.alias);
+    if !alias.is_reserved() {
+        let text = format!("{alias} is no alias of a service");
+        return Err(KmsError::InvalidAliasName(text));
+    }
+    if let Some(known) = state.alias(account, alias) {
+        let key_id = known.key_id;
+        return Ok((Reply::KeyCreated { key_id }, crate::Changes::none()));
+    }
+    // A period that begins before the first Pulse would be over at once.
+    if state.log_time() == Timestamp::default() {
+        return Err(KmsError::DependencyTimeout(
+            "the region's nodes have not agreed on the time yet; try again".into(),
+        ));
+    }
+    let rotation = Rotation {
+        automatic: true,
+        period_days: PERIOD_DAYS,
+        next_date: Some(state.log_time().plus_days(PERIOD_DAYS)),
+        ..Rotation::default()
+    };
+    let (reply, mut changes) = create_key::create(state, proposal, &command.key, rotation)?;
+    let revision = next_revision(state, &mut changes)?;
+    changes.put(Row::Alias(Arc::new(Alias {
+        account,
+        alias: alias.clone(),
+        key_id: command.key.name.key_id,
+        creation_date: proposal.time,
+        last_updated_date: proposal.time,
+        revision,
+    })));
+    Ok((reply, changes))
+}

@@ -1,0 +1,21 @@
+//! PutKeyPolicy.
+
+use crate::commands::Outcome;
+use crate::model::command::PutKeyPolicy;
+use crate::rules::keys::replace_key;
+use crate::rules::validation::{check_policy, check_text_bytes};
+use crate::{Changes, Operation, Reply, State, UsableKey};
+
+/// Replaces the policy document. What it says has been judged by whoever proposes it.
+pub(crate) fn handle(state: &State, command: &PutKeyPolicy) -> Outcome {
+    let key = UsableKey::check(state, &command.key, Operation::PutKeyPolicy)?.key();
+    check_policy(&command.policy)?;
+    let mut changes = Changes::none();
+    if *key.policy != *command.policy {
+        let mut changed = key.as_ref().clone();
+        changed.policy = command.policy.as_str().into();
+        check_text_bytes(&changed)?;
+        replace_key(&mut changes, &changed, |key| key.raise_authz_revision());
+    }
+    Ok((Reply::Done, changes))
+}

@@ -1,0 +1,118 @@
+//! A record from another region.
+//!
+//! Refusals are answers, not errors: the sender is told, and `epoch_promised` may move with them.
+
+use crate::commands::Outcome;
+use crate::model::key::WrappedMaterial;
+use crate::model::multi_region::{AcceptOutcome, MaterialInRecord, Shipment, ShipmentBody};
+use crate::model::rows::Region;
+use crate::multi_region::keys::follow::{bury_unmade, create_replica, follow_record};
+use crate::multi_region::keys::handover::take_over;
+use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
+use crate::multi_region::keys::materials::Cargo;
+use crate::multi_region::keys::record_rules::{Acceptable, examine};
+use crate::multi_region::keys::reports::{ImportsWord, note_imports, note_replica_gone};
+use crate::recovery::abandonment::accept_abandonment;
+use crate::recovery::claims::responder::answer_claim;
+use crate::recovery::lost_materials::add_lost_materials;
+use crate::rules::region::current_region;
+use crate::{Changes, KmsError, Proposal, Reply, State};
+
+/// Says what the command changes.
+pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<WrappedMaterial>) -> Outcome {
+    let region = current_region(state)?;
+    check_wrapping(region, shipment)?;
+    let mut changes = Changes::none();
+    let outcome = match check_addresses(state, region, shipment) {
+        Err(refusal) => refusal,
+        Ok(()) => match &shipment.body {
+            ShipmentBody::ReplicaGone { incarnation } => {
+                note_replica_gone(state, region, shipment, *incarnation, proposal.time, &mut changes)
+            }
+            ShipmentBody::MaterialsImported {
+                incarnation,
+                revision,
+                materials,
+            } => {
+                let word = ImportsWord {
+                    incarnation: *incarnation,
+                    revision: *revision,
+                    materials,
+                };
+                note_imports(state, shipment, &word, &mut changes)
+            }
+            ShipmentBody::Abandoned(told) => accept_abandonment(
+                state,
+                &shipment.from,
+                &shipment.key,
+                told,
+                proposal.time,
+                &mut changes,
+            ),
+            ShipmentBody::Claim(claim) => {
+                answer_claim(state, region, &shipment.from, &shipment.key, claim, &mut changes)
+            }
+            ShipmentBody::Record {
+                materials, complete, ..
+            } => {
+                let cargo = Cargo {
+                    materials,
+                    complete: *complete,
+                    time: proposal.time,
+                };
+                accept_record(state, region, shipment, &cargo, &mut changes)
+            }
+        },
+    };
+    Ok((Reply::RecordAccepted(outcome), changes))
+}
+
+/// Material that was wrapped before the wrapping key changed is to be wrapped again.
+fn check_wrapping(region: &Region, shipment: &Shipment<WrappedMaterial>) -> Result<(), KmsError> {
+    let ShipmentBody::Record { materials, .. } = &shipment.body else {
+        return Ok(());
+    };
+    let is_present = |m: &MaterialInRecord<WrappedMaterial>| m.material.wrapping_key == region.wrapping_key;
+    if materials.iter().all(is_present) {
+        Ok(())
+    } else {
+        Err(KmsError::StaleGuard)
+    }
+}
+
+fn accept_record(
+    state: &State,
+    region: &Region,
+    shipment: &Shipment<WrappedMaterial>,
+    cargo: &Cargo<'_>,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let view = match record_view(shipment) {
+        Ok(Some(view)) => view,
+        Ok(None) => return refused("not a record"),
+        Err(refusal) => return refusal,
+    };
+    match examine(state, &view) {
+        Err(answer) => answer,
+        Ok(Acceptable::AddsMaterials(key)) => add_lost_materials(state, &view, cargo, &key, changes),
+        Ok(Acceptable::WasNeverMade) => {
+            bury_unmade(state, &view, changes);
+            AcceptOutcome::Gone {
+                incarnation: view.replica_incarnation,
+            }
+        }
+        // Asked again, it says that this life has ended.
+        Ok(Acceptable::Unwanted(reason)) => {
+            bury_unmade(state, &view, changes);
+            refused(reason)
+        }
+        Ok(Acceptable::Creates) => create_replica(state, &view, cargo, changes),
+        Ok(Acceptable::Continues(key)) => match &view.record.handover {
+            // What a lost region hands over is decided by the order of succession.
+            Some(epoch) if epoch.region == region.name && !view.is_of_lost_region(state) => {
+                take_over(state, region, &view, cargo, &key, epoch, changes)
+            }
+            _ => follow_record(state, &view, cargo, &key, changes),
+        },
+    }
+}

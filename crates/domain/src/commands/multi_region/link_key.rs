@@ -1,0 +1,50 @@
+//! An operator links this region's copy of a multi-Region key to its other copies, or ends that.
+
+use crate::commands::Outcome;
+use crate::limits::ALIASES_PER_KEY_MAX;
+use crate::model::command::LinkKey;
+use crate::model::key::Key;
+use crate::model::multi_region::Link;
+use crate::model::rows::Row;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::rules::rotation::check_decides;
+use crate::rules::validation::check_text_bytes;
+use crate::{Changes, KmsError, Reply, State};
+use std::sync::Arc;
+
+/// A replica follows from its primary's next record on. A primary sends one, also if it was linked already.
+pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
+    let (held, arn) = state.existing_key(&command.key)?;
+    if held.multi_region.is_none() {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{arn} is not a multi-Region key."
+        )));
+    }
+    let mut key = Key::clone(held);
+    let mut changes = Changes::none();
+    // A copy that waits for other regions can still be made its own region's again.
+    if held.is_replica() || !(command.links || state.decides(held)) {
+        key.set_link(command.links.then(|| held.link().cloned().unwrap_or_default()));
+        changes.put(Row::Key(Arc::new(key)));
+        return Ok((Reply::Done, changes));
+    }
+    check_decides(state, held, &arn)?;
+    if !state.decides(held) {
+        return Err(KmsError::KeyUnavailable(arn));
+    }
+    key.set_link(command.links.then(|| {
+        Link {
+            in_force: true,
+            aliases: state
+                .aliases_of_key(&held.name)
+                .take(ALIASES_PER_KEY_MAX)
+                .cloned()
+                .collect(),
+            enabled: held.enabled,
+            has_disabled: false,
+        }
+    }));
+    check_text_bytes(&key)?;
+    let reply = shared_change(state, &mut changes, key);
+    Ok((reply, changes))
+}

@@ -1,0 +1,115 @@
+//! UpdatePrimaryRegion, on the primary: the first step of a planned move. The others are records and receipts.
+
+use crate::commands::Outcome;
+use crate::limits::HANDOVER_PROOFS_MAX;
+use crate::model::command::UpdatePrimaryRegion;
+use crate::model::error::StateProblem;
+use crate::model::key::Key;
+use crate::model::multi_region::{Handover, MultiRegion, Replica, ReplicaPhase};
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::rules::keys::count_authz_change;
+use crate::rules::primary::deciding_primary;
+use crate::rules::region::current_region;
+use crate::vocabulary::{Epoch, KeyArn, RegionName};
+use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
+
+/// Says what the command changes: the key is Updating, and its record names the target at the next epoch.
+pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimaryRegion) -> Outcome {
+    let region = current_region(state)?;
+    let usable = UsableKey::check(state, &command.key, Operation::UpdatePrimaryRegion)?;
+    let (held, arn) = (usable.key(), usable.arn());
+    let multi_region = deciding_primary(state, region, held, arn)?;
+    check_target(state, held, arn, multi_region, command)?;
+    if held.rotation.pending.is_some() {
+        return Err(KmsError::InvalidState(arn.clone(), StateProblem::RotationPending));
+    }
+    check_proof(state, multi_region, command)?;
+    let mut key = held.as_ref().clone();
+    if let Some(multi_region) = &mut key.multi_region {
+        multi_region.handover = Some(Handover {
+            target: command.target.clone(),
+            epoch: command.proof.to.clone(),
+            since: state.log_time(),
+        });
+        multi_region.proofs.push(command.proof.clone());
+        if let Some(target) = multi_region.replicas.get_mut(&command.target) {
+            target.declined = None;
+        }
+    }
+    count_authz_change(held, &mut key);
+    let mut changes = Changes::none();
+    let reply = shared_change(state, &mut changes, key);
+    Ok((reply, changes))
+}
+
+/// The target holds all there is of the key. Another replica that is Creating must be there first, because only this
+/// primary knows how it is to be made.
+fn check_target(
+    state: &State,
+    key: &Key,
+    arn: &KeyArn,
+    multi_region: &MultiRegion,
+    command: &UpdatePrimaryRegion,
+) -> Result<(), KmsError> {
+    let target_arn = KeyArn {
+        region: command.target.clone(),
+        ..arn.clone()
+    };
+    if command.target == arn.region {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{arn} is the primary key already."
+        )));
+    }
+    let Some(target) = multi_region.replicas.get(&command.target) else {
+        return Err(KmsError::KeyNotFound(target_arn));
+    };
+    let holds_all = state
+        .materials_of(key.name, 0)
+        .all(|material| material.held_by.contains(&command.target));
+    if target.phase == ReplicaPhase::Creating || !holds_all {
+        return Err(KmsError::InvalidState(target_arn, StateProblem::Creating));
+    }
+    if let Some(creating) = first_creating_replica(multi_region) {
+        let replica_arn = KeyArn {
+            region: creating.clone(),
+            ..arn.clone()
+        };
+        return Err(KmsError::InvalidState(replica_arn, StateProblem::Creating));
+    }
+    if multi_region.proofs.len() >= HANDOVER_PROOFS_MAX {
+        return Err(KmsError::LimitExceeded(format!(
+            "{arn} has moved {HANDOVER_PROOFS_MAX} times since every replica has acknowledged a record"
+        )));
+    }
+    Ok(())
+}
+
+fn first_creating_replica(multi_region: &MultiRegion) -> Option<&RegionName> {
+    let is_creating = |(_, replica): &(&RegionName, &Replica)| replica.phase == ReplicaPhase::Creating;
+    multi_region
+        .replicas
+        .iter()
+        .find(is_creating)
+        .map(|(name, _)| name)
+}
+
+/// The proof must be about this very step; a decision on an earlier epoch is made again.
+fn check_proof(
+    state: &State,
+    multi_region: &MultiRegion,
+    command: &UpdatePrimaryRegion,
+) -> Result<(), KmsError> {
+    let peer = state
+        .peer(&command.target)
+        .ok_or_else(|| KmsError::RegionNotPaired(command.target.clone()))?;
+    let next = Epoch {
+        counter: state.next_counter(&multi_region.epoch),
+        region: peer.name.clone(),
+        incarnation: peer.incarnation,
+    };
+    if command.proof.from == multi_region.epoch && command.proof.to == next {
+        Ok(())
+    } else {
+        Err(KmsError::StaleGuard)
+    }
+}

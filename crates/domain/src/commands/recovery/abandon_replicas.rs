@@ -1,0 +1,61 @@
+//! Keys go on without replicas that will never return.
+
+use crate::commands::Outcome;
+use crate::feature_level::ABANDONMENT_LEVEL;
+use crate::limits::KEYS_PER_SETTLEMENT_MAX;
+use crate::model::command::AbandonReplicas;
+use crate::model::key::Key;
+use crate::model::multi_region::Role;
+use crate::recovery::abandonment::abandon_replica;
+use crate::rules::region::current_region;
+use crate::vocabulary::RegionName;
+use crate::{Changes, KmsError, Proposal, Reply, State};
+
+/// Takes them out where that is possible ([`State::check_abandonment`]); of other keys nothing changes.
+pub(crate) fn handle(state: &State, proposal: &Proposal, command: &AbandonReplicas) -> Outcome {
+    let region = current_region(state)?;
+    if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
+        return Err(KmsError::Validation(format!(
+            "at most {KEYS_PER_SETTLEMENT_MAX} replicas are given up at once"
+        )));
+    }
+    let mut changes = Changes::none();
+    for key in command.keys.iter().filter_map(|name| state.key(name)) {
+        if state.check_abandonment(key, &command.region).is_ok() {
+            abandon_replica(state, &mut changes, region, key, &command.region, proposal.time);
+        }
+    }
+    Ok((Reply::Done, changes))
+}
+
+impl State {
+    /// Refuses to give up the replica of a key in a region, where this one does not decide that.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check_abandonment(&self, key: &Key, region: &RegionName) -> Result<(), String> {
+        if !self.has_level(ABANDONMENT_LEVEL) {
+            return Err(format!("that needs feature level {ABANDONMENT_LEVEL}"));
+        }
+        let copy = key
+            .multi_region
+            .as_ref()
+            .filter(|copy| copy.role == Role::Primary);
+        let target = copy
+            .and_then(|copy| copy.handover.as_ref())
+            .map(|handover| &handover.target);
+        if target == Some(region) {
+            return Err(format!(
+                "the primary role is on its way to {region}, which may have taken it"
+            ));
+        }
+        let is_orphan = copy.is_none_or(|copy| self.is_orphan(copy));
+        if is_orphan || self.region().is_none_or(|own| own.fenced) {
+            return Err("this region does not decide for the key now".to_owned());
+        }
+        match copy.is_some_and(|copy| copy.replicas.contains_key(region)) {
+            true => Ok(()),
+            false => Err(format!("{region} has no replica of the key")),
+        }
+    }
+}

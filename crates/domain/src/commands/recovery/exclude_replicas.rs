@@ -1,0 +1,86 @@
+//! Rotations go on without replicas that cannot be reached, while no region is named lost.
+
+use crate::commands::Outcome;
+use crate::limits::KEYS_PER_SETTLEMENT_MAX;
+use crate::model::command::ExcludeReplicas;
+use crate::model::key::Key;
+use crate::model::multi_region::{MultiRegion, Replica, ReplicaPhase, Role};
+use crate::multi_region::keys::rotation::complete_rotation_if_held;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::rules::region::current_region;
+use crate::vocabulary::{KeyOrigin, RegionName};
+use crate::{Changes, KmsError, Proposal, Reply, State};
+
+/// Excludes them where that is possible ([`State::check_exclusion`]); of other keys nothing changes.
+pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ExcludeReplicas) -> Outcome {
+    current_region(state)?;
+    if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
+        return Err(KmsError::Validation(format!(
+            "at most {KEYS_PER_SETTLEMENT_MAX} replicas are excluded at once"
+        )));
+    }
+    let mut changes = Changes::none();
+    for key in command.keys.iter().filter_map(|name| state.key(name)) {
+        if state.check_exclusion(key, &command.region).is_err() {
+            continue;
+        }
+        let mut key = key.as_ref().clone();
+        let copy = key.multi_region.as_mut();
+        if let Some(replica) = copy.and_then(|copy| copy.replicas.get_mut(&command.region)) {
+            replica.excluded = true;
+        }
+        complete_rotation_if_held(state, &mut changes, &mut key, proposal.time);
+        shared_change(state, &mut changes, key);
+    }
+    Ok((Reply::Done, changes))
+}
+
+impl State {
+    /// Refuses to exclude the replica of a key in a region, where another copy would not be left that holds what encrypts.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check_exclusion(&self, key: &Key, region: &RegionName) -> Result<(), String> {
+        let copy = key
+            .multi_region
+            .as_ref()
+            .filter(|copy| copy.role == Role::Primary);
+        let Some(copy) = copy.filter(|_| self.decides(key)) else {
+            return Err("this region does not decide for the key now".to_owned());
+        };
+        match copy.replicas.get(region) {
+            None => return Err(format!("{region} has no replica of the key")),
+            Some(replica) if replica.excluded => return Err(format!("{region} is excluded already")),
+            Some(_) => {}
+        }
+        if key.origin == KeyOrigin::External {
+            return Err("its owner has to import the new material in every region".to_owned());
+        }
+        match (copies_without(self, copy, region), copies_needed(self)) {
+            (left, needed) if left >= needed => Ok(()),
+            (0, _) => Err(format!(
+                "{region} is the only other region that holds this key's material"
+            )),
+            (left, needed) => Err(format!(
+                "{left} other regions would hold this key's material, and {needed} are needed"
+            )),
+        }
+    }
+}
+
+/// Copies elsewhere that have to hold what encrypts: one, or more than may be lost together with this region.
+fn copies_needed(state: &State) -> usize {
+    match state.is_council_member() {
+        true => state.council().len().div_ceil(2).saturating_sub(1).max(1),
+        false => 1,
+    }
+}
+
+/// How many replicas take part in rotations without that one.
+fn copies_without(state: &State, copy: &MultiRegion, without: &RegionName) -> usize {
+    let others = copy.replicas.iter().filter(|(region, _)| *region != without);
+    let takes_part = |(region, replica): &(&RegionName, &Replica)| {
+        replica.phase == ReplicaPhase::Active && !replica.excluded && !state.is_away(region)
+    };
+    others.filter(takes_part).count()
+}

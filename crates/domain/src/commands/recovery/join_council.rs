@@ -1,0 +1,100 @@
+//! Two sides have decided without each other who is lost. An operator of the side that gives way takes over what the other decided.
+
+use crate::commands::Outcome;
+use crate::model::command::JoinCouncil;
+use crate::model::council::Resolution;
+use crate::model::recovery::Loss;
+use crate::model::rows::{Row, RowKey};
+use crate::recovery::homes::tell_heirs;
+use crate::rules::region::current_region;
+use crate::vocabulary::RegionName;
+use crate::{Changes, KmsError, Reply, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Holds them instead of this region's own. They must have named it lost after all that it has decided for others: what it holds of
+/// keys and identities ends then, and follows.
+pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
+    let own = &current_region(state)?.name;
+    let Some((first, newest)) = command.resolutions.first().zip(command.resolutions.last()) else {
+        return refuse(format!(
+            "the other region holds no resolution that {own} does not: there is nothing to settle, or two operators have to name {own} \
+             lost there first (`kmsctl disaster promote --lost {own} --although-it-answers --break-glass`)"
+        ));
+    };
+    let kept = |number: u64| state.resolution(number).filter(|kept| kept.number < first.number);
+    let mut before = kept(first.number.saturating_sub(1)).map(|kept| &**kept);
+    for resolution in &command.resolutions {
+        let (number, digest) = before
+            .map(|before| (before.number, before.digest))
+            .unwrap_or_default();
+        if resolution.number != number + 1 || resolution.motion.previous != digest {
+            return refuse(format!("resolution {} does not follow", resolution.number));
+        }
+        let members = before.map_or(&[][..], |before| &before.motion.members);
+        let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
+        if !resolution.motion.is_decided_by(members, &voters) {
+            return refuse(format!("resolution {} has too few votes", resolution.number));
+        }
+        before = Some(resolution);
+    }
+    // Only after one without a majority does the region that stays go on above all that others may have taken.
+    let names_own =
+        |resolution: &&Resolution| resolution.motion.lost.contains(own) && resolution.motion.is_unfenced();
+    let losing = command.resolutions.iter().rev().find(names_own);
+    let Some(losing) = losing.filter(|losing| losing.number > state.generation()) else {
+        let keeper = newest
+            .votes
+            .first()
+            .map_or("the other side", |vote| vote.region.as_str());
+        return refuse(format!(
+            "{keeper} has not named {own} lost alone since {own} named others lost: two operators have to do so there first (`kmsctl \
+             disaster promote --lost {own} --although-it-answers --break-glass`)"
+        ));
+    };
+    let mut changes = Changes::none();
+    for number in state.resolutions.keys().filter(|number| **number >= first.number) {
+        changes.remove(RowKey::Resolution(*number));
+    }
+    for resolution in &command.resolutions {
+        changes.put(Row::Resolution(Arc::new(resolution.clone())));
+    }
+    for number in state.ballots.keys() {
+        changes.remove(RowKey::Ballot(*number));
+    }
+    let kept = state
+        .resolutions
+        .values()
+        .filter(|kept| kept.number < first.number);
+    let all: Vec<&Resolution> = kept.map(|kept| &**kept).chain(&command.resolutions).collect();
+    write_losses(state, own, &all, &mut changes);
+    tell_heirs(state, &mut changes, losing);
+    Ok((Reply::Done, changes))
+}
+
+/// Who was lost when, by these resolutions alone.
+fn write_losses(state: &State, own: &RegionName, all: &[&Resolution], changes: &mut Changes) {
+    let mut losses: BTreeMap<&RegionName, Vec<u64>> = BTreeMap::new();
+    for resolution in all {
+        for region in &resolution.motion.lost {
+            losses.entry(region).or_default().push(resolution.number);
+        }
+    }
+    let known: BTreeSet<&RegionName> = state.losses().map(|loss| &loss.region).collect();
+    for region in known.into_iter().filter(|region| !losses.contains_key(region)) {
+        changes.remove(RowKey::Loss(region.clone()));
+    }
+    for (region, resolutions) in losses {
+        let before = state.loss(region).filter(|loss| loss.resolutions == resolutions);
+        changes.put(Row::Loss(Arc::new(Loss {
+            region: region.clone(),
+            resolutions,
+            away: region != own && before.is_none_or(|loss| loss.away),
+            renewed: before.is_some_and(|loss| loss.renewed),
+        })));
+    }
+}
+
+fn refuse(text: String) -> Outcome {
+    Err(KmsError::Validation(text))
+}

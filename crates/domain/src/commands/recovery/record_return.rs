@@ -1,0 +1,22 @@
+//! A lost region has been heard of again, and knows that it was lost.
+
+use crate::commands::Outcome;
+use crate::feature_level::DISMISSED_STAY_LEVEL;
+use crate::model::recovery::Loss;
+use crate::model::rows::Row;
+use crate::vocabulary::RegionName;
+use crate::{Changes, Reply, State};
+use std::sync::Arc;
+
+/// From now on rotations wait for it again. One that was dismissed meanwhile stays away.
+pub(crate) fn handle(state: &State, region: &RegionName) -> Outcome {
+    let mut changes = Changes::none();
+    let returns = state.is_member(region) || !state.has_level(DISMISSED_STAY_LEVEL);
+    if let Some(loss) = state.loss(region).filter(|loss| loss.away && returns) {
+        changes.put(Row::Loss(Arc::new(Loss {
+            away: false,
+            ..loss.as_ref().clone()
+        })));
+    }
+    Ok((Reply::Done, changes))
+}

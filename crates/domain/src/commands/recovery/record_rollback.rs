@@ -1,0 +1,33 @@
+//! Another region says that this one is not what it was: its disks are old copies, or its place was given to a newer life.
+
+use crate::commands::Outcome;
+use crate::feature_level::OWN_DOUBT_LEVEL;
+use crate::model::rows::{Region, Row};
+use crate::rules::region::current_region;
+use crate::vocabulary::RegionName;
+use crate::{Changes, KmsError, Reply, State};
+use std::sync::Arc;
+
+/// Notes it. When most of the others say so, the region is fenced: one alone may lie. So it is when it doubts itself, because it was shown its own
+/// signature under a log that it does not have.
+pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
+    let region = current_region(state)?;
+    let is_proved = *by == region.name && state.has_level(OWN_DOUBT_LEVEL);
+    if !is_proved && state.peer(by).is_none() {
+        return Err(KmsError::RegionNotPaired(by.clone()));
+    }
+    let mut changes = Changes::none();
+    let mut doubted_by = region.doubted_by.clone();
+    doubted_by.insert(by.clone());
+    let others = state.peers().count();
+    let doubting = state
+        .peers()
+        .filter(|peer| doubted_by.contains(&peer.name))
+        .count();
+    changes.put(Row::Region(Arc::new(Region {
+        fenced: region.fenced || is_proved || doubting * 2 > others,
+        doubted_by,
+        ..region.clone()
+    })));
+    Ok((Reply::Done, changes))
+}

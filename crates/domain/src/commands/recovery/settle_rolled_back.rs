@@ -1,0 +1,78 @@
+//! What the loss of this region has undone is asked for again, or let go.
+
+use crate::commands::Outcome;
+use crate::model::command::SettleAside;
+use crate::model::key::Key;
+use crate::model::recovery::ChangesAside;
+use crate::model::rows::{Row, RowKey};
+use crate::multi_region::keys::replica_set::ask_for_replica;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::rules::primary::check_target;
+use crate::rules::region::current_region;
+use crate::vocabulary::Timestamp;
+use crate::{Changes, KmsError, Proposal, Reply, State};
+use std::sync::Arc;
+
+/// Only the key's primary can ask again: a region that could set another one's keys would be worth taking over.
+pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outcome {
+    let name = command.key;
+    let region = current_region(state)?;
+    let Some(kept) = state.asides.get(&name) else {
+        return Err(KmsError::Validation(format!(
+            "nothing of key {} is kept aside",
+            name.key_id
+        )));
+    };
+    let mut changes = Changes::none();
+    if !command.adopts {
+        changes.remove(RowKey::Aside(name));
+        return Ok((Reply::Done, changes));
+    }
+    let (held, arn) = state.existing_key(&name)?;
+    if held.is_replica() || !state.decides(held) {
+        let copy = held.multi_region.as_ref();
+        let primary = copy.map_or(&region.name, |copy| &copy.epoch.region);
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{primary} decides for {arn}: ask there, or have the role given back (`kmsctl disaster give-back`), and repeat this when it is \
+             here"
+        )));
+    }
+    let mut left = state.still_aside(kept).unwrap_or_else(|| kept.as_ref().clone());
+    let mut key = held.as_ref().clone();
+    set_rotation(state, &mut left, &mut key)?;
+    for (target, life) in &command.lives {
+        let Some(creation) = left.replicas.remove(target) else {
+            continue;
+        };
+        if let Some(copy) = &mut key.multi_region {
+            check_target(state, held, &arn, copy, target)?;
+            ask_for_replica(state, copy, target, *life, creation);
+        }
+    }
+    changes.remove(RowKey::Aside(name));
+    if !left.is_empty() {
+        changes.put(Row::Aside(Arc::new(left)));
+    }
+    let reply = match key == **held {
+        true => Reply::Done,
+        false => shared_change(state, &mut changes, key),
+    };
+    Ok((reply, changes))
+}
+
+fn set_rotation(state: &State, left: &mut ChangesAside, key: &mut Key) -> Result<(), KmsError> {
+    let Some(wanted) = left.rotation.take() else {
+        return Ok(());
+    };
+    if state.log_time() == Timestamp::default() {
+        return Err(KmsError::DependencyTimeout(
+            "the region's nodes have not agreed on the time yet; try again".into(),
+        ));
+    }
+    let next_date = state.log_time().plus_days(wanted.period_days);
+    key.rotation.automatic = wanted.automatic;
+    key.rotation.period_days = wanted.period_days;
+    key.rotation.next_date = wanted.automatic.then_some(next_date);
+    key.revisions.material = key.revisions.material.saturating_add(1);
+    Ok(())
+}

@@ -1,0 +1,38 @@
+//! Accounts and access keys of lost regions get another home.
+
+use crate::commands::Outcome;
+use crate::feature_level::IAM_LEVEL;
+use crate::limits::KEYS_PER_SETTLEMENT_MAX;
+use crate::model::command::TakeHomes;
+use crate::model::identity::IdentityId;
+use crate::multi_region::identities::legacy_users::{LegacyUsers, lacks_user};
+use crate::recovery::homes::take_home;
+use crate::rules::region::current_region;
+use crate::{Changes, KmsError, Reply, State};
+
+/// Says what the command changes: nothing, when another region is the heir by now.
+pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
+    let region = current_region(state)?;
+    if command.identities.len() > KEYS_PER_SETTLEMENT_MAX {
+        return Err(KmsError::Validation(format!(
+            "at most {KEYS_PER_SETTLEMENT_MAX} rows are taken over at once"
+        )));
+    }
+    let (mut changes, mut users) = (Changes::none(), LegacyUsers::new(state, &region.name));
+    let speaks = !region.fenced || state.has_founded_council();
+    let is_present = command.resolution == state.generation() && speaks;
+    for id in command.identities.iter().filter(|_| is_present) {
+        if !state.home_row(*id).is_some_and(|row| state.is_renewed_here(row)) {
+            continue;
+        }
+        let access_key = match id {
+            IdentityId::AccessKey(id) => state.access_key(id).filter(|row| lacks_user(row)),
+            _ => None,
+        };
+        match access_key.filter(|_| state.has_level(IAM_LEVEL)) {
+            Some(access_key) => users.give_to(&mut changes, access_key),
+            None => take_home(state, &mut changes, *id),
+        }
+    }
+    Ok((Reply::Done, changes))
+}

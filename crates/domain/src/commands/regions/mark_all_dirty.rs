@@ -1,0 +1,22 @@
+//! Ships everything to a peer again.
+
+use crate::commands::Outcome;
+use crate::multi_region::identities::home_row::mark_home_rows_dirty;
+use crate::multi_region::keys::resync::mark_dirty_if_told;
+use crate::rules::region::current_region;
+use crate::vocabulary::RegionName;
+use crate::{Changes, KmsError, Proposal, Reply, State};
+
+/// Says what the command changes. Materials that the peer has acknowledged are not sent again.
+pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> Outcome {
+    if state.peer(peer).is_none() {
+        return Err(KmsError::RegionNotPaired(peer.clone()));
+    }
+    let region = current_region(state)?;
+    let mut changes = Changes::none();
+    for key in state.keys() {
+        mark_dirty_if_told(state, &mut changes, key, peer);
+    }
+    mark_home_rows_dirty(state, &mut changes, region, peer);
+    Ok((Reply::Done, changes))
+}

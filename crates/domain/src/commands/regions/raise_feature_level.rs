@@ -1,0 +1,25 @@
+//! RaiseFeatureLevel: all nodes support these semantics.
+
+use crate::commands::Outcome;
+use crate::feature_level::IAM_LEVEL;
+use crate::model::command::RaiseFeatureLevel;
+use crate::model::rows::Row;
+use crate::multi_region::identities::legacy_users::give_access_keys_users;
+use crate::rules::region::current_region;
+use crate::{Changes, Reply, State};
+use std::sync::Arc;
+
+/// Raises the level; a lower or equal one changes nothing.
+pub(crate) fn handle(state: &State, command: &RaiseFeatureLevel) -> Outcome {
+    let region = current_region(state)?;
+    let mut changes = Changes::none();
+    if command.level > region.feature_level {
+        let mut region = region.clone();
+        if region.feature_level < IAM_LEVEL && command.level >= IAM_LEVEL {
+            give_access_keys_users(state, &mut changes, &region.name);
+        }
+        region.feature_level = command.level;
+        changes.put(Row::Region(Arc::new(region)));
+    }
+    Ok((Reply::Done, changes))
+}

@@ -1,0 +1,33 @@
+//! RotateKeyOnDemand of a key whose material is made here.
+
+use super::start::begin;
+use crate::commands::Outcome;
+use crate::limits::ON_DEMAND_ROTATIONS_MAX;
+use crate::model::command::RotateKey;
+use crate::model::error::StateProblem;
+use crate::model::key::RotationKind;
+use crate::rules::rotation::{
+    check_decides, check_makes_material, check_new_material, check_on_demand_quota,
+};
+use crate::{KmsError, Operation, Proposal, State, UsableKey};
+
+/// Rotates now. The date of the next automatic rotation stays.
+pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) -> Outcome {
+    let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
+    let (key, arn) = (usable.key(), usable.arn());
+    check_decides(state, key, arn)?;
+    check_makes_material(key)?;
+    if key.rotation.pending.is_some() {
+        return Err(KmsError::InvalidState(arn.clone(), StateProblem::RotationPending));
+    }
+    check_on_demand_quota(key, arn, ON_DEMAND_ROTATIONS_MAX)?;
+    check_new_material(state, key, &command.material)?;
+    let key = key.as_ref().clone();
+    Ok(begin(
+        state,
+        proposal,
+        key,
+        &command.material,
+        RotationKind::OnDemand,
+    ))
+}

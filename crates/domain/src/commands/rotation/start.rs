@@ -1,0 +1,48 @@
+//! Starts a rotation to newly generated key material.
+
+use crate::model::command::NewMaterial;
+use crate::model::key::{Key, Material, PendingRotation, RotationKind};
+use crate::model::rows::Row;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::rules::rotation::complete_pending;
+use crate::{Changes, Proposal, Reply, State};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Rotates `key`, already checked, to `material`: at once without replicas, else by preparing it.
+pub(crate) fn begin(
+    state: &State,
+    proposal: &Proposal,
+    mut key: Key,
+    material: &NewMaterial,
+    kind: RotationKind,
+) -> (Reply, Changes) {
+    let mut changes = Changes::none();
+    changes.put(Row::Material(Arc::new(Material {
+        key: key.name,
+        material_id: material.material_id,
+        sequence: key.next_material_sequence,
+        wrapped: Some(material.wrapped.clone()),
+        revision: 0,
+        rotation_date: None,
+        rotation_kind: None,
+        held_by: BTreeSet::new(),
+        imported: None,
+    })));
+    key.next_material_sequence = key.next_material_sequence.saturating_add(1);
+    key.rotation.pending = Some(PendingRotation {
+        material_id: material.material_id,
+        kind,
+        started: proposal.time,
+    });
+    if kind == RotationKind::OnDemand {
+        key.rotation.on_demand_count = key.rotation.on_demand_count.saturating_add(1);
+    }
+    if key.has_replicas() {
+        key.revisions.material = key.revisions.material.saturating_add(1);
+    } else {
+        complete_pending(state, &mut changes, &mut key, proposal.time);
+    }
+    let reply = shared_change(state, &mut changes, key);
+    (reply, changes)
+}

@@ -1,0 +1,280 @@
+//! Decides whether this region may vote for, consent to or adopt a resolution.
+
+use crate::feature_level::{ENDED_LIVES_LEVEL, NEW_LIFE_LEVEL};
+use crate::limits::{COUNCIL_MEMBERS_MAX, REASON_CHARS_MAX};
+use crate::model::council::{CouncilMember, Motion, Resolution};
+use crate::model::rows::Region;
+use crate::vocabulary::RegionName;
+use crate::{KmsError, State};
+use std::sync::Arc;
+
+impl State {
+    /// Why this region does not take a resolution over from another one: it was decided without a majority, and without this region.
+    pub fn disbelieves(&self, resolution: &Resolution) -> Option<String> {
+        let own = &self.region()?.name;
+        if resolution.motion.founds_anew() && self.is_council_member() {
+            return Some(format!(
+                "resolution {} has founded the council anew without this life of {own}, which has to begin a new one (`kmsd restore \
+                 --from-survivor`) and to be readmitted",
+                resolution.number
+            ));
+        }
+        let took_part = resolution.votes.iter().any(|vote| vote.region == *own);
+        // One that was admitted later takes the past as it is.
+        (resolution.motion.is_unfenced() && !took_part && self.is_council_member()).then(|| {
+            let keeper = resolution.motion.order.first().map_or("", |region| region.as_str());
+            format!(
+                "resolution {} was decided without a majority: an operator has to settle it in {own} (`kmsctl disaster settle --keep \
+                 {keeper}`)",
+                resolution.number
+            )
+        })
+    }
+
+    /// Whether this life of a region has ended: it was dismissed while it was lost. Its copies are in no key's set of replicas any
+    /// more, so that it would not hear what it has missed.
+    pub fn is_over(&self, member: &CouncilMember) -> bool {
+        let Some(loss) = self.loss(&member.region) else {
+            return false;
+        };
+        let resolutions = self.resolutions.values().rev();
+        let mut lives = resolutions.filter_map(|r| r.motion.member(&member.region));
+        let was_made_anew = lives.next().is_some_and(|last| last != member);
+        let mut losing = loss
+            .resolutions
+            .iter()
+            .filter_map(|number| self.resolution(*number));
+        let was_lost = losing.any(|losing| losing.motion.member(&member.region) == Some(member));
+        was_lost && !self.council().contains(member) && (loss.away || was_made_anew)
+    }
+}
+
+/// Why a region is not admitted with its old disks.
+pub fn ended(region: &RegionName) -> String {
+    format!(
+        "{region} was dismissed while it was lost, which has ended that life of it: make the region anew, and pair it again"
+    )
+}
+
+/// Checks the rules for a proposed resolution that need no other region's consent, so that a dry run can too.
+///
+/// # Errors
+/// [`KmsError::Validation`], with what is wrong.
+pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
+    check_form(motion)?;
+    let before = state.council();
+    match motion.founds_anew() {
+        true => check_founding(state, before, motion),
+        false => check_losses(before, motion, state.has_level(NEW_LIFE_LEVEL)),
+    }
+}
+
+/// Refuses a motion for the next resolution that this region cannot vote for.
+///
+/// # Errors
+/// [`KmsError::Validation`], with what is wrong.
+pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
+    validate_motion(state, motion)?;
+    let before = state.council();
+    if before.is_empty() {
+        check_first(state, motion)?;
+    } else if !motion
+        .admitted(before)
+        .map(|member| &member.region)
+        .eq(motion.consents.iter().map(|consent| &consent.region))
+    {
+        return refuse("not everybody whom the motion admits has consented, and nobody else".into());
+    }
+    let over = motion.admitted(before).find(|member| state.is_over(member));
+    if let Some(member) = over.filter(|_| state.has_level(ENDED_LIVES_LEVEL)) {
+        return refuse(ended(&member.region));
+    }
+    let dismissed = before
+        .iter()
+        .filter(|member| motion.member(&member.region).is_none());
+    if let Some(here) = dismissed
+        .filter(|_| motion.is_unfenced())
+        .find(|member| !state.is_away(&member.region))
+    {
+        return refuse(format!(
+            "{} is not lost: only a majority dismisses it",
+            here.region
+        ));
+    }
+    let previous = state.newest_resolution().map_or([0; 32], |newest| newest.digest);
+    if motion.previous != previous {
+        return refuse("the motion follows another resolution than the newest here".into());
+    }
+    check_members_are_known(state, motion)
+}
+
+/// Refuses a motion for resolution `number` to which this region, whom it admits, cannot consent.
+///
+/// # Errors
+/// [`KmsError::Validation`], with what is wrong.
+pub fn examine_admission(state: &State, number: u64, motion: &Motion) -> Result<(), KmsError> {
+    check_form(motion)?;
+    let region = own(state)?;
+    let admits = motion
+        .member(&region.name)
+        .is_some_and(|member| is_known_as(state, member));
+    if !admits || number < 2 {
+        return refuse(format!("the motion does not admit {} as it is", region.name));
+    }
+    // One that was dismissed has followed since. One that was restored follows with this resolution.
+    if let Some(newest) = state.newest_resolution().filter(|_| !region.fenced)
+        && (state.is_council_member() || number != newest.number + 1 || motion.previous != newest.digest)
+    {
+        return refuse(format!(
+            "{} holds resolution {} of a council: it belongs to another one, or has to catch up first",
+            region.name, newest.number
+        ));
+    }
+    check_members_are_known(state, motion)
+}
+
+fn refuse(text: String) -> Result<(), KmsError> {
+    Err(KmsError::Validation(text))
+}
+
+fn check_form(motion: &Motion) -> Result<(), KmsError> {
+    if !(1..=COUNCIL_MEMBERS_MAX).contains(&motion.members.len()) {
+        return refuse(format!("a council has 1 to {COUNCIL_MEMBERS_MAX} members"));
+    }
+    if !motion.members.is_sorted_by(|a, b| a.region < b.region) {
+        return refuse("the members are not in order, each once".into());
+    }
+    if motion.reason.chars().count() > REASON_CHARS_MAX || motion.operator.chars().count() > REASON_CHARS_MAX
+    {
+        return refuse(format!("a reason has at most {REASON_CHARS_MAX} characters"));
+    }
+    Ok(())
+}
+
+/// Who is lost is decided by a resolution of its own, so that its members are those who decided it.
+fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Result<(), KmsError> {
+    if let Some(second) = &motion.second_operator {
+        let dismisses =
+            motion.members.len() < before.len() && motion.members.iter().all(|m| before.contains(m));
+        if (motion.lost.is_empty() && !dismisses) || *second == motion.operator || second.is_empty() {
+            return refuse(
+                "without a majority regions are only named lost or dismissed, and by two operators".into(),
+            );
+        }
+    }
+    if motion.lost.is_empty() && motion.order.is_empty() {
+        return Ok(());
+    }
+    // One that was made anew or restored may get the place of its lost life.
+    let is_same = |(before, after): (&CouncilMember, &CouncilMember)| {
+        before == after || (before.region == after.region && readmits && motion.lost.contains(&after.region))
+    };
+    if motion.members.len() != before.len() || !before.iter().zip(&motion.members).all(is_same) {
+        return refuse("a motion that names lost regions changes no members".into());
+    }
+    let is_lost = |region: &RegionName| motion.lost.contains(region);
+    let members = motion.members.iter().map(|member| &member.region);
+    let lost_are_members = motion.lost.iter().all(|region| motion.member(region).is_some());
+    // What copies confirm to each other rests on it: more of them hold a change than can be lost.
+    let left = members.len().saturating_sub(motion.lost.len());
+    if motion.is_unfenced() && left != 1 {
+        return refuse("without a majority one region goes on alone, and all others are lost".into());
+    }
+    if left * 2 <= members.len() && !motion.is_unfenced() {
+        return refuse("those that are not lost have to be a majority".into());
+    }
+    if !lost_are_members || !motion.lost.is_sorted_by(|a, b| a < b) {
+        return refuse("the lost regions are some of the members, each once and in order".into());
+    }
+    let mut ordered: Vec<&RegionName> = motion.order.iter().collect();
+    ordered.sort();
+    if !ordered.into_iter().eq(members) || !motion.order.is_sorted_by_key(is_lost) {
+        return refuse("the order of succession has all members, each once, and the lost ones last".into());
+    }
+    Ok(())
+}
+
+/// The first council has all regions that know each other: so there cannot be two, and none is drawn into a council of few.
+fn check_first(state: &State, motion: &Motion) -> Result<(), KmsError> {
+    let missing = state.peers().find(|peer| motion.member(&peer.name).is_none());
+    if let Some(peer) = missing {
+        let (region, peer) = (&own(state)?.name, &peer.name);
+        return refuse(format!(
+            "{region} is paired with {peer}, which is to be a member, too"
+        ));
+    }
+    match motion.members.len() {
+        1 => refuse("a council begins with two regions at least".into()),
+        _ => Ok(()),
+    }
+}
+
+fn check_members_are_known(state: &State, motion: &Motion) -> Result<(), KmsError> {
+    let known = |member: &&CouncilMember| state.council().contains(member) || is_known_as(state, member);
+    match motion.members.iter().find(|member| !known(member)) {
+        None => Ok(()),
+        Some(stranger) => refuse(format!(
+            "{} is not paired with {} in the life and with the key that the motion names",
+            own(state)?.name,
+            stranger.region
+        )),
+    }
+}
+
+fn own(state: &State) -> Result<&Region, KmsError> {
+    let region = state.region().map(Arc::as_ref);
+    region.ok_or_else(|| KmsError::Bootstrap("the region is not bootstrapped".into()))
+}
+
+/// Whether a member is this region, or one that an administrator has paired with it, as it is now.
+pub fn is_known_as(state: &State, member: &CouncilMember) -> bool {
+    let own = state.region().is_some_and(|region| {
+        (&region.name, region.incarnation, region.signing_public)
+            == (&member.region, member.incarnation, member.signing_public)
+    });
+    own || state.peer(&member.region).is_some_and(|peer| {
+        (peer.incarnation, peer.signing_public) == (member.incarnation, member.signing_public)
+    })
+}
+
+/// Refuses to found the council anew otherwise than together with all that were restored, and where those that were not could still
+/// decide something.
+fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> Result<(), KmsError> {
+    let own = &own(state)?.name;
+    if !state.may_found_council() || !motion.founders.contains(own) {
+        return refuse(format!(
+            "{own} founds no council anew: it was not restored, or has its place in one"
+        ));
+    }
+    let second = motion.second_operator.as_ref();
+    if second.is_none_or(|second| second.is_empty() || *second == motion.operator) {
+        return refuse("a council is founded anew by two operators".into());
+    }
+    let names = |members: &[CouncilMember]| -> Vec<RegionName> {
+        members.iter().map(|member| member.region.clone()).collect()
+    };
+    let members = names(&motion.members);
+    if members != motion.lost || !(before.is_empty() || members == names(before)) {
+        return refuse(
+            "a council that is founded anew has the members that it had, and all were lost".into(),
+        );
+    }
+    let renewed = motion.admitted(before).map(|member| &member.region);
+    if !renewed.eq(&motion.founders) {
+        return refuse("the founders are those members that were restored, and no others".into());
+    }
+    if motion.founders.len() * 2 < members.len() {
+        return refuse(format!(
+            "{} of {} regions were restored, and the others could decide without them: restore more of them first",
+            motion.founders.len(),
+            members.len()
+        ));
+    }
+    let mut ordered = motion.order.clone();
+    ordered.sort();
+    let leaves_out = |region: &RegionName| motion.leaves_out(region);
+    if ordered != members || !motion.order.is_sorted_by_key(leaves_out) {
+        return refuse("the order of succession has all members, each once, and the founders first".into());
+    }
+    Ok(())
+}

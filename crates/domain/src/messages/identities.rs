@@ -1,0 +1,179 @@
+//! Ships and receives identities. The receiving leader checks a record before proposing it, and apply checks
+//! it again against the state at that point in the log.
+
+use crate::State;
+use crate::model::iam::IamResource;
+use crate::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
+use crate::model::key::WrappedMaterial;
+use crate::model::multi_region::{
+    AccessKeyRecord, AccountRecord, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
+};
+use crate::model::rows::{PeerRegion, Region};
+use crate::multi_region::addresses::address_problem;
+use crate::multi_region::identities::home_row::{examine_row, is_reported, refused};
+use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
+use crate::recovery::homes::examine_report;
+use crate::vocabulary::{AccessKeyId, Principal};
+
+/// The shipment due to `peer` about `id`; `None` when this is not its home. A fenced region only tells what it holds of lost homes. Errors are
+/// those of sealing.
+pub fn ship_identity<R: Reseal>(
+    state: &State,
+    peer: &PeerRegion,
+    id: IdentityId,
+    reseal: &R,
+) -> Result<Option<IdentityShipment<R::Sealed>>, ResealError> {
+    let Some(region) = state.region().filter(|_| state.may_ask()) else {
+        return Ok(None);
+    };
+    let Some(row) = state.home_row(id) else {
+        return Ok(None);
+    };
+    let reported = is_reported(state, region, row, &peer.name);
+    let speaks = !region.fenced || state.has_founded_council();
+    let Some(reported) = reported.filter(|reported| *reported || speaks) else {
+        return Ok(None);
+    };
+    let record = match id {
+        IdentityId::Account(id) => state
+            .account(id)
+            .map(|row| IdentityRecord::Account(AccountRecord::from(&**row))),
+        IdentityId::AccessKey(id) => {
+            let row = state.access_key(&id);
+            row.map(|row| sealed_record(region, peer, row, reseal))
+                .transpose()?
+                .map(IdentityRecord::AccessKey)
+        }
+        IdentityId::IamResource(id) => {
+            let row = state.iam_resource(&id);
+            row.map(|row| IdentityRecord::IamResource(Box::new(IamResource::clone(row))))
+        }
+    };
+    Ok(record.map(|record| IdentityShipment {
+        from: region.name.clone(),
+        from_incarnation: region.incarnation,
+        to: peer.name.clone(),
+        lost_home: reported.then(|| row.home().clone()),
+        record,
+    }))
+}
+
+fn sealed_record<R: Reseal>(
+    region: &Region,
+    peer: &PeerRegion,
+    row: &AccessKey,
+    reseal: &R,
+) -> Result<AccessKeyRecord<R::Sealed>, ResealError> {
+    let binding = binding_of(&row.principal, row.id, row.revision);
+    let seal = |secret| reseal.seal_secret(region, peer, &binding, secret);
+    Ok(AccessKeyRecord::of(
+        row,
+        row.secret.as_ref().map(seal).transpose()?,
+    ))
+}
+
+fn binding_of(principal: &Principal, id: AccessKeyId, revision: u64) -> SecretBinding {
+    SecretBinding {
+        account: principal.account(),
+        id,
+        revision,
+    }
+}
+
+/// Turns a shipment from `peer` into the one to propose as [`crate::Command::AcceptIdentity`], or answers it at once.
+///
+/// `peer` is the pinned region that the transport has authenticated. A secret that is held already is left out.
+/// Nothing is decided for good here: apply judges again.
+pub fn receive_identity<R: Reseal>(
+    state: &State,
+    peer: &PeerRegion,
+    shipment: &IdentityShipment<R::Sealed>,
+    reseal: &R,
+) -> Result<IdentityShipment<WrappedMaterial>, IdentityOutcome> {
+    let Some(region) = state.region() else {
+        return Err(refused("this region has not been bootstrapped"));
+    };
+    if shipment.from != peer.name {
+        return Err(refused(format!("{} speaks for {}", peer.name, shipment.from)));
+    }
+    examine_identity(state, region, shipment)?;
+    let record = match &shipment.record {
+        IdentityRecord::Account(record) => IdentityRecord::Account(record.clone()),
+        IdentityRecord::AccessKey(record) => {
+            let secret = wrapped_secret(state, region, peer, record, reseal)?;
+            IdentityRecord::AccessKey(record.with_secret(secret))
+        }
+        IdentityRecord::IamResource(row) => IdentityRecord::IamResource(row.clone()),
+    };
+    Ok(IdentityShipment {
+        from: shipment.from.clone(),
+        from_incarnation: shipment.from_incarnation,
+        to: shipment.to.clone(),
+        lost_home: shipment.lost_home.clone(),
+        record,
+    })
+}
+
+fn wrapped_secret<R: Reseal>(
+    state: &State,
+    region: &Region,
+    peer: &PeerRegion,
+    record: &AccessKeyRecord<R::Sealed>,
+    reseal: &R,
+) -> Result<Option<WrappedMaterial>, IdentityOutcome> {
+    if record.secret.is_some() != (record.status != AccessKeyStatus::Deleted) {
+        return Err(refused("an access key has a secret until it is deleted"));
+    }
+    let held = state.access_key(&record.id).and_then(|row| row.secret.as_ref());
+    let Some(sealed) = record.secret.as_ref().filter(|_| held.is_none()) else {
+        return Ok(None);
+    };
+    let binding = binding_of(&record.principal, record.id, record.revision);
+    reseal
+        .open_and_wrap_secret(region, peer, &binding, sealed)
+        .map(Some)
+        .map_err(|error| refused(error.0))
+}
+
+/// The answer to send back for `shipment` after `outcome`; `None` before bootstrap, when there is nobody to answer.
+pub fn identity_receipt<M>(
+    state: &State,
+    shipment: &IdentityShipment<M>,
+    outcome: IdentityOutcome,
+) -> Option<IdentityReceipt> {
+    let region = state.region()?;
+    Some(IdentityReceipt {
+        from: region.name.clone(),
+        from_incarnation: region.incarnation,
+        id: shipment.record.id(),
+        revision: shipment.record.revision(),
+        outcome,
+    })
+}
+
+/// Holds a record against the state: `Ok` when it is newer than what is held.
+pub(crate) fn examine_identity<M>(
+    state: &State,
+    region: &Region,
+    shipment: &IdentityShipment<M>,
+) -> Result<(), IdentityOutcome> {
+    let addressed = address_problem(
+        state,
+        region,
+        (&shipment.from, shipment.from_incarnation),
+        &shipment.to,
+    );
+    if let Some(problem) = addressed {
+        return Err(refused(problem));
+    }
+    if let Some(home) = &shipment.lost_home {
+        return examine_report(state, region, shipment, home);
+    }
+    match &shipment.record {
+        IdentityRecord::Account(record) => examine_row(state, &record.row(&shipment.from)),
+        IdentityRecord::AccessKey(record) => {
+            examine_row(state, &record.with_secret(None).row(&shipment.from))
+        }
+        IdentityRecord::IamResource(row) => examine_row(state, &row.at_home(&shipment.from)),
+    }
+}

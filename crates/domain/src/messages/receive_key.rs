@@ -1,0 +1,237 @@
+//! The receiving leader's part: judge, check signatures, open, and re-wrap, so that what enters the log is this
+//! region's own.
+
+use crate::State;
+use crate::feature_level::{ABANDONMENT_LEVEL, LOST_COPIES_LEVEL, SUCCESSION_LEVEL};
+use crate::model::key::{KeyName, WrappedMaterial};
+use crate::model::multi_region::{
+    AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
+    Shipment, ShipmentBody,
+};
+use crate::model::recovery::{Abandonment, Claim};
+use crate::model::rows::{PeerRegion, Region};
+use crate::multi_region::keys::epoch_chain::{former_signer_of, signer_of};
+use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
+use crate::multi_region::keys::linking::with_own_arn;
+use crate::multi_region::keys::outgoing::possession_of;
+use crate::multi_region::keys::record_rules::examine;
+use crate::multi_region::peer_crypto::{MaterialBinding, Reseal, Said};
+use std::sync::Arc;
+
+/// Turns a shipment from `peer` into the one to propose as [`crate::Command::AcceptShipment`], or answers it at once.
+///
+/// `peer` is the pinned region that the transport has authenticated. Materials held already are left out; proofs
+/// whose signature does not verify are left out with all before them. Nothing is decided for good here: apply judges
+/// again.
+pub fn receive<R: Reseal>(
+    state: &State,
+    peer: &PeerRegion,
+    shipment: &Shipment<R::Sealed>,
+    reseal: &R,
+) -> Result<Shipment<WrappedMaterial>, AcceptOutcome> {
+    let Some(region) = state.region() else {
+        return Err(refused("this region has not been bootstrapped"));
+    };
+    if shipment.from != peer.name {
+        return Err(refused(format!("{} speaks for {}", peer.name, shipment.from)));
+    }
+    check_addresses(state, region, shipment)?;
+    let body = match &shipment.body {
+        ShipmentBody::ReplicaGone { incarnation } => ShipmentBody::ReplicaGone {
+            incarnation: *incarnation,
+        },
+        ShipmentBody::MaterialsImported {
+            incarnation,
+            revision,
+            materials,
+        } => ShipmentBody::MaterialsImported {
+            incarnation: *incarnation,
+            revision: *revision,
+            materials: materials.clone(),
+        },
+        ShipmentBody::Abandoned(told) => {
+            if !state.has_level(ABANDONMENT_LEVEL) {
+                return Err(refused(format!(
+                    "that needs feature level {ABANDONMENT_LEVEL} here"
+                )));
+            }
+            let proofs = verified_suffix(state, region, &shipment.key, &told.proofs, reseal);
+            ShipmentBody::Abandoned(Box::new(Abandonment {
+                proofs: proofs.to_vec(),
+                ..told.as_ref().clone()
+            }))
+        }
+        ShipmentBody::Claim(claim) => {
+            // A copy is shown under one resolution. Were that adopted between here and apply, the claimant would seem to have none.
+            claim.check_resolution(state)?;
+            let proofs = verified_suffix(state, region, &shipment.key, &claim.proofs, reseal);
+            ShipmentBody::Claim(Box::new(Claim {
+                proofs: proofs.to_vec(),
+                possession: shown(state, region, peer, &shipment.key, &claim.possession, reseal),
+                ..claim.as_ref().clone()
+            }))
+        }
+        ShipmentBody::Record {
+            record,
+            replica_incarnation,
+            materials,
+            complete,
+            known_materials,
+            possession,
+            creation,
+            proofs,
+        } => {
+            let mut view = record_view(shipment)?.ok_or_else(|| refused("not a record"))?;
+            let verified = verified_suffix(state, region, &shipment.key, proofs, reseal);
+            view.proofs = verified;
+            examine(state, &view)?;
+            let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
+            if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {
+                return Err(refused(format!(
+                    "a replica that begins disabled needs feature level {LOST_COPIES_LEVEL} here"
+                )));
+            }
+            let mut record = record.clone();
+            // A higher one may not enter this region's log yet.
+            record.fit_level(region.feature_level);
+            ShipmentBody::Record {
+                replica_incarnation: *replica_incarnation,
+                materials: open(state, region, peer, &shipment.key, &record, materials, reseal)?,
+                record,
+                complete: *complete,
+                known_materials: match state.has_level(SUCCESSION_LEVEL) {
+                    true => known_materials.clone(),
+                    false => Vec::new(),
+                },
+                possession: shown(state, region, peer, &shipment.key, possession, reseal),
+                creation: creation
+                    .as_ref()
+                    .map(|creation| for_this_region(state, &shipment.key, creation)),
+                proofs: verified.to_vec(),
+            }
+        }
+    };
+    Ok(Shipment {
+        from: shipment.from.clone(),
+        from_incarnation: shipment.from_incarnation,
+        to: shipment.to.clone(),
+        key: shipment.key,
+        body,
+    })
+}
+
+/// The answer to send back for `shipment` after `outcome`. `state` is one in which the outcome's command has been
+/// applied, or for an answer given at once, the one it was given from; a later one is as good.
+pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome) -> Receipt {
+    let (stamp, incarnation, materials): (_, _, &[MaterialInRecord<M>]) = match &shipment.body {
+        ShipmentBody::ReplicaGone { incarnation } | ShipmentBody::MaterialsImported { incarnation, .. } => {
+            (None, *incarnation, &[])
+        }
+        ShipmentBody::Claim(claim) => (Some(claim.stamp.clone()), claim.incarnation, &[]),
+        ShipmentBody::Abandoned(told) => (Some(told.stamp.clone()), told.incarnation, &[]),
+        ShipmentBody::Record {
+            record,
+            replica_incarnation,
+            materials,
+            ..
+        } => (Some(record.stamp.clone()), *replica_incarnation, materials),
+    };
+    let copy = state
+        .key(&shipment.key)
+        .and_then(|key| key.multi_region.as_ref())
+        .filter(|copy| copy.incarnation == incarnation);
+    let held = |m: &&MaterialInRecord<M>| state.material(&shipment.key, &m.material_id).is_some();
+    Receipt {
+        from: shipment.to.clone(),
+        key: shipment.key,
+        stamp,
+        incarnation,
+        materials_held: match copy {
+            Some(_) => materials.iter().filter(held).map(|m| m.material_id).collect(),
+            None => Vec::new(),
+        },
+        complete: copy.is_some_and(|copy| !copy.creating),
+        outcome,
+    }
+}
+
+/// The longest run of proofs, up to the newest, whose signatures verify under signing keys that are pinned, or were
+/// members'. An older one that does not only matters to a region that is still behind it.
+fn verified_suffix<'a, R: Reseal>(
+    state: &State,
+    region: &Region,
+    key: &KeyName,
+    proofs: &'a [HandoverProof],
+    reseal: &R,
+) -> &'a [HandoverProof] {
+    let verifies = |proof: &HandoverProof| {
+        let has_signed = |signer| reseal.verify_handover(region, signer, key, proof);
+        signer_of(state, region, proof).is_some_and(has_signed)
+            || former_signer_of(state, proof).is_some_and(has_signed)
+    };
+    let unverified = proofs.iter().rposition(|proof| !verifies(proof));
+    &proofs[unverified.map_or(0, |position| position + 1)..]
+}
+
+/// A sender's word that it has a copy, if it is true.
+fn shown<R: Reseal>(
+    state: &State,
+    region: &Region,
+    peer: &PeerRegion,
+    key: &KeyName,
+    possession: &Option<Box<Possession>>,
+    reseal: &R,
+) -> Option<Box<Possession>> {
+    let shown = possession.as_ref()?;
+    let held = state.key(key)?;
+    let said = Said {
+        holder: (&peer.name, peer.incarnation),
+        asker: (&region.name, region.incarnation),
+        resolution: state.generation(),
+    };
+    let known = possession_of(state, region, held, &shown.material_id, &said, reseal);
+    known.filter(|known| known.tag == shown.tag)
+}
+
+fn open<R: Reseal>(
+    state: &State,
+    region: &Arc<Region>,
+    peer: &PeerRegion,
+    key: &KeyName,
+    record: &SharedRecord,
+    materials: &[MaterialInRecord<R::Sealed>],
+    reseal: &R,
+) -> Result<Vec<MaterialInRecord<WrappedMaterial>>, AcceptOutcome> {
+    materials
+        .iter()
+        .filter(|sealed| state.material(key, &sealed.material_id).is_none())
+        .map(|sealed| {
+            let binding = MaterialBinding {
+                key: *key,
+                material_id: sealed.material_id,
+                spec: record.spec,
+                origin: record.origin,
+                epoch: record.stamp.epoch.clone(),
+                shared_revision: record.stamp.shared_revision,
+            };
+            let material = reseal
+                .open_and_wrap(region, peer, &binding, &sealed.material)
+                .map_err(|error| refused(error.0))?;
+            Ok(MaterialInRecord {
+                material_id: sealed.material_id,
+                rotation_date: sealed.rotation_date,
+                rotation_kind: sealed.rotation_kind,
+                material,
+            })
+        })
+        .collect()
+}
+
+/// A replica that is made again, in the name of the account itself, has its primary's policy. One that a caller has given stays as it is.
+fn for_this_region(state: &State, key: &KeyName, creation: &ReplicaCreation) -> ReplicaCreation {
+    let mut creation = creation.clone();
+    if creation.principal.arn().ends_with(":root") {
+        creation.policy = with_own_arn(state, key, &creation.policy);
+    }
+    creation
+}

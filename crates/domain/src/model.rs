@@ -1,0 +1,28 @@
+//! The data of the state machine: stored rows, commands, replies, effects and messages between regions.
+//!
+//! Nothing here reads the state or decides anything, so these modules import only each other and the
+//! vocabulary.
+
+pub mod changes;
+pub mod command;
+mod command_table;
+pub mod council;
+pub mod effect;
+pub mod error;
+pub mod grant;
+pub mod guard;
+pub(crate) mod home_row;
+pub mod iam;
+pub mod identity;
+pub mod key;
+pub mod key_event;
+pub mod last_use;
+pub mod multi_region;
+pub mod peer_blocks;
+pub mod policy_text;
+pub mod proposal;
+pub mod protocol_text;
+pub mod recovery;
+pub mod reply;
+mod row_kinds;
+pub mod rows;

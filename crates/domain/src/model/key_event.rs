@@ -1,0 +1,31 @@
+//! Automatic changes of keys, which no call in this region requested. They are written to the audit trail
+//! and are not part of the state.
+
+use crate::model::key::{KeyName, RotationKind};
+use crate::vocabulary::{MaterialId, Timestamp};
+
+/// Something that happened to a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KeyEvent {
+    /// The key.
+    pub key: KeyName,
+    /// The time of the log entry.
+    pub time: Timestamp,
+    /// The kind of change.
+    pub kind: KeyEventKind,
+}
+
+/// The kinds of [`KeyEvent`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyEventKind {
+    /// A replica or a service's key was created.
+    Created,
+    /// New material became current.
+    Rotated(MaterialId, Option<RotationKind>),
+    /// Imported material expired and was deleted.
+    MaterialExpired(MaterialId),
+    /// A multi-Region key took over a setting or a role from another region.
+    Synchronized,
+    /// The waiting period ended, and the key was destroyed.
+    Deleted,
+}

@@ -1,0 +1,21 @@
+//! Checks the sender and the addressee of a shipment.
+
+use crate::State;
+use crate::model::rows::Region;
+use crate::vocabulary::{Incarnation, RegionName};
+
+/// What is wrong with a message's addresses: it must be for this region and from the pinned life of a pinned region.
+pub(crate) fn address_problem(
+    state: &State,
+    region: &Region,
+    (from, from_incarnation): (&RegionName, Incarnation),
+    to: &RegionName,
+) -> Option<String> {
+    if *to != region.name {
+        return Some(format!("addressed to {to}, not to {}", region.name));
+    }
+    let pinned = state
+        .peer(from)
+        .is_some_and(|peer| peer.incarnation == from_incarnation);
+    (!pinned).then(|| format!("region {from} is not pinned in its present life"))
+}

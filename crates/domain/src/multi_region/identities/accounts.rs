@@ -1,0 +1,140 @@
+//! The replication rules that are specific to accounts and access keys.
+
+use super::home_row::{HomeRow, check_home, refused};
+use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
+use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
+use crate::model::multi_region::IdentityOutcome;
+use crate::rules::validation::{check_account_name, check_user};
+use crate::{KmsError, State};
+use std::sync::Arc;
+
+impl HomeRow for Account {
+    const LASTING: &'static str = "a deleted account stays deleted, and none changes its date";
+
+    fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
+        state.account(self.id)
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.status == AccountStatus::Deleted
+    }
+
+    fn lasts(&self, held: &Self) -> bool {
+        self.creation_date == held.creation_date
+    }
+
+    fn is_another(&self, held: &Self) -> bool {
+        self.creation_date != held.creation_date
+    }
+
+    fn without_rights(self) -> Self {
+        self
+    }
+
+    fn with_stricter_status(self, other: &Self) -> Self {
+        let status = match (self.status, other.status) {
+            (AccountStatus::Deleted, _) | (_, AccountStatus::Deleted) => AccountStatus::Deleted,
+            (AccountStatus::Disabled, _) | (_, AccountStatus::Disabled) => AccountStatus::Disabled,
+            _ => AccountStatus::Active,
+        };
+        Self { status, ..self }
+    }
+
+    fn without_secret(&self) -> Self {
+        self.clone()
+    }
+
+    fn check(&self) -> Result<(), KmsError> {
+        check_account_name(&self.name)
+    }
+
+    fn check_new(&self, state: &State) -> Result<(), IdentityOutcome> {
+        let full = !self.is_deleted() && state.account_count() >= ACCOUNTS_MAX;
+        if full || state.accounts().len() >= ACCOUNT_ROWS_MAX {
+            return Err(refused("this region has as many accounts as it may have"));
+        }
+        Ok(())
+    }
+}
+
+impl HomeRow for AccessKey {
+    const LASTING: &'static str =
+        "a deleted access key stays deleted, and none changes its principal or date";
+
+    fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
+        state.access_key(&self.id)
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.status == AccessKeyStatus::Deleted
+    }
+
+    fn lasts(&self, held: &Self) -> bool {
+        // Two regions that were apart may each have given it a user; the home's counts. Without one it would administer its account.
+        let has_user = held.user.is_none() || self.user.is_some() || self.is_deleted();
+        self.principal == held.principal && self.creation_date == held.creation_date && has_user
+    }
+
+    fn completes(&self, held: &Self) -> bool {
+        let without_user = Self {
+            user: None,
+            ..self.clone()
+        };
+        self.user.is_some() && without_user == *held
+    }
+
+    fn without_rights(self) -> Self {
+        match self.status {
+            AccessKeyStatus::Active => Self {
+                status: AccessKeyStatus::Inactive,
+                ..self
+            },
+            _ => self,
+        }
+    }
+
+    /// Whose it is may be known to the other alone: without a user an access key would administer its account.
+    fn with_stricter_status(self, other: &Self) -> Self {
+        let user = self.user.or(other.user);
+        match (self.status, other.status) {
+            (AccessKeyStatus::Deleted, _) | (_, AccessKeyStatus::Deleted) => Self {
+                status: AccessKeyStatus::Deleted,
+                secret: None,
+                user,
+                ..self
+            },
+            (AccessKeyStatus::Inactive, _) | (_, AccessKeyStatus::Inactive) => Self {
+                status: AccessKeyStatus::Inactive,
+                user,
+                ..self
+            },
+            _ => Self { user, ..self },
+        }
+    }
+
+    fn without_secret(&self) -> Self {
+        Self {
+            secret: None,
+            ..self.clone()
+        }
+    }
+
+    fn check(&self) -> Result<(), KmsError> {
+        check_user(&self.principal)
+    }
+
+    fn check_new(&self, state: &State) -> Result<(), IdentityOutcome> {
+        let account = self.principal.account();
+        let Some(account) = state.account(account) else {
+            return Err(refused(format!("account {account} is not known here")));
+        };
+        if !state.was_heir(&self.home, self.revision, &account.home, account.revision) {
+            check_home(&self.home, &account.home)?;
+        }
+        let full = !self.is_deleted() && state.access_key_count() >= ACCESS_KEYS_MAX;
+        if full || state.access_keys().len() >= ACCESS_KEY_ROWS_MAX {
+            return Err(refused("this region has as many access keys as it may have"));
+        }
+        Ok(())
+    }
+}

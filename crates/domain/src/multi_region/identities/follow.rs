@@ -1,0 +1,84 @@
+//! Applies an identity's record from its home region.
+
+use super::home_row::{is_to_learn, refused};
+use crate::model::identity::{AccessKeyStatus, Account, IdentityId};
+use crate::model::key::WrappedMaterial;
+use crate::model::multi_region::{IdentityOutcome, IdentityRecord, IdentityShipment};
+use crate::model::protocol_text::report_pending;
+use crate::model::rows::RowKey;
+use crate::multi_region::outbox::mark_dirty;
+use crate::recovery::homes::take_report;
+use crate::vocabulary::{AccountId, RegionName};
+use crate::{Changes, State};
+use std::sync::Arc;
+
+/// Takes over a record that [`crate::messages::identities::examine_identity`] found newer.
+pub(crate) fn adopt_identity(
+    state: &State,
+    changes: &mut Changes,
+    shipment: &IdentityShipment<WrappedMaterial>,
+) -> IdentityOutcome {
+    let home = &shipment.from;
+    if let Some(lost_home) = &shipment.lost_home {
+        return take_report(state, changes, shipment, lost_home);
+    }
+    let is_to_learn = match &shipment.record {
+        IdentityRecord::Account(record) => is_to_learn(state, &record.row(home)),
+        IdentityRecord::AccessKey(record) => is_to_learn(state, &record.with_secret(None).row(home)),
+        IdentityRecord::IamResource(row) => is_to_learn(state, &row.at_home(home)),
+    };
+    if is_to_learn {
+        tell_only(state, changes, home, shipment.record.id());
+        return refused(report_pending(home));
+    }
+    // What was to be told is out of date.
+    let id = shipment.record.id().into();
+    for peer in state
+        .peers()
+        .filter(|peer| state.outbox_row(&peer.name, &id).is_some())
+    {
+        changes.remove(RowKey::Outbox(peer.name.clone(), id));
+    }
+    match &shipment.record {
+        IdentityRecord::Account(record) => {
+            let has_new_home = |held: &Arc<Account>| {
+                let is_lost = state.has_lost_home(&held.home, held.revision);
+                held.home != *home || (is_lost && state.was_lost_with_all(home))
+            };
+            if state.account(record.id).is_some_and(has_new_home) {
+                tell_new_home(state, changes, record.id, home);
+            }
+            changes.put(record.row(home).into());
+        }
+        IdentityRecord::AccessKey(record) => {
+            let held = state.access_key(&record.id).and_then(|row| row.secret.clone());
+            let secret = held
+                .or_else(|| record.secret.clone())
+                .filter(|_| record.status != AccessKeyStatus::Deleted);
+            if secret.is_none() && record.status != AccessKeyStatus::Deleted {
+                return refused("the secret of the access key is missing");
+            }
+            changes.put(record.with_secret(secret).row(home).into());
+        }
+        IdentityRecord::IamResource(row) => changes.put(row.at_home(home).into()),
+    }
+    IdentityOutcome::Adopted {
+        revision: shipment.record.revision(),
+    }
+}
+
+/// What is held here of an account whose home is lost is for its new home to know.
+fn tell_new_home(state: &State, changes: &mut Changes, account: AccountId, home: &RegionName) {
+    let owned = state.home_rows().filter(|row| row.account() == Some(account));
+    for row in owned.filter(|row| state.has_lost_home(row.home(), row.revision())) {
+        tell_only(state, changes, home, row.id());
+    }
+}
+
+/// What is held here of a lost home is told to `home`, and to no other region.
+fn tell_only(state: &State, changes: &mut Changes, home: &RegionName, id: IdentityId) {
+    for peer in state.peers().filter(|peer| peer.name != *home) {
+        changes.remove(RowKey::Outbox(peer.name.clone(), id.into()));
+    }
+    mark_dirty(state, changes, home, id.into());
+}

@@ -1,0 +1,67 @@
+//! How users, groups, roles and managed policies follow their home: their whole present row, as that of an account does.
+
+use super::home_row::{HomeRow, check_home, refused};
+use crate::limits::IAM_ROWS_MAX;
+use crate::model::iam::IamResource;
+use crate::model::multi_region::IdentityOutcome;
+use crate::rules::iam::check_resource;
+use crate::{KmsError, State};
+use std::sync::Arc;
+
+impl HomeRow for IamResource {
+    const LASTING: &'static str =
+        "a deleted user, group, role or policy stays deleted, and none changes its account or date";
+
+    fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
+        state.iam_resource(&self.id)
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.deleted
+    }
+
+    fn lasts(&self, held: &Self) -> bool {
+        self.account == held.account && self.creation_date == held.creation_date
+    }
+
+    /// What it allows reaches only those who have an access key, and those come back inactive.
+    fn without_rights(self) -> Self {
+        self
+    }
+
+    /// There is no stricter of two policies: the end of either counts, and else what was said last.
+    fn with_stricter_status(self, other: &Self) -> Self {
+        let is_newer = other.deleted || other.changed > self.changed;
+        match is_newer && !self.deleted {
+            false => self,
+            true => Self {
+                home: self.home,
+                revision: self.revision,
+                ..other.clone()
+            },
+        }
+    }
+
+    fn without_secret(&self) -> Self {
+        self.clone()
+    }
+
+    fn check(&self) -> Result<(), KmsError> {
+        check_resource(self)
+    }
+
+    fn check_new(&self, state: &State) -> Result<(), IdentityOutcome> {
+        let Some(account) = state.account(self.account) else {
+            return Err(refused(format!("account {} is not known here", self.account)));
+        };
+        if !state.was_heir(&self.home, self.revision, &account.home, account.revision) {
+            check_home(&self.home, &account.home)?;
+        }
+        match state.iam_row_count() >= IAM_ROWS_MAX {
+            true => Err(refused(
+                "this region has as many users, groups, roles and policies as it may have",
+            )),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Applies an accepted record: creates the replica, or updates this region's copy.
+
+use super::incoming::{RecordView, refused};
+use super::linking::follow_link;
+use super::materials::{
+    Cargo, add_materials, await_material, date_materials, follow_import, missing_material,
+};
+use super::replica_set::{leave_primary_role, standing_of};
+use super::reports::report_imports;
+use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, SUCCESSION_LEVEL};
+use crate::model::key::{Import, Key, Revisions, Rotation};
+use crate::model::multi_region::{AcceptOutcome, MultiRegion, Role, Tombstone};
+use crate::model::rows::{Row, RowKey};
+use crate::recovery::claims::claimant::ask_on;
+use crate::recovery::rolled_back::keep_aside;
+use crate::rules::keys::count_authz_change;
+use crate::rules::validation::check_text_bytes;
+use crate::vocabulary::{Incarnation, KeyOrigin};
+use crate::{Changes, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Makes the replica that the record speaks of.
+pub(crate) fn create_replica(
+    state: &State,
+    view: &RecordView<'_>,
+    cargo: &Cargo<'_>,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let Some(creation) = view.creation else {
+        return refused("the record does not say how to make the replica");
+    };
+    if let Some(missing) = missing_material(state, view, cargo) {
+        return refused(format!("material {missing} has not arrived"));
+    }
+    let record = view.record;
+    let mut key = Key {
+        name: view.key,
+        spec: record.spec,
+        usage: record.usage,
+        origin: record.origin,
+        creation_date: record.creation_date,
+        description: creation.description.clone(),
+        policy: creation.policy.as_str().into(),
+        tags: creation.tags.clone(),
+        enabled: !creation.disabled,
+        deletion: None,
+        rotation: Rotation::default(),
+        current_material: None,
+        import: (record.origin == KeyOrigin::External).then(Import::default),
+        next_material_sequence: 0,
+        multi_region: Some(MultiRegion {
+            role: Role::Replica,
+            epoch: record.stamp.epoch.clone(),
+            shared_revision: record.stamp.shared_revision,
+            epoch_promised: record.stamp.epoch.counter,
+            incarnation: view.replica_incarnation,
+            replicas: BTreeMap::new(),
+            creating: true,
+            handover: None,
+            proofs: Vec::new(),
+            succession: None,
+            taken: Vec::new(),
+            lost_home: None,
+            taken_alone: None,
+            lost_copies: BTreeSet::new(),
+            abandoned: BTreeMap::new(),
+            unconfirmed: false,
+            link: None,
+        }),
+        revisions: Revisions::default(),
+    };
+    if let Err(error) = check_text_bytes(&key) {
+        return refused(error.to_string());
+    }
+    add_materials(state, changes, &mut key, cargo, view);
+    follow(state, changes, &mut key, view, cargo.complete);
+    if let Some(tombstone) = state.tombstone(&view.key) {
+        // Whoever ships a new life has learned of the end of the earlier one.
+        changes.put(Row::Tombstone(Arc::new(Tombstone {
+            tell: None,
+            ..(**tombstone).clone()
+        })));
+    }
+    changes.put(Row::Key(Arc::new(key)));
+    AcceptOutcome::Adopted {
+        stamp: record.stamp.clone(),
+    }
+}
+
+/// Follows the record on the copy that is here, and leaves the primary role if this copy had it.
+pub(crate) fn follow_record(
+    state: &State,
+    view: &RecordView<'_>,
+    cargo: &Cargo<'_>,
+    held: &Key,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    if let Some(missing) = missing_material(state, view, cargo) {
+        return await_material(state, changes, held, view, cargo, &missing);
+    }
+    let mut key = held.clone();
+    add_materials(state, changes, &mut key, cargo, view);
+    keep_aside(state, changes, held, view.record);
+    leave_primary_role(changes, &mut key, cargo.time);
+    follow(state, changes, &mut key, view, cargo.complete);
+    count_authz_change(held, &mut key);
+    if key != *held {
+        changes.put(Row::Key(Arc::new(key)));
+    }
+    AcceptOutcome::Adopted {
+        stamp: view.record.stamp.clone(),
+    }
+}
+
+/// Sets everything shared to the record's, and the copy's standing to that of a replica.
+pub(super) fn follow(
+    state: &State,
+    changes: &mut Changes,
+    key: &mut Key,
+    view: &RecordView<'_>,
+    complete: bool,
+) {
+    let record = view.record;
+    let rotation = Rotation {
+        automatic: record.rotation_automatic,
+        period_days: record.rotation_period_days,
+        next_date: record.rotation_next_date,
+        on_demand_count: record.on_demand_count,
+        pending: record.pending.clone(),
+    };
+    if key.rotation != rotation || key.current_material != record.current_material {
+        key.revisions.material = key.revisions.material.saturating_add(1);
+    }
+    key.rotation = rotation;
+    key.current_material = record.current_material;
+    date_materials(state, changes, &key.name, view);
+    follow_link(state, changes, key, record.linked.as_deref());
+    let bytes_went = follow_import(state, changes, key, record);
+    let Some(multi_region) = &mut key.multi_region else {
+        return;
+    };
+    let stops_creating = multi_region.creating && complete;
+    let tells_another = multi_region.epoch != record.stamp.epoch;
+    if tells_another && multi_region.epoch.region != record.stamp.epoch.region {
+        changes.remove(RowKey::Outbox(multi_region.epoch.region.clone(), key.name.into()));
+    }
+    multi_region.creating &= !complete;
+    multi_region.epoch = record.stamp.epoch.clone();
+    multi_region.shared_revision = record.stamp.shared_revision;
+    multi_region.epoch_promised = multi_region.epoch_promised.max(record.stamp.epoch.counter);
+    let lives = record.replicas.iter().map(|(name, life)| (name, *life));
+    multi_region.replicas = standing_of(lives, &record.excluded);
+    multi_region.taken.clone_from(&record.taken);
+    multi_region.lost_home.clone_from(&record.lost_home);
+    multi_region.lost_copies.clone_from(&record.lost_copies);
+    multi_region.abandoned.clone_from(&record.abandoned);
+    multi_region.taken_alone = None;
+    let is_confirmed = multi_region.unconfirmed && confirms(state, view);
+    multi_region.unconfirmed &= !is_confirmed;
+    if state.has_level(SUCCESSION_LEVEL) {
+        multi_region.proofs = view.proofs.to_vec();
+    }
+    let has_found_primary = multi_region.succession.is_some() && !state.is_orphan(multi_region);
+    if state.is_orphan(multi_region) {
+        ask_on(state, changes, key);
+    } else if multi_region.succession.take().is_some() {
+        for peer in state.peers() {
+            changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
+        }
+    }
+    // The primary counts nothing of what the region's former life has told it, and what was due has gone with the claims.
+    let tells_anew = (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_LEVEL);
+    if bytes_went || stops_creating || tells_another || tells_anew {
+        report_imports(state, changes, key);
+    }
+}
+
+/// Whether a record is the word of whoever decides for the key. What another copy of an orphan knows is not, nor what a primary says
+/// that has offered its role to a third region: that one may have taken it, and have seen this replica end.
+fn confirms(state: &State, view: &RecordView<'_>) -> bool {
+    let is_of_orphan = view.is_of_lost_region(state) && state.has_level(FOUNDING_LEVEL);
+    let may_have_left = view.record.handover.is_some() && view.offered_here(state).is_none();
+    !(is_of_orphan || (may_have_left && state.has_level(FORGOTTEN_LEVEL)))
+}
+
+/// That life of the replica does not begin any more. The primary takes it out, and it can be asked for again.
+pub(crate) fn bury_unmade(state: &State, view: &RecordView<'_>, changes: &mut Changes) {
+    if view.replica_incarnation != Incarnation::UNKNOWN {
+        changes.put(Row::Tombstone(Arc::new(Tombstone {
+            key: view.key,
+            incarnation: view.replica_incarnation,
+            stamp: view.record.stamp.clone(),
+            tell: None,
+            deleted_at: state.log_time(),
+            abandoned: BTreeMap::new(),
+            proofs: Vec::new(),
+        })));
+    }
+}

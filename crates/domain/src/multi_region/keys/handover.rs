@@ -1,0 +1,158 @@
+//! A planned move of the primary role: the epoch that the primary offers, and the target's decision.
+
+use super::follow::follow;
+use super::incoming::{RecordView, refused};
+use super::materials::{Cargo, add_materials, await_material, known_to_hold, missing_material};
+use super::replica_set::{leave_primary_role, standing_of};
+use super::shared_change::shared_change;
+use crate::fault_injection::{Fault, is_planted};
+use crate::model::key::Key;
+use crate::model::multi_region::{AcceptOutcome, MultiRegion, RecordStamp, Role};
+use crate::model::protocol_text::DeclineReason;
+use crate::model::rows::{Region, Row};
+use crate::recovery::rolled_back::keep_aside;
+use crate::rules::keys::count_authz_change;
+use crate::vocabulary::{Epoch, Incarnation, KeyArn, RegionName, first_counter};
+use crate::{Changes, KmsError, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl State {
+    /// The counter of the epoch to which a primary hands its role over. What was begun after a resolution is not ended by it.
+    pub fn next_counter(&self, epoch: &Epoch) -> u64 {
+        let next = epoch.counter.saturating_add(1);
+        match is_planted(Fault::MovesKeepTheirGeneration) {
+            true => next,
+            false => next.max(first_counter(self.generation())),
+        }
+    }
+
+    /// The epoch that is left and the one that follows when the primary of a key hands its role to a region, which a proof names.
+    ///
+    /// # Errors
+    /// Where there is no such role, or no such region.
+    pub fn next_epoch(
+        &self,
+        key: &Key,
+        arn: &KeyArn,
+        target: &RegionName,
+    ) -> Result<(Epoch, Epoch), KmsError> {
+        let Some(copy) = &key.multi_region else {
+            return Err(KmsError::UnsupportedOperation(format!(
+                "{arn} is not a multi-region primary key."
+            )));
+        };
+        let peer = self
+            .peer(target)
+            .ok_or_else(|| KmsError::RegionNotPaired(target.clone()))?;
+        let to = Epoch {
+            counter: self.next_counter(&copy.epoch),
+            region: target.clone(),
+            incarnation: peer.incarnation,
+        };
+        Ok((copy.epoch.clone(), to))
+    }
+}
+
+/// Takes the primary role that the record hands to this region at `epoch`, or declines it for good.
+///
+/// Either way the record itself is followed first. A promise above an epoch that was not followed would shut out its
+/// holder, whose answer may be lost and who must be able to ask again. The shared revision goes on counting from the
+/// record's, so that it never goes back in a key's life.
+pub(crate) fn take_over(
+    state: &State,
+    region: &Region,
+    view: &RecordView<'_>,
+    cargo: &Cargo<'_>,
+    held: &Key,
+    epoch: &Epoch,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let decline = held
+        .multi_region
+        .as_ref()
+        .and_then(|copy| reason_to_decline(region, held, copy, epoch));
+    let signed = view
+        .proofs
+        .last()
+        .is_some_and(|proof| proof.from == view.record.stamp.epoch && proof.to == *epoch);
+    if decline.is_none() && !(signed && cargo.complete) {
+        return refused("the hand-over lacks its proof or a material");
+    }
+    if let Some(missing) = missing_material(state, view, cargo) {
+        return await_material(state, changes, held, view, cargo, &missing);
+    }
+    let mut key = held.clone();
+    add_materials(state, changes, &mut key, cargo, view);
+    // The role may come back to where it has not yet been seen to have left.
+    keep_aside(state, changes, held, view.record);
+    leave_primary_role(changes, &mut key, cargo.time);
+    follow(state, changes, &mut key, view, cargo.complete);
+    if let Some(multi_region) = &mut key.multi_region
+        && !is_planted(Fault::PromisesAreForgotten)
+    {
+        multi_region.epoch_promised = multi_region.epoch_promised.max(epoch.counter);
+    }
+    let decline = decline.or(key.awaits_import().then_some(DeclineReason::PendingImport));
+    if let Some(reason) = decline {
+        count_authz_change(held, &mut key);
+        if key != *held {
+            changes.put(Row::Key(Arc::new(key)));
+        }
+        return AcceptOutcome::HandoverDeclined {
+            epoch_counter: epoch.counter,
+            reason: reason.as_str().to_owned(),
+        };
+    }
+    become_primary(&mut key, view, region, epoch);
+    count_authz_change(held, &mut key);
+    known_to_hold(state, changes, &key, &BTreeSet::from([view.from.clone()]));
+    shared_change(state, changes, key);
+    AcceptOutcome::Adopted {
+        stamp: RecordStamp {
+            epoch: epoch.clone(),
+            shared_revision: view.record.stamp.shared_revision.saturating_add(1),
+        },
+    }
+}
+
+fn reason_to_decline(region: &Region, key: &Key, held: &MultiRegion, epoch: &Epoch) -> Option<DeclineReason> {
+    if region.fenced {
+        return Some(DeclineReason::Fenced);
+    }
+    if epoch.incarnation != region.incarnation {
+        return Some(DeclineReason::EarlierIncarnation);
+    }
+    if epoch.counter <= held.epoch_promised {
+        return Some(DeclineReason::EpochPromised);
+    }
+    if held.creating {
+        return Some(DeclineReason::Creating);
+    }
+    if key.deletion.is_some() {
+        return Some(DeclineReason::PendingDeletion);
+    }
+    if !key.enabled {
+        return Some(DeclineReason::Disabled);
+    }
+    None
+}
+
+fn become_primary(key: &mut Key, view: &RecordView<'_>, region: &Region, epoch: &Epoch) {
+    let Some(multi_region) = &mut key.multi_region else {
+        return;
+    };
+    let mut lives: BTreeMap<&RegionName, Incarnation> = view
+        .record
+        .replicas
+        .iter()
+        .filter(|(name, _)| **name != region.name)
+        .map(|(name, incarnation)| (name, *incarnation))
+        .collect();
+    lives.insert(view.from, view.record.primary_incarnation);
+    multi_region.role = Role::Primary;
+    multi_region.epoch = epoch.clone();
+    multi_region.replicas = standing_of(lives, &multi_region.excluded());
+    multi_region.proofs = view.proofs.to_vec();
+    multi_region.lost_home = None;
+}

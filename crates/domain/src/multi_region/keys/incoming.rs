@@ -1,0 +1,184 @@
+//! Checks the addresses and the form of a key's record from another region.
+
+use super::epoch_chain::is_one_step;
+use crate::State;
+use crate::limits::{
+    HANDOVER_PROOFS_MAX, IMPORTED_MATERIALS_PER_KEY_MAX, MATERIALS_PER_SHIPMENT_MAX, REPLICAS_PER_KEY_MAX,
+};
+use crate::model::key::KeyName;
+use crate::model::multi_region::{
+    AcceptOutcome, HandoverProof, KnownMaterial, ReplicaCreation, SharedRecord, Shipment, ShipmentBody,
+};
+use crate::model::protocol_text::bounded_reason;
+use crate::model::recovery::rolled_back::TAKEN_MAX;
+use crate::model::rows::Region;
+use crate::multi_region::addresses::address_problem;
+use crate::rules::validation::{check_description, check_policy, check_tags};
+use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
+use std::sync::Arc;
+
+/// A record without its materials.
+pub(crate) struct RecordView<'a> {
+    pub(crate) from: &'a RegionName,
+    pub(crate) key: KeyName,
+    pub(crate) record: &'a SharedRecord,
+    pub(crate) replica_incarnation: Incarnation,
+    pub(crate) creation: Option<&'a ReplicaCreation>,
+    pub(crate) proofs: &'a [HandoverProof],
+    pub(crate) known_materials: &'a [KnownMaterial],
+    /// The sender has shown that it has a copy.
+    pub(crate) has_copy: bool,
+}
+
+impl RecordView<'_> {
+    /// Whether it is the record of a lost region, told by another one that has followed it.
+    pub(crate) fn is_reported(&self) -> bool {
+        self.record.stamp.epoch.region != *self.from
+    }
+
+    /// Whether a resolution has ended its epoch.
+    pub(crate) fn is_of_lost_region(&self, state: &State) -> bool {
+        state.ended_by(&self.record.stamp.epoch).is_some()
+    }
+
+    /// The epoch at which it hands the primary role to this region, if it does.
+    pub(crate) fn offered_here(&self, state: &State) -> Option<&Epoch> {
+        let own = &state.region()?.name;
+        self.record.handover.as_ref().filter(|next| next.region == *own)
+    }
+}
+
+/// A refusal with its reason cut to what a receipt may carry.
+pub(crate) fn refused(reason: impl Into<String>) -> AcceptOutcome {
+    AcceptOutcome::Refused {
+        reason: bounded_reason(&reason.into()),
+    }
+}
+
+/// Whether the shipment is for this region and from the pinned life of a pinned region.
+pub(crate) fn check_addresses<M>(
+    state: &State,
+    region: &Region,
+    shipment: &Shipment<M>,
+) -> Result<(), AcceptOutcome> {
+    let sender = (&shipment.from, shipment.from_incarnation);
+    match address_problem(state, region, sender, &shipment.to) {
+        Some(problem) => Err(refused(problem)),
+        None => Ok(()),
+    }
+}
+
+/// The record of a shipment, with the parts that do not depend on state checked; `None` for other bodies.
+pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView<'_>>, AcceptOutcome> {
+    let ShipmentBody::Record {
+        record,
+        replica_incarnation,
+        materials,
+        creation,
+        proofs,
+        known_materials,
+        possession,
+        ..
+    } = &shipment.body
+    else {
+        return Ok(None);
+    };
+    if materials.len() > MATERIALS_PER_SHIPMENT_MAX || proofs.len() > HANDOVER_PROOFS_MAX {
+        return Err(refused("the shipment is over its limits"));
+    }
+    let view = RecordView {
+        from: &shipment.from,
+        key: shipment.key,
+        record,
+        replica_incarnation: *replica_incarnation,
+        creation: creation.as_ref(),
+        proofs,
+        known_materials,
+        has_copy: possession.is_some(),
+    };
+    check_form(&view, &shipment.to)?;
+    Ok(Some(view))
+}
+
+fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcome> {
+    let record = view.record;
+    if !view.key.key_id.is_multi_region() {
+        return Err(refused("the key id is not a multi-Region key's"));
+    }
+    let names_us = record.replicas.get(to) == Some(&view.replica_incarnation);
+    if !names_us
+        || record.replicas.contains_key(view.from) != view.is_reported()
+        || record.replicas.len() > REPLICAS_PER_KEY_MAX
+    {
+        return Err(refused("the record's set of replicas is not well formed"));
+    }
+    if let Some(next) = &record.handover {
+        let step = HandoverProof {
+            from: record.stamp.epoch.clone(),
+            to: next.clone(),
+            signature: Arc::from([]),
+        };
+        if !is_one_step(&step) || !record.replicas.contains_key(&next.region) {
+            return Err(refused("the hand-over does not name a replica at the next epoch"));
+        }
+    }
+    if record.taken.len() > TAKEN_MAX
+        || record.lost_copies.len() > REPLICAS_PER_KEY_MAX
+        || !record
+            .excluded
+            .iter()
+            .all(|name| record.replicas.contains_key(name))
+    {
+        return Err(refused("what the record says of losses is not well formed"));
+    }
+    if record
+        .linked
+        .as_ref()
+        .is_some_and(|linked| !linked.is_well_formed())
+    {
+        return Err(refused("what the record links is not well formed"));
+    }
+    check_import_form(record)?;
+    view.creation.map_or(Ok(()), check_creation)
+}
+
+/// An imported key rotates to imported material only, and its record names every material that it speaks of.
+fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
+    let imported = record.origin == KeyOrigin::External;
+    let Some(import) = record.import.as_ref().filter(|_| imported) else {
+        return match imported || record.import.is_some() {
+            true => Err(refused("origin and import of the record do not fit each other")),
+            false => Ok(()),
+        };
+    };
+    if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
+        return Err(refused("the record names more materials than a key may have"));
+    }
+    let is_named = |id: &MaterialId| import.materials.contains(id);
+    let named = import
+        .pending
+        .iter()
+        .chain(&record.current_material)
+        .all(is_named);
+    let waits_beside_current = import.pending.is_none() || import.pending != record.current_material;
+    if !named || !waits_beside_current || record.rotation_automatic || record.pending.is_some() {
+        return Err(refused("the record's imported materials are not well formed"));
+    }
+    Ok(())
+}
+
+/// What another region's caller gave is bounded as if it had been given here.
+fn check_creation(creation: &ReplicaCreation) -> Result<(), AcceptOutcome> {
+    check_description(&creation.description)
+        .and_then(|()| check_policy(&creation.policy))
+        .and_then(|()| check_tags(&creation.tags))
+        .map_err(|error| refused(error.to_string()))
+}
+
+/// The refusal of an epoch that does not follow from the one that is known.
+pub(crate) fn refused_as_unlinked(known: &Epoch, next: &Epoch) -> AcceptOutcome {
+    refused(format!(
+        "nothing links epoch {} of {} to epoch {} of {}",
+        known.counter, known.region, next.counter, next.region
+    ))
+}

@@ -1,0 +1,240 @@
+//! Linked keys: aliases, policy, tags and enabled state, which are each region's own otherwise, follow the primary's.
+//!
+//! Each copy is linked in its own region, so that no region sets anything in another one that was not asked for there. A linked
+//! replica may be stricter than its primary, by being disabled, and never laxer: whatever else is linked is changed at the primary.
+
+use super::shared_change::shared_change;
+use crate::limits::ALIASES_PER_KEY_MAX;
+use crate::model::key::{Alias, Key, KeyName};
+use crate::model::multi_region::{Link, Linked};
+use crate::model::rows::{Row, RowKey};
+use crate::rules::aliases::{check_account_quota, next_revision, note_new_names};
+use crate::rules::validation::{check_policy, check_tags, check_text_bytes};
+use crate::vocabulary::{AccountId, AliasName, KeyArn, KeyId};
+use crate::{Changes, Command, Effect, KmsError, State};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// What a caller's command does to something that can be linked.
+#[derive(Clone, Copy)]
+enum Touch<'a> {
+    PolicyOrTags,
+    GainsAlias(&'a AliasName),
+    LosesAlias(&'a AliasName),
+    Enables,
+    Disables,
+    /// It comes back disabled, and only its own region enables it.
+    SchedulesDeletion,
+}
+
+/// Completes what a command has changed of linked keys: a primary tells its replicas, and a replica refuses to differ.
+pub(crate) fn keep_linked(state: &State, command: &Command, changes: &mut Changes) -> Result<(), KmsError> {
+    let mut touch = |name: &KeyName, how| touch(state, changes, name, how);
+    match command {
+        Command::PutKeyPolicy(put) => touch(&put.key, Touch::PolicyOrTags),
+        Command::TagResource(tag) => touch(&tag.key, Touch::PolicyOrTags),
+        Command::UntagResource(untag) => touch(&untag.key, Touch::PolicyOrTags),
+        Command::EnableKey(key) => touch(key, Touch::Enables),
+        Command::DisableKey(key) => touch(key, Touch::Disables),
+        Command::ScheduleKeyDeletion(deletion) => touch(&deletion.key, Touch::SchedulesDeletion),
+        Command::CreateAlias(set) | Command::UpdateAlias(set) => {
+            match holder(state, set.key.account, &set.alias) {
+                Some(before) if before == set.key => return Ok(()),
+                Some(before) => touch(&before, Touch::LosesAlias(&set.alias))?,
+                None => {}
+            }
+            touch(&set.key, Touch::GainsAlias(&set.alias))
+        }
+        Command::DeleteAlias(gone) => holder(state, gone.account, &gone.alias)
+            .map_or(Ok(()), |before| touch(&before, Touch::LosesAlias(&gone.alias))),
+        _ => Ok(()),
+    }
+}
+
+fn holder(state: &State, account: AccountId, alias: &AliasName) -> Option<KeyName> {
+    let key_id = state.alias(account, alias)?.key_id;
+    Some(KeyName { account, key_id })
+}
+
+fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -> Result<(), KmsError> {
+    let Some((held, before)) = state.key(name).and_then(|key| Some((key, key.link()?))) else {
+        return Ok(());
+    };
+    let mut key = match changes.pending(&RowKey::Key(*name)) {
+        Some(Some(Row::Key(changed))) => Key::clone(changed),
+        _ => Key::clone(held),
+    };
+    let decides = state.decides(held);
+    let mut link = before.clone();
+    link.has_disabled &= !matches!(how, Touch::Enables | Touch::Disables | Touch::SchedulesDeletion);
+    match how {
+        _ if !link.in_force => {}
+        Touch::GainsAlias(alias) => drop(link.aliases.insert(alias.clone())),
+        Touch::LosesAlias(alias) => drop(link.aliases.remove(alias)),
+        Touch::Enables => link.enabled = true,
+        Touch::Disables => link.enabled &= !decides,
+        Touch::PolicyOrTags | Touch::SchedulesDeletion => {}
+    }
+    key.set_link(Some(link));
+    let linked = Linked::of(&key);
+    if linked == Linked::of(held) {
+        if key != **held {
+            changes.put(Row::Key(Arc::new(key)));
+        }
+        return Ok(());
+    }
+    let (_, arn) = state.existing_key(name)?;
+    if !decides {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{arn} is linked: its aliases, policy, tags and enabled state follow its primary key. Change them there, or have an \
+             operator unlink this copy."
+        )));
+    }
+    // Aliases that other keys have taken here count, too.
+    if linked.is_some_and(|linked| !linked.is_well_formed()) {
+        return Err(KmsError::LimitExceeded(format!(
+            "{arn} has reached its quota of {ALIASES_PER_KEY_MAX} linked aliases"
+        )));
+    }
+    check_text_bytes(&key)?;
+    shared_change(state, changes, key);
+    Ok(())
+}
+
+/// Gives a copy that was linked here what the record of its primary says.
+pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, linked: Option<&Linked>) {
+    let Some(mut link) = key.link().cloned() else {
+        return;
+    };
+    let before = key.clone();
+    link.in_force = false;
+    let Some(linked) = linked else {
+        return key.set_link(Some(link));
+    };
+    link.enabled = linked.enabled;
+    if key.enabled && !linked.enabled && key.deletion.is_none() {
+        (key.enabled, link.has_disabled) = (false, true);
+        changes.effect(Effect::Evict {
+            key: key.name,
+            material: None,
+        });
+    }
+    let mut following = Key {
+        enabled: key.enabled || (linked.enabled && link.has_disabled),
+        tags: linked.tags.clone(),
+        ..key.clone()
+    };
+    let policy = with_own_arn(state, &key.name, &linked.policy);
+    if *following.policy != *policy {
+        following.policy = policy.into();
+    }
+    following.set_link(Some(Link {
+        in_force: true,
+        aliases: linked.aliases.clone(),
+        enabled: linked.enabled,
+        has_disabled: link.has_disabled && !linked.enabled,
+    }));
+    // What has no room here is not followed, and operators see that the link is not in force.
+    let mut has_new_names = false;
+    if check_policy(&following.policy).is_ok() && check_text_bytes(&following).is_ok() {
+        has_new_names = follow_aliases(state, changes, &key.name, &link.aliases, &linked.aliases);
+        *key = following;
+    } else {
+        key.set_link(Some(link));
+    }
+    if key.tags != before.tags {
+        key.revisions.tags = key.revisions.tags.saturating_add(1);
+    }
+    if has_new_names || *key != before {
+        key.raise_authz_revision();
+    }
+}
+
+/// A statement that names the key by its ARN in another region is about this copy here: a Deny would be lost otherwise.
+pub(crate) fn with_own_arn(state: &State, name: &KeyName, policy: &str) -> String {
+    let Some(own) = state.key_arn(name) else {
+        return policy.to_owned();
+    };
+    state.peers().fold(policy.to_owned(), |policy, peer| {
+        let there = KeyArn {
+            region: peer.name.clone(),
+            ..own.clone()
+        };
+        policy.replace(&there.to_string(), &own.to_string())
+    })
+}
+
+/// Makes the aliases that are free, and lets go of those that the primary has lost. None is taken from another key: of an alias
+/// that moves between linked keys two records tell, in any order, and the one that lets go hands it on. Says whether any changed.
+fn follow_aliases(
+    state: &State,
+    changes: &mut Changes,
+    key: &KeyName,
+    before: &BTreeSet<AliasName>,
+    now: &BTreeSet<AliasName>,
+) -> bool {
+    let account = key.account;
+    let lost = before.difference(now);
+    let lost: Vec<&AliasName> = lost
+        .filter(|alias| holder(state, account, alias) == Some(*key))
+        .collect();
+    for alias in &lost {
+        let wants = |other: &&Arc<Key>| {
+            other.name != *key
+                && other
+                    .link_in_force()
+                    .is_some_and(|link| link.aliases.contains(*alias))
+        };
+        match state.keys_of(account, None).find(wants) {
+            Some(next) => {
+                point(state, changes, account, alias, next.name.key_id);
+                note_new_names(state, changes, &next.name);
+            }
+            None => changes.remove(RowKey::Alias(account, (*alias).clone())),
+        }
+    }
+    let has_room = check_account_quota(state, account).is_ok();
+    let is_free = |alias: &&AliasName| has_room && state.alias(account, alias).is_none();
+    let free: Vec<&AliasName> = now.iter().filter(is_free).collect();
+    for alias in &free {
+        point(state, changes, account, alias, key.key_id);
+    }
+    !(lost.is_empty() && free.is_empty())
+}
+
+fn point(state: &State, changes: &mut Changes, account: AccountId, alias: &AliasName, key_id: KeyId) {
+    // There is a region where there is a key.
+    let Ok(revision) = next_revision(state, changes) else {
+        return;
+    };
+    let now = state.log_time();
+    changes.put(Row::Alias(Arc::new(Alias {
+        account,
+        alias: alias.clone(),
+        key_id,
+        creation_date: state.alias(account, alias).map_or(now, |row| row.creation_date),
+        last_updated_date: now,
+        revision,
+    })));
+}
+
+impl Linked {
+    /// Of a copy whose link is in force.
+    pub(crate) fn of(key: &Key) -> Option<Box<Self>> {
+        let link = key.link_in_force()?;
+        Some(Box::new(Self {
+            policy: key.policy.to_string(),
+            tags: key.tags.clone(),
+            aliases: link.aliases.clone(),
+            enabled: link.enabled,
+        }))
+    }
+
+    /// Whether callers could have given a key all this.
+    pub(crate) fn is_well_formed(&self) -> bool {
+        check_policy(&self.policy).is_ok()
+            && check_tags(&self.tags).is_ok()
+            && self.aliases.len() <= ALIASES_PER_KEY_MAX
+            && !self.aliases.iter().any(AliasName::is_reserved)
+    }
+}

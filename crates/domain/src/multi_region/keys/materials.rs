@@ -1,0 +1,232 @@
+//! Stores the key materials that arrive with a record, and tracks which regions hold each material.
+
+use super::incoming::{RecordView, refused};
+use crate::model::key::{Import, Imported, Key, KeyName, Material, WrappedMaterial};
+use crate::model::multi_region::{AcceptOutcome, KnownMaterial, MaterialInRecord, Receipt, SharedRecord};
+use crate::model::rows::Row;
+use crate::rules::materials::{material_after, remove_material};
+use crate::vocabulary::{KeyOrigin, MaterialId, RegionName, Timestamp};
+use crate::{Changes, State};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// What travels with a record.
+pub(crate) struct Cargo<'a> {
+    /// Materials, wrapped by this region.
+    pub(crate) materials: &'a [MaterialInRecord<WrappedMaterial>],
+    /// Nothing beyond them is missing here.
+    pub(crate) complete: bool,
+    /// The proposer's clock, shown where a date is.
+    pub(crate) time: Timestamp,
+}
+
+/// Adds what is not here yet. A material under an id that is here is left as it is, whatever it brings. Of an imported
+/// key commitments arrive, and only those that the record names are taken: one that it does not name was deleted.
+pub(crate) fn add_materials(
+    state: &State,
+    changes: &mut Changes,
+    key: &mut Key,
+    cargo: &Cargo<'_>,
+    view: &RecordView<'_>,
+) {
+    for brought in cargo.materials {
+        let import = view.record.import.as_ref();
+        let is_deleted = import.is_some_and(|import| !import.materials.contains(&brought.material_id));
+        if is_deleted || material_after(state, changes, &key.name, &brought.material_id).is_some() {
+            continue;
+        }
+        let (wrapped, imported) = match key.origin {
+            KeyOrigin::External => (None, Some(only_committed(&brought.material))),
+            _ => (Some(brought.material.clone()), None),
+        };
+        changes.put(Row::Material(Arc::new(Material {
+            key: key.name,
+            material_id: brought.material_id,
+            sequence: key.next_material_sequence,
+            wrapped,
+            revision: 0,
+            rotation_date: brought.rotation_date,
+            rotation_kind: brought.rotation_kind,
+            held_by: BTreeSet::from([view.from.clone()]),
+            imported,
+        })));
+        key.next_material_sequence = key.next_material_sequence.saturating_add(1);
+        key.revisions.material = key.revisions.material.saturating_add(1);
+    }
+}
+
+/// Material whose bytes nobody has imported here yet.
+fn only_committed(commitment: &WrappedMaterial) -> Imported {
+    Imported {
+        commitment: commitment.clone(),
+        expires: None,
+        description: String::new(),
+        imported_in: BTreeSet::new(),
+    }
+}
+
+/// Drops the imported material that waited here if the record does not name it any more, and sees anew which lack their
+/// bytes: the one that waited may be current now. Says whether bytes that were here are gone. Every other material was
+/// current once: no record takes it away.
+pub(crate) fn follow_import(
+    state: &State,
+    changes: &mut Changes,
+    key: &mut Key,
+    record: &SharedRecord,
+) -> bool {
+    let Some(import) = &record.import else {
+        return false;
+    };
+    let waited = key.imported_pending().filter(|id| !import.materials.contains(id));
+    let dropped = waited.and_then(|id| state.material(&key.name, &id));
+    if let Some(material) = dropped {
+        remove_material(changes, material);
+    }
+    let bytes_went = dropped.is_some_and(|material| material.wrapped.is_some());
+    let lacks_bytes = |id: &&MaterialId| {
+        let material = material_after(state, changes, &key.name, id);
+        Some(**id) != import.pending && material.is_some_and(|m| m.wrapped.is_none())
+    };
+    let here: Vec<MaterialId> = state.materials_of(key.name, 0).map(|m| m.material_id).collect();
+    let absent = import
+        .materials
+        .iter()
+        .chain(&here)
+        .filter(lacks_bytes)
+        .copied()
+        .collect();
+    key.import = Some(Import {
+        pending: import.pending,
+        absent,
+    });
+    bytes_went
+}
+
+/// Materials may have arrived before they were current.
+pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName, view: &RecordView<'_>) {
+    let record = view.record;
+    let current = record.current_material.map(|material_id| KnownMaterial {
+        material_id,
+        rotation_date: record.current_rotation_date,
+        rotation_kind: record.current_rotation_kind,
+    });
+    for known in view.known_materials.iter().chain(&current) {
+        let Some(held) = material_after(state, changes, key, &known.material_id) else {
+            continue;
+        };
+        let dated = Material {
+            rotation_date: known.rotation_date,
+            rotation_kind: known.rotation_kind,
+            ..(*held).clone()
+        };
+        if dated != *held {
+            changes.put(Row::Material(Arc::new(dated)));
+        }
+    }
+}
+
+/// What other replicas hold was told to the old primary, not to this region; beyond those that are `known` to hold everything,
+/// they are asked anew. Which imported bytes the old primary has, it will say as a replica.
+pub(crate) fn known_to_hold(state: &State, changes: &mut Changes, key: &Key, known: &BTreeSet<RegionName>) {
+    let ids: Vec<MaterialId> = state
+        .materials_of(key.name, 0)
+        .map(|material| material.material_id)
+        .collect();
+    for id in ids {
+        let Some(material) = material_after(state, changes, &key.name, &id) else {
+            continue;
+        };
+        let mut after = Material {
+            held_by: known.clone(),
+            ..(*material).clone()
+        };
+        if let Some(imported) = &mut after.imported {
+            imported.imported_in.clear();
+        }
+        if after != *material {
+            changes.put(Row::Material(Arc::new(after)));
+        }
+    }
+}
+
+fn required_materials(record: &SharedRecord) -> impl Iterator<Item = MaterialId> + use<> {
+    let pending = record.pending.as_ref().map(|pending| pending.material_id);
+    // Of an imported key all are needed: what lacks its bytes decides whether the key may be used.
+    let imported = record.import.as_ref().map(|import| import.materials.clone());
+    let imported = imported.into_iter().flatten();
+    record.current_material.into_iter().chain(pending).chain(imported)
+}
+
+/// A material that the record cannot be followed without, and that is neither here nor brought.
+pub(crate) fn missing_material(
+    state: &State,
+    view: &RecordView<'_>,
+    cargo: &Cargo<'_>,
+) -> Option<MaterialId> {
+    let brings = |id: &MaterialId| cargo.materials.iter().any(|m| m.material_id == *id);
+    let is_here = |id: &MaterialId| state.material(&view.key, id).is_some();
+    required_materials(view.record).find(|id| !is_here(id) && !brings(id))
+}
+
+/// Refuses the record until `missing` has come. Materials only grow: what did arrive is kept, but for commitments, which
+/// say nothing without the record that names them.
+pub(super) fn await_material(
+    state: &State,
+    changes: &mut Changes,
+    held: &Key,
+    view: &RecordView<'_>,
+    cargo: &Cargo<'_>,
+    missing: &MaterialId,
+) -> AcceptOutcome {
+    if held.origin != KeyOrigin::External {
+        let mut key = held.clone();
+        add_materials(state, changes, &mut key, cargo, view);
+        if key != *held {
+            changes.put(Row::Key(Arc::new(key)));
+        }
+    }
+    refused(format!("material {missing} has not arrived"))
+}
+
+pub(crate) fn note_materials_held(state: &State, receipt: &Receipt, changes: &mut Changes) -> bool {
+    let mut progressed = false;
+    for id in &receipt.materials_held {
+        let newly = state
+            .material(&receipt.key, id)
+            .filter(|material| !material.held_by.contains(&receipt.from));
+        if let Some(material) = newly {
+            let mut material: Material = (**material).clone();
+            material.held_by.insert(receipt.from.clone());
+            changes.put(Row::Material(Arc::new(material)));
+            progressed = true;
+        }
+    }
+    progressed
+}
+
+pub(crate) fn holds_all(state: &State, changes: &Changes, key: &Key, peer: &RegionName) -> bool {
+    state.materials_of(key.name, 0).all(|material| {
+        material_after(state, changes, &key.name, &material.material_id)
+            .is_some_and(|material| material.held_by.contains(peer))
+    })
+}
+
+/// Another life of the peer's replica holds nothing of what this one acknowledged or said it had imported.
+pub(crate) fn forget_holdings(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
+    let ids = state
+        .materials_of(key.name, 0)
+        .map(|material| material.material_id);
+    for id in ids {
+        let Some(material) = material_after(state, changes, &key.name, &id) else {
+            continue;
+        };
+        let mut after: Material = (*material).clone();
+        after.held_by.remove(peer);
+        if let Some(imported) = &mut after.imported {
+            imported.imported_in.remove(peer);
+        }
+        if after != *material {
+            changes.put(Row::Material(Arc::new(after)));
+        }
+    }
+}

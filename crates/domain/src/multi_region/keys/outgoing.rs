@@ -1,0 +1,235 @@
+//! Builds the shipments of ordinary replication: a primary's record, and a replica's reports.
+
+use crate::State;
+use crate::limits::MATERIALS_PER_SHIPMENT_MAX;
+use crate::model::key::{Key, KeyName, Material};
+use crate::model::multi_region::{
+    KnownMaterial, MaterialInRecord, MultiRegion, Possession, ReplicaCreation, Role, SharedImport,
+    SharedRecord, ShipmentBody,
+};
+use crate::model::rows::{PeerRegion, Region};
+use crate::multi_region::peer_crypto::{MaterialBinding, Reseal, ResealError, Said};
+use crate::rules::materials::materials_with_bytes;
+use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
+use std::sync::Arc;
+
+/// The shared record as this copy holds it; `None` for a key that is not multi-Region.
+pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
+    let multi_region = key.multi_region.as_ref()?;
+    let current = key.current_material.and_then(|id| state.material(&key.name, &id));
+    Some(SharedRecord {
+        stamp: multi_region.stamp(),
+        spec: key.spec,
+        usage: key.usage,
+        origin: key.origin,
+        creation_date: key.creation_date,
+        current_material: key.current_material,
+        current_rotation_date: current.and_then(|m| m.rotation_date),
+        current_rotation_kind: current.and_then(|m| m.rotation_kind),
+        rotation_automatic: key.rotation.automatic,
+        rotation_period_days: key.rotation.period_days,
+        rotation_next_date: key.rotation.next_date,
+        on_demand_count: key.rotation.on_demand_count,
+        pending: key.rotation.pending.clone(),
+        replicas: multi_region
+            .replicas
+            .iter()
+            .map(|(region, replica)| (region.clone(), replica.incarnation))
+            .collect(),
+        primary_incarnation: multi_region.incarnation,
+        handover: multi_region.handover.as_ref().map(|h| h.epoch.clone()),
+        import: (key.origin == KeyOrigin::External).then(|| SharedImport {
+            pending: key.imported_pending(),
+            materials: state.materials_of(key.name, 0).map(|m| m.material_id).collect(),
+        }),
+        excluded: multi_region.excluded(),
+        taken: multi_region.taken.clone(),
+        lost_home: multi_region.lost_home.clone(),
+        lost_copies: multi_region.lost_copies.clone(),
+        abandoned: multi_region.abandoned.clone(),
+        linked: crate::model::multi_region::Linked::of(key),
+    })
+}
+
+pub(crate) fn record_body<R: Reseal>(
+    state: &State,
+    region: &Region,
+    peer: &PeerRegion,
+    key: &Key,
+    reseal: &R,
+) -> Result<Option<ShipmentBody<R::Sealed>>, ResealError> {
+    let copy = key
+        .multi_region
+        .as_ref()
+        .filter(|copy| copy.role == Role::Primary);
+    let replica = copy.and_then(|copy| copy.replicas.get(&peer.name));
+    match (shared_record(state, key), replica) {
+        (Some(record), Some(replica)) => {
+            let addressee = (replica.incarnation, replica.creation.clone());
+            let body = record_for(state, region, peer, key, record, addressee, reseal)?;
+            // One that came from a backup believes whoever shows the key's material.
+            let may_be_restored = replica.acknowledged.is_none() && replica.creation.is_none();
+            let newest = state.generation();
+            let said = Said {
+                holder: (&region.name, region.incarnation),
+                asker: (&peer.name, peer.incarnation),
+                resolution: newest,
+            };
+            let oldest = state.materials_of(key.name, 0).next();
+            let shown = oldest.filter(|_| may_be_restored && newest > 0);
+            let shown = shown.and_then(|m| possession_of(state, region, key, &m.material_id, &said, reseal));
+            Ok(body.map(|body| with_possession(body, shown)))
+        }
+        _ => Ok(None),
+    }
+}
+
+pub(crate) fn with_possession<S>(
+    mut body: ShipmentBody<S>,
+    shown: Option<Box<Possession>>,
+) -> ShipmentBody<S> {
+    if let ShipmentBody::Record { possession, .. } = &mut body {
+        *possession = shown;
+    }
+    body
+}
+
+/// What is said of one material of a key; `None` if it is not here.
+pub(crate) fn possession_of<R: Reseal>(
+    state: &State,
+    region: &Region,
+    key: &Key,
+    material_id: &MaterialId,
+    said: &Said<'_>,
+    reseal: &R,
+) -> Option<Box<Possession>> {
+    let material = state.material(&key.name, material_id)?;
+    let copy = key.multi_region.as_ref()?;
+    let binding = MaterialBinding {
+        key: key.name,
+        material_id: *material_id,
+        spec: key.spec,
+        origin: key.origin,
+        epoch: copy.epoch.clone(),
+        shared_revision: copy.shared_revision,
+    };
+    let tag = reseal.possession(region, &binding, material, said).ok()?;
+    Some(Box::new(Possession {
+        material_id: *material_id,
+        tag,
+    }))
+}
+
+#[allow(clippy::type_complexity)]
+pub(crate) fn record_for<R: Reseal>(
+    state: &State,
+    region: &Region,
+    peer: &PeerRegion,
+    key: &Key,
+    record: SharedRecord,
+    (replica_incarnation, creation): (Incarnation, Option<ReplicaCreation>),
+    reseal: &R,
+) -> Result<Option<ShipmentBody<R::Sealed>>, ResealError> {
+    let Some(multi_region) = &key.multi_region else {
+        return Ok(None);
+    };
+    let (chosen, complete) = match replica_incarnation {
+        // One that was lost, and has yet to say which life its copy has, or that there is none any more.
+        Incarnation::UNKNOWN => (Vec::new(), false),
+        _ => materials_for(state, key, &peer.name),
+    };
+    let materials = chosen
+        .into_iter()
+        .map(|material| seal(region, peer, key, multi_region, material, reseal))
+        .collect::<Result<_, _>>()?;
+    // Without losses and exclusions a replica has seen each of them become current.
+    let missed_some = state.generation() > 0
+        || multi_region
+            .replicas
+            .get(&peer.name)
+            .is_some_and(|replica| replica.excluded);
+    let known_materials = state.materials_of(key.name, 0).filter(|_| missed_some);
+    Ok(Some(ShipmentBody::Record {
+        record: Box::new(record),
+        replica_incarnation,
+        materials,
+        complete,
+        possession: None,
+        known_materials: known_materials.map(|m| known(m)).collect(),
+        creation,
+        proofs: multi_region.proofs.clone(),
+    }))
+}
+
+fn known(material: &Material) -> KnownMaterial {
+    KnownMaterial {
+        material_id: material.material_id,
+        rotation_date: material.rotation_date,
+        rotation_kind: material.rotation_kind,
+    }
+}
+
+/// Materials for one shipment in the order in which they were made, and whether they are all that the peer lacks. The
+/// current and the prepared one are among them before any other, because the record cannot be adopted without them.
+fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<&'a Arc<Material>>, bool) {
+    // Who gets the role takes it that its giver has all. One that was lost may have imported material of its own from that time.
+    let replica = key.multi_region.as_ref().and_then(|copy| copy.replicas.get(peer));
+    let is_unsure =
+        key.origin == KeyOrigin::External && replica.is_some_and(|replica| replica.acknowledged.is_none());
+    let missing: Vec<&Arc<Material>> = state
+        .materials_of(key.name, 0)
+        .filter(|material| is_unsure || !material.held_by.contains(peer))
+        .collect();
+    if missing.len() <= MATERIALS_PER_SHIPMENT_MAX {
+        return (missing, true);
+    }
+    let pending = key.rotation.pending.as_ref().map(|p| p.material_id);
+    let (mut chosen, others): (Vec<_>, Vec<_>) = missing
+        .into_iter()
+        .partition(|m| Some(m.material_id) == key.current_material || Some(m.material_id) == pending);
+    let room = MATERIALS_PER_SHIPMENT_MAX.saturating_sub(chosen.len());
+    chosen.extend(others.into_iter().take(room));
+    chosen.sort_by_key(|m| m.sequence);
+    (chosen, false)
+}
+
+fn seal<R: Reseal>(
+    region: &Region,
+    peer: &PeerRegion,
+    key: &Key,
+    multi_region: &MultiRegion,
+    material: &Material,
+    reseal: &R,
+) -> Result<MaterialInRecord<R::Sealed>, ResealError> {
+    let binding = MaterialBinding {
+        key: key.name,
+        material_id: material.material_id,
+        spec: key.spec,
+        origin: key.origin,
+        epoch: multi_region.epoch.clone(),
+        shared_revision: multi_region.shared_revision,
+    };
+    Ok(MaterialInRecord {
+        material_id: material.material_id,
+        rotation_date: material.rotation_date,
+        rotation_kind: material.rotation_kind,
+        material: reseal.seal(region, peer, &binding, material)?,
+    })
+}
+
+pub(crate) fn imports_body<S>(state: &State, peer: &RegionName, key: &Key) -> Option<ShipmentBody<S>> {
+    let copy = key.multi_region.as_ref()?;
+    let told = key.origin == KeyOrigin::External && copy.role == Role::Replica && copy.epoch.region == *peer;
+    told.then(|| ShipmentBody::MaterialsImported {
+        incarnation: copy.incarnation,
+        revision: key.revisions.material,
+        materials: materials_with_bytes(state, &key.name),
+    })
+}
+
+pub(crate) fn gone_body<S>(state: &State, peer: &RegionName, key: &KeyName) -> Option<ShipmentBody<S>> {
+    let tombstone = state.tombstone(key)?;
+    (tombstone.tell.as_ref() == Some(peer)).then_some(ShipmentBody::ReplicaGone {
+        incarnation: tombstone.incarnation,
+    })
+}

@@ -1,0 +1,175 @@
+//! Applies a replica's receipt for the primary's record.
+//!
+//! A receipt counts only for the incarnation of the replica that it names, and only as far as the record that
+//! it acknowledges is still current.
+
+use super::materials::{holds_all, note_materials_held};
+use super::replica_set::{remove_replica, resume_as_primary};
+use super::rotation::complete_rotation_if_held;
+use super::shared_change::shared_change;
+use crate::fault_injection::{Fault, is_planted};
+use crate::feature_level::{KEPT_PROOFS_LEVEL, SUCCESSION_LEVEL};
+use crate::limits::HANDOVER_PROOFS_MAX;
+use crate::model::key::Key;
+use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, ReplicaPhase, Role};
+use crate::model::protocol_text::{RetryReason, StoredReason};
+use crate::model::rows::{Region, Row, RowKey};
+use crate::multi_region::outbox::push_back;
+use crate::rules::keys::count_authz_change;
+use crate::vocabulary::RegionName;
+use crate::{Changes, Proposal, State};
+use std::sync::Arc;
+
+pub(crate) fn note_answer(
+    state: &State,
+    region: &Region,
+    proposal: &Proposal,
+    receipt: &Receipt,
+    stamp: &RecordStamp,
+    changes: &mut Changes,
+) {
+    let Some(key) = state
+        .key(&receipt.key)
+        .filter(|key| concerns_replica(key, receipt))
+    else {
+        return;
+    };
+    let is_current = key.multi_region.as_ref().is_some_and(|m| m.stamp() == *stamp);
+    match &receipt.outcome {
+        AcceptOutcome::Gone { incarnation } if *incarnation == receipt.incarnation => {
+            remove_replica(state, changes, region, key, &receipt.from, proposal.time);
+        }
+        AcceptOutcome::HandoverDeclined { epoch_counter, .. } => {
+            take_back_handover(state, region, receipt, *epoch_counter, key, changes);
+        }
+        AcceptOutcome::Refused { .. } if is_current => {
+            let reason = StoredReason::from_receipt(receipt);
+            push_back(state, &receipt.from, &key.name.into(), reason, changes);
+        }
+        AcceptOutcome::Adopted { stamp: held } => {
+            note_holding(
+                state,
+                proposal,
+                receipt,
+                Some(held),
+                is_current,
+                (**key).clone(),
+                changes,
+            );
+        }
+        AcceptOutcome::Stale { .. } => {
+            note_holding(
+                state,
+                proposal,
+                receipt,
+                None,
+                is_current,
+                (**key).clone(),
+                changes,
+            );
+        }
+        _ => {}
+    }
+}
+
+/// Only a primary ships records, and only the life it knows may answer for the replica.
+fn concerns_replica(key: &Key, receipt: &Receipt) -> bool {
+    key.multi_region
+        .as_ref()
+        .filter(|m| m.role == Role::Primary)
+        .and_then(|m| m.replicas.get(&receipt.from))
+        .is_some_and(|replica| replica.incarnation == receipt.incarnation || is_planted(Fault::OldLivesCount))
+}
+
+fn take_back_handover(
+    state: &State,
+    region: &Region,
+    receipt: &Receipt,
+    epoch_counter: u64,
+    held: &Key,
+    changes: &mut Changes,
+) {
+    let is_ours = held
+        .multi_region
+        .as_ref()
+        .and_then(|m| m.handover.as_ref())
+        .is_some_and(|h| h.target == receipt.from && h.epoch.counter == epoch_counter);
+    if is_ours {
+        let mut key = held.clone();
+        resume_as_primary(&mut key, region);
+        let replicas = key.multi_region.as_mut().map(|copy| &mut copy.replicas);
+        if let Some(target) = replicas.and_then(|replicas| replicas.get_mut(&receipt.from))
+            && state.has_level(SUCCESSION_LEVEL)
+        {
+            target.declined = Some(StoredReason::from_receipt(receipt));
+        }
+        count_authz_change(held, &mut key);
+        shared_change(state, changes, key);
+    }
+}
+
+/// Notes the materials that the replica holds, and whether it is current. `adopted` is the record it holds now, if it
+/// took the one that is answered.
+fn note_holding(
+    state: &State,
+    proposal: &Proposal,
+    receipt: &Receipt,
+    adopted: Option<&RecordStamp>,
+    is_current: bool,
+    mut key: Key,
+    changes: &mut Changes,
+) {
+    let progressed = note_materials_held(state, receipt, changes);
+    let took_it = adopted.is_some() && adopted == receipt.stamp.as_ref();
+    if took_it {
+        note_acknowledged(state, &mut key, &receipt.from, receipt.stamp.as_ref());
+    }
+    let settled = is_current && took_it && receipt.complete && holds_all(state, changes, &key, &receipt.from);
+    let mut returns = false;
+    if settled {
+        changes.remove(RowKey::Outbox(receipt.from.clone(), key.name.into()));
+        returns = settle(&mut key, &receipt.from);
+    } else if is_current && !progressed {
+        let reason = RetryReason::ReplicaNotCurrent.into();
+        push_back(state, &receipt.from, &key.name.into(), reason, changes);
+    }
+    if complete_rotation_if_held(state, changes, &mut key, proposal.time) || returns {
+        shared_change(state, changes, key);
+    } else {
+        changes.put(Row::Key(Arc::new(key)));
+    }
+}
+
+/// Proofs are needed no longer once every replica has acknowledged a record of this epoch.
+fn note_acknowledged(state: &State, key: &mut Key, peer: &RegionName, stamp: Option<&RecordStamp>) {
+    let Some(multi_region) = &mut key.multi_region else {
+        return;
+    };
+    if let Some(replica) = multi_region.replicas.get_mut(peer) {
+        replica.acknowledged = replica.acknowledged.take().max(stamp.cloned());
+    }
+    let epoch = &multi_region.epoch;
+    let all_know_epoch = multi_region
+        .replicas
+        .values()
+        .all(|replica| replica.acknowledged.as_ref().is_some_and(|s| s.epoch == *epoch));
+    // Those that were given up have not acknowledged it; they are not waited for for ever.
+    // One that has received its notice may still claim the role. It is then counted again, and needs the
+    // proofs to follow.
+    let may_return = !multi_region.lost_copies.is_empty() && state.has_level(KEPT_PROOFS_LEVEL);
+    let are_needed = !multi_region.abandoned.is_empty() || may_return;
+    let are_kept = are_needed && multi_region.proofs.len() < HANDOVER_PROOFS_MAX / 2;
+    if all_know_epoch && multi_region.handover.is_none() && !are_kept {
+        multi_region.proofs.clear();
+    }
+}
+
+/// The replica has all there is. Says whether rotations had gone on without it until now.
+fn settle(key: &mut Key, peer: &RegionName) -> bool {
+    let replica = key.multi_region.as_mut().and_then(|m| m.replicas.get_mut(peer));
+    replica.is_some_and(|replica| {
+        replica.phase = ReplicaPhase::Active;
+        replica.creation = None;
+        std::mem::take(&mut replica.excluded)
+    })
+}

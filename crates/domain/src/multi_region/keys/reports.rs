@@ -1,0 +1,212 @@
+//! A replica's reports to its primary: that the replica was deleted, and which imported materials it holds.
+
+use super::incoming::refused;
+use super::replica_set::remove_replica;
+use crate::feature_level::FORGOTTEN_LEVEL;
+use crate::limits::IMPORTED_MATERIALS_PER_KEY_MAX;
+use crate::model::key::{Key, WrappedMaterial};
+use crate::model::multi_region::{AcceptOutcome, MultiRegion, Receipt, Role, Shipment};
+use crate::model::protocol_text::{RetryReason, StoredReason};
+use crate::model::rows::{Region, Row, RowKey};
+use crate::multi_region::outbox::{mark_dirty, push_back};
+use crate::rules::keys::replace_key;
+use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName, Timestamp};
+use crate::{Changes, Effect, State};
+use std::sync::Arc;
+
+/// Sees to it that the recorded primary is told which bytes are here, if `key` is a replica of an imported key. The
+/// revision is raised each time: a receipt that is still on its way then settles nothing of what is said from now on.
+pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key) {
+    if key.origin != KeyOrigin::External {
+        return;
+    }
+    let Some(copy) = key.multi_region.as_ref().filter(|m| m.role == Role::Replica) else {
+        return;
+    };
+    // A region that was restored may be told what it had decided itself.
+    if state
+        .region()
+        .is_some_and(|region| region.name == copy.epoch.region)
+    {
+        return;
+    }
+    // No primary counts a copy from a backup that was let go. Should one ship its record after all, it is told then.
+    let has_asked = copy
+        .succession
+        .as_ref()
+        .is_some_and(|succession| succession.claims);
+    if has_asked && (!state.is_orphan(copy) || key.was_destroyed()) && state.has_level(FORGOTTEN_LEVEL) {
+        return;
+    }
+    mark_dirty(state, changes, &copy.epoch.region, key.name.into());
+    key.revisions.material = key.revisions.material.saturating_add(1);
+}
+
+pub(crate) fn note_replica_gone(
+    state: &State,
+    region: &Region,
+    shipment: &Shipment<WrappedMaterial>,
+    incarnation: Incarnation,
+    time: Timestamp,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let Some(key) = state.key(&shipment.key) else {
+        let recorded = state.tombstone(&shipment.key).map(|t| &t.stamp.epoch.region);
+        return match recorded {
+            Some(primary) if *primary != region.name && *primary != shipment.from => {
+                AcceptOutcome::NotPrimary {
+                    primary: primary.clone(),
+                }
+            }
+            _ => AcceptOutcome::GoneNoted,
+        };
+    };
+    let Some(multi_region) = &key.multi_region else {
+        return AcceptOutcome::GoneNoted;
+    };
+    if state.is_orphan(multi_region) {
+        return refused("the primary's region is lost");
+    }
+    if multi_region.role == Role::Replica {
+        return not_primary(multi_region, shipment);
+    }
+    let known = multi_region.replicas.get(&shipment.from);
+    if known.is_some_and(|replica| replica.incarnation == incarnation) {
+        remove_replica(state, changes, region, key, &shipment.from, time);
+    }
+    AcceptOutcome::GoneNoted
+}
+
+/// What a replica's region says of the imported bytes it has.
+pub(crate) struct ImportsWord<'a> {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) revision: u64,
+    pub(crate) materials: &'a [MaterialId],
+}
+
+/// Notes it on the primary, unless a newer word of the same life has been noted. It speaks for that replica only.
+pub(crate) fn note_imports(
+    state: &State,
+    shipment: &Shipment<WrappedMaterial>,
+    word: &ImportsWord<'_>,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    if word.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
+        return refused("the shipment is over its limits");
+    }
+    let held = state
+        .key(&shipment.key)
+        .filter(|key| key.origin == KeyOrigin::External);
+    let Some((key, multi_region)) = held.and_then(|key| Some((key, key.multi_region.as_ref()?))) else {
+        return refused("no imported multi-Region key of that id is here");
+    };
+    if state.is_orphan(multi_region) {
+        return refused("the primary's region is lost");
+    }
+    if multi_region.role == Role::Replica {
+        return not_primary(multi_region, shipment);
+    }
+    let replica = multi_region
+        .replicas
+        .get(&shipment.from)
+        .filter(|replica| replica.incarnation == word.incarnation);
+    let Some(replica) = replica else {
+        return refused("that life of the replica is not known here");
+    };
+    let revision = word.revision;
+    if revision >= replica.imports_revision {
+        set_imported_in(state, key, &shipment.from, word.materials, changes);
+        replace_key(changes, key, |key| {
+            let replica = key
+                .multi_region
+                .as_mut()
+                .and_then(|m| m.replicas.get_mut(&shipment.from));
+            if let Some(replica) = replica {
+                replica.imports_revision = revision;
+            }
+        });
+    }
+    AcceptOutcome::ImportsNoted { revision }
+}
+
+fn set_imported_in(
+    state: &State,
+    key: &Key,
+    from: &RegionName,
+    materials: &[MaterialId],
+    changes: &mut Changes,
+) {
+    for material in state.materials_of(key.name, 0) {
+        let mut after = material.as_ref().clone();
+        if let Some(imported) = &mut after.imported {
+            if materials.contains(&material.material_id) {
+                imported.imported_in.insert(from.clone());
+            } else {
+                imported.imported_in.remove(from);
+            }
+        }
+        if after != **material {
+            changes.put(Row::Material(Arc::new(after)));
+        }
+    }
+}
+
+fn not_primary(held: &MultiRegion, shipment: &Shipment<WrappedMaterial>) -> AcceptOutcome {
+    if held.epoch.region == shipment.from {
+        return refused("the sender is the recorded primary");
+    }
+    AcceptOutcome::NotPrimary {
+        primary: held.epoch.region.clone(),
+    }
+}
+
+/// The recorded primary has been told that a replica's life ended here, or knows who is primary now.
+pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, changes: &mut Changes) {
+    let Some(tombstone) = state
+        .tombstone(&receipt.key)
+        .filter(|t| t.tell.as_ref() == Some(&receipt.from) && t.incarnation == receipt.incarnation)
+    else {
+        return;
+    };
+    let mut tombstone = (**tombstone).clone();
+    match &receipt.outcome {
+        AcceptOutcome::GoneNoted => tombstone.tell = None,
+        // It may never know who has the role. Whoever has got it since ships its record here, and hears of the end in the answer.
+        _ if state.may_have_forgotten(&receipt.from, &tombstone.stamp.epoch) => tombstone.tell = None,
+        AcceptOutcome::NotPrimary { primary } if *primary != region.name && state.peer(primary).is_some() => {
+            changes.effect(Effect::Ship {
+                peer: primary.clone(),
+            });
+            tombstone.tell = Some(primary.clone());
+        }
+        _ => return,
+    }
+    changes.put(Row::Tombstone(Arc::new(tombstone)));
+}
+
+/// The recorded primary has been told which imported bytes are here, or does not take it now.
+pub(crate) fn note_imports_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
+    let Some(key) = state.key(&receipt.key) else {
+        return;
+    };
+    let tells = key.multi_region.as_ref().is_some_and(|m| {
+        m.role == Role::Replica && m.epoch.region == receipt.from && m.incarnation == receipt.incarnation
+    });
+    if !tells {
+        return;
+    }
+    match &receipt.outcome {
+        AcceptOutcome::ImportsNoted { revision } if *revision == key.revisions.material => {
+            changes.remove(RowKey::Outbox(receipt.from.clone(), key.name.into()));
+        }
+        AcceptOutcome::Refused { .. } => {
+            let reason = StoredReason::from_receipt(receipt);
+            push_back(state, &receipt.from, &key.name.into(), reason, changes);
+        }
+        AcceptOutcome::NotPrimary { primary } => {
+            let reason = RetryReason::OtherPrimary(primary).into();
+            push_back(state, &receipt.from, &key.name.into(), reason, changes);
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,61 @@
+//! Queues keys again for a peer that was paired again or restored.
+
+use super::reports::report_imports;
+use crate::feature_level::NEW_LIFE_LEVEL;
+use crate::model::key::Key;
+use crate::model::multi_region::Role;
+use crate::model::rows::Row;
+use crate::multi_region::outbox::mark_dirty;
+use crate::vocabulary::{KeyOrigin, RegionName};
+use crate::{Changes, State};
+use std::sync::Arc;
+
+/// A restored region counts from an older revision on; what it says is taken up anew, and what its former life had acknowledged does
+/// not count.
+pub(crate) fn forget_receipts(state: &State, changes: &mut Changes, held: &Key, peer: &RegionName) {
+    let mut key = held.clone();
+    if let Some(replica) = key.multi_region.as_mut().and_then(|m| m.replicas.get_mut(peer)) {
+        replica.imports_revision = 0;
+        if state.has_level(NEW_LIFE_LEVEL) {
+            replica.acknowledged = None;
+        }
+    }
+    if key != *held {
+        changes.put(Row::Key(Arc::new(key)));
+    }
+}
+
+/// Makes dirty what `peer` may not have of `key`: the record, if it is a replica of a primary here; which bytes are here,
+/// if it is the primary of an imported key.
+pub(crate) fn mark_dirty_if_told(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
+    let Some(copy) = &key.multi_region else {
+        return;
+    };
+    match copy.role {
+        Role::Primary if copy.told().any(|region| region == peer) => {
+            mark_dirty(state, changes, peer, key.name.into())
+        }
+        Role::Replica if key.origin == KeyOrigin::External && copy.epoch.region == *peer => {
+            let mut key = key.clone();
+            report_imports(state, changes, &mut key);
+            changes.put(Row::Key(Arc::new(key)));
+        }
+        _ => {}
+    }
+}
+
+/// A region is paired again: it is told of the keys that go on, or have ended, without its replicas.
+pub(crate) fn tell_of_ends(state: &State, changes: &mut Changes, peer: &RegionName) {
+    for key in state.keys() {
+        let copy = key.multi_region.as_ref();
+        if copy.is_some_and(|copy| copy.role == Role::Primary && copy.abandoned.contains_key(peer)) {
+            mark_dirty(state, changes, peer, key.name.into());
+        }
+    }
+    let ended = state.tombstones.values();
+    for tombstone in ended.filter(|ended| ended.abandoned.contains_key(peer)) {
+        if state.key(&tombstone.key).is_none() {
+            mark_dirty(state, changes, peer, tombstone.key.into());
+        }
+    }
+}

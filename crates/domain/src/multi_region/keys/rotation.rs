@@ -1,0 +1,121 @@
+//! Two-phase rotation: prepared material encrypts only once every replica has said that it holds it.
+
+use crate::fault_injection::{Fault, is_planted};
+use crate::model::key::{Key, KeyName, Material};
+use crate::model::multi_region::{MultiRegion, Replica, Role};
+use crate::rules::materials::material_after;
+use crate::rules::rotation::complete_pending;
+use crate::state::copies::last_holders;
+use crate::vocabulary::{KeyOrigin, RegionName, Timestamp};
+use crate::{Changes, State};
+use std::collections::BTreeSet;
+
+/// Makes the prepared material of `key` current if every replica, those still Creating included, holds it. Says
+/// whether it did; the caller then writes the key as a change of shared state.
+///
+/// `time` is shown as the rotation date. Called wherever a holding is acknowledged or a replica leaves the set.
+pub(crate) fn complete_rotation_if_held(
+    state: &State,
+    changes: &mut Changes,
+    key: &mut Key,
+    time: Timestamp,
+) -> bool {
+    let Some(pending) = key.rotation.pending.clone() else {
+        return false;
+    };
+    let Some(material) = material_after(state, changes, &key.name, &pending.material_id) else {
+        return false;
+    };
+    let copy = key.multi_region.as_ref();
+    let is_held = copy.is_none_or(|copy| is_held_where_needed(state, copy, &material))
+        || is_planted(Fault::RotationsWaitForNobody);
+    if is_held {
+        complete_pending(state, changes, key, time);
+    }
+    is_held
+}
+
+/// Whether every replica that a rotation waits for holds the material. Where one is excluded another must hold it: what encrypts
+/// is in two regions, unless one was lost.
+pub(crate) fn is_held_where_needed(state: &State, copy: &MultiRegion, material: &Material) -> bool {
+    let holds = |region: &RegionName| material.held_by.contains(region);
+    let mut replicas = copy.replicas.iter();
+    let mut excluded = copy.replicas.values().filter(|replica| replica.excluded);
+    replicas.all(|(region, replica)| holds(region) || is_not_waited_for(state, region, replica))
+        && (excluded.next().is_none()
+            || copy.replicas.keys().any(holds)
+            || is_planted(Fault::ExclusionsLeaveOneHolder))
+}
+
+fn is_not_waited_for(state: &State, region: &RegionName, replica: &Replica) -> bool {
+    replica.excluded || state.is_away(region)
+}
+
+/// The regions that may hold material of a key which never came here: rotations go on without a copy that is excluded or named lost, and it
+/// may not know that yet. Only a primary that no council can replace is sure to have all.
+pub fn may_hold_more<'a>(state: &'a State, key: &'a Key) -> BTreeSet<&'a RegionName> {
+    let copy = key
+        .multi_region
+        .iter()
+        .filter(|_| !state.has_role(key) || state.is_council_member());
+    let others = copy.flat_map(|copy| last_holders(copy).chain(copy.replicas.keys()));
+    others.filter(|region| state.peer(region).is_some()).collect()
+}
+
+/// Whether another region has acknowledged holding all materials of the key, of an imported key their bytes. False for
+/// a key of one region, and on a replica of an imported key, which is not told what other regions have.
+pub fn is_protected(state: &State, key: &KeyName) -> bool {
+    let Some((held, multi_region)) = state.key(key).and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
+        return false;
+    };
+    match multi_region.role {
+        // Whatever a complete replica holds came from the primary's region.
+        Role::Replica => held.origin != KeyOrigin::External && !multi_region.creating,
+        Role::Primary => multi_region
+            .replicas
+            .keys()
+            .any(|region| state.materials_of(*key, 0).all(|m| has_bytes_of(region, m))),
+    }
+}
+
+/// Whether that region has said that it has the material itself.
+fn has_bytes_of(region: &RegionName, material: &Material) -> bool {
+    match &material.imported {
+        None => material.held_by.contains(region),
+        Some(imported) => imported.imported_in.contains(region),
+    }
+}
+
+/// The replicas that have not acknowledged the prepared material, on the primary; empty without a rotation under way. Of
+/// an imported key, those into which the waiting material has not been imported.
+pub fn rotation_blocked_by(state: &State, key: &KeyName) -> Vec<RegionName> {
+    let Some(held) = state.key(key) else {
+        return Vec::new();
+    };
+    let prepared = held
+        .rotation
+        .pending
+        .as_ref()
+        .map(|pending| pending.material_id)
+        .or(held.imported_pending())
+        .and_then(|id| state.material(key, &id));
+    let (Some(material), Some(multi_region)) = (prepared, held.multi_region.as_ref()) else {
+        return Vec::new();
+    };
+    if multi_region.role == Role::Replica {
+        return Vec::new();
+    }
+    let is_alone = !multi_region
+        .replicas
+        .keys()
+        .any(|region| has_bytes_of(region, material));
+    let waits_for = |region: &RegionName, replica: &Replica| {
+        material.imported.is_some()
+            || !is_not_waited_for(state, region, replica)
+            || (replica.excluded && is_alone)
+    };
+    let replicas = multi_region.replicas.iter();
+    let missing =
+        replicas.filter(|(region, replica)| !has_bytes_of(region, material) && waits_for(region, replica));
+    missing.map(|(region, _)| region.clone()).collect()
+}

@@ -1,0 +1,98 @@
+//! The outbox: the records that each peer has yet to acknowledge, and the back-off after a refusal.
+
+use crate::model::identity::IdentityId;
+use crate::model::multi_region::RecordId;
+use crate::model::protocol_text::StoredReason;
+use crate::model::rows::{OutboxRow, Refusal, Row, RowKey};
+use crate::vocabulary::{RegionName, Timestamp};
+use crate::{Changes, Effect, State};
+use std::sync::Arc;
+
+/// First back-off after a refusal, in milliseconds of log time; it doubles with each refusal in a row.
+const BACK_OFF_FIRST_MS: u64 = 1_000;
+
+/// Longest back-off, in milliseconds of log time.
+const BACK_OFF_MAX_MS: u64 = 300_000;
+
+/// Makes one outbox row dirty and asks the leader to ship. A row that is dirty already keeps the time since which it
+/// is, so that the lag shown is true; an earlier refusal is forgotten, because it answered another record.
+pub(crate) fn mark_dirty(state: &State, changes: &mut Changes, peer: &RegionName, record: RecordId) {
+    let row_key = RowKey::Outbox(peer.clone(), record);
+    let since = match changes.pending(&row_key) {
+        Some(Some(Row::Outbox(row))) => row.since,
+        Some(_) => state.log_time(),
+        None => state
+            .outbox_row(peer, &record)
+            .map_or(state.log_time(), |row| row.since),
+    };
+    changes.put(Row::Outbox(Arc::new(OutboxRow {
+        peer: peer.clone(),
+        record,
+        since,
+        refusal: None,
+    })));
+    changes.effect(Effect::Ship { peer: peer.clone() });
+}
+
+/// A refusal is a state with a back-off, not a loss: the row stays dirty.
+pub(crate) fn push_back(
+    state: &State,
+    peer: &RegionName,
+    record: &RecordId,
+    reason: StoredReason,
+    changes: &mut Changes,
+) {
+    let Some(row) = state.outbox_row(peer, record) else {
+        return;
+    };
+    let count = row.refusal.as_ref().map_or(0, |r| r.count).saturating_add(1);
+    let doublings = count.saturating_sub(1).min(16);
+    let back_off_ms = (BACK_OFF_FIRST_MS << doublings).min(BACK_OFF_MAX_MS);
+    changes.put(Row::Outbox(Arc::new(OutboxRow {
+        refusal: Some(Refusal {
+            reason,
+            count,
+            retry_after: state.log_time().plus_ms(back_off_ms),
+        }),
+        ..(**row).clone()
+    })));
+}
+
+/// Records that are to be shipped to `peer` at `now`, keys first, each kind in the order of ids: dirty rows whose back-off is over, and replicas whose
+/// end that peer is to be told. An access key waits until the peer has its account, which it would miss otherwise.
+pub fn due<'a>(
+    state: &'a State,
+    peer: &'a RegionName,
+    now: Timestamp,
+) -> impl Iterator<Item = RecordId> + use<'a> {
+    let dirty = state
+        .outbox_of(peer, None)
+        .filter(move |row| row.refusal.as_ref().is_none_or(|r| r.retry_after <= now))
+        .filter(move |row| !waits_for_account(state, peer, &row.record))
+        .map(|row| row.record);
+    let ended = state
+        .tombstones_to_tell()
+        .filter(move |t| t.tell.as_ref() == Some(peer) && state.key(&t.key).is_none())
+        .map(|t| RecordId::Key(t.key));
+    dirty.chain(ended)
+}
+
+pub(crate) fn waits_for_account(state: &State, peer: &RegionName, record: &RecordId) -> bool {
+    let RecordId::Identity(IdentityId::AccessKey(id)) = record else {
+        return false;
+    };
+    state.access_key(id).is_some_and(|row| {
+        let account = IdentityId::Account(row.principal.account());
+        state.outbox_row(peer, &account.into()).is_some()
+    })
+}
+
+/// The earliest log time at which something refused by `peer` may be shipped again. A driver that waits for it sees
+/// to it that a Pulse moves log time.
+pub fn next_retry(state: &State, peer: &RegionName) -> Option<Timestamp> {
+    state
+        .outbox_of(peer, None)
+        .filter_map(|row| row.refusal.as_ref())
+        .map(|refusal| refusal.retry_after)
+        .min()
+}

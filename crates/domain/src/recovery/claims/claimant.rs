@@ -1,0 +1,171 @@
+//! The claimant's side: starts a claim, and takes the primary role once every elector has yielded.
+
+use super::eligibility::{can_take, copies_left, is_last, may_withdraw_yield, to_be_asked};
+use crate::council::electors::{electors, electors_of, taken_epoch, yielded_epoch};
+use crate::fault_injection::{Fault, is_planted};
+use crate::feature_level::{GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
+use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT};
+use crate::model::key::{Deletion, DeletionDeadline, Key};
+use crate::model::multi_region::{HandoverProof, Role};
+use crate::model::recovery::Succession;
+use crate::model::rows::{Region, Row, RowKey};
+use crate::multi_region::keys::materials::known_to_hold;
+use crate::multi_region::keys::replica_set::standing_of;
+use crate::multi_region::keys::rotation::complete_rotation_if_held;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::multi_region::outbox::mark_dirty;
+use crate::recovery::rolled_back::note_taking;
+use crate::rules::keys::{count_authz_change, start_waiting_period};
+use crate::state::copies::present_succession;
+use crate::vocabulary::{RegionName, Timestamp};
+use crate::{Changes, State};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Claims the primary role of an orphan here, and takes it at once where nobody is to be asked. The caller has seen that this
+/// copy may ([`crate::recovery::claims::eligibility::may_claim`]).
+pub(crate) fn claim(state: &State, region: &Region, held: &Key, time: Timestamp, changes: &mut Changes) {
+    let begun = present_succession(state, held).cloned();
+    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
+    succession.claims = true;
+    succession.abstains = !can_take(state, held);
+    succession
+        .yielded_to
+        .retain(|other| !may_withdraw_yield(state, held, other));
+    let others = to_be_asked(state, held, &succession);
+    for asked in electors(state).into_iter().chain(&others) {
+        mark_dirty(state, changes, asked, held.name.into());
+    }
+    go_on(state, region, held, succession, time, changes);
+}
+
+/// Sees to it that everybody who has not yielded is asked, after a copy that claims the role has followed a newer record.
+pub(crate) fn ask_on(state: &State, changes: &mut Changes, key: &Key) {
+    let Some(succession) = present_succession(state, key).filter(|succession| succession.claims) else {
+        return;
+    };
+    for elector in electors(state) {
+        if !succession.yielded_by.contains_key(elector) && !is_planted(Fault::ClaimsAreSentOnce) {
+            mark_dirty(state, changes, elector, key.name.into());
+        }
+    }
+}
+
+/// Writes where the copy stands, or makes it the primary once everybody has yielded.
+pub(super) fn go_on(
+    state: &State,
+    region: &Region,
+    held: &Key,
+    succession: Succession,
+    time: Timestamp,
+    changes: &mut Changes,
+) {
+    let has_yielded = |elector: &&RegionName| succession.yielded_by.contains_key(*elector);
+    let has_all = match is_planted(Fault::OneYieldIsEnough) {
+        true => electors(state).iter().any(has_yielded),
+        false => electors(state).iter().all(has_yielded),
+    };
+    let takes = succession.would_take() || is_last(state, region, held, &succession);
+    if has_all && succession.claims && takes {
+        return take(state, region, held, &succession, time, changes);
+    }
+    let mut key = held.clone();
+    if let Some(copy) = &mut key.multi_region {
+        let decider = &copy.epoch.region;
+        let has_a_say = state.is_member(decider) || state.peer(decider).is_none();
+        if has_all && succession.claims && copy.unconfirmed && !state.has_lost_primary(copy) && has_a_say {
+            // Nobody has the key any more, nor knows what became of this copy.
+            return let_go(state, held, succession, (time, false), changes);
+        }
+        copy.unconfirmed &= !(has_all && succession.claims);
+        copy.succession = Some(succession);
+    }
+    changes.put(Row::Key(Arc::new(key)));
+}
+
+/// A copy from a backup that is not wanted any more: its key, or its replica here, was deleted since. It goes after a waiting
+/// period, its own if it has one: whoever says so may be wrong.
+pub(super) fn let_go(
+    state: &State,
+    held: &Key,
+    succession: Succession,
+    (time, is_final): (Timestamp, bool),
+    changes: &mut Changes,
+) {
+    let mut key = held.clone();
+    if let Some(copy) = &mut key.multi_region {
+        copy.unconfirmed = false;
+        copy.handover = None;
+        copy.succession = Some(succession);
+    }
+    let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time);
+    key.deletion.get_or_insert(deletion).is_final |= is_final;
+    if is_final {
+        // A primary that was waiting for its replicas: they are gone.
+        start_waiting_period(&mut key, time);
+    }
+    for peer in state.peers() {
+        changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
+    }
+    count_authz_change(held, &mut key);
+    changes.put(Row::Key(Arc::new(key)));
+}
+
+fn take(
+    state: &State,
+    region: &Region,
+    held: &Key,
+    succession: &Succession,
+    time: Timestamp,
+    changes: &mut Changes,
+) {
+    let mut key = held.clone();
+    let resolution = state.resolution(succession.resolution);
+    let taker = resolution.and_then(|resolution| resolution.motion.member(&region.name));
+    let (Some(copy), Some((resolution, taker))) = (&mut key.multi_region, resolution.zip(taker)) else {
+        return;
+    };
+    let epoch = taken_epoch(resolution, taker);
+    let electors = electors_of(state, resolution, &region.name);
+    let yields = electors.filter_map(|elector| {
+        Some(HandoverProof {
+            from: yielded_epoch(resolution, elector),
+            to: epoch.clone(),
+            signature: succession.yielded_by.get(&elector.region)?.signature.clone(),
+        })
+    });
+    let (lives, lost) = copies_left(copy, &region.name, succession);
+    if !resolution.motion.founders.is_empty() {
+        copy.lost_copies.extend(lost);
+    }
+    note_taking(state, held, copy);
+    let alone = resolution.motion.is_unfenced() && state.has_level(GIVEN_UP_LEVEL);
+    copy.taken_alone = alone.then_some(resolution.digest);
+    copy.role = Role::Primary;
+    copy.epoch = epoch.clone();
+    copy.epoch_promised = copy.epoch_promised.max(copy.epoch.counter);
+    copy.replicas = standing_of(lives.iter().map(|(name, life)| (name, *life)), &copy.excluded());
+    copy.handover = None;
+    copy.succession = None;
+    copy.unconfirmed = false;
+    // What has not come by now is nowhere.
+    copy.creating = false;
+    copy.proofs.extend(yields);
+    let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
+    copy.proofs.drain(..surplus);
+    // It was to be destroyed from here on, but not from when on it claimed the role.
+    if let Some(deletion) = key.deletion.as_mut().filter(|_| !lives.is_empty()) {
+        deletion.deadline = DeletionDeadline::AwaitingReplicas;
+        deletion.shown_date = None;
+    }
+    if lives.is_empty() && state.has_level(NEW_LIFE_LEVEL) {
+        start_waiting_period(&mut key, time);
+    }
+    count_authz_change(held, &mut key);
+    known_to_hold(state, changes, &key, &BTreeSet::new());
+    for peer in state.peers() {
+        changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
+    }
+    complete_rotation_if_held(state, changes, &mut key, time);
+    shared_change(state, changes, key);
+}

@@ -1,0 +1,154 @@
+//! Decides whether an orphan may claim or take the primary role, and which regions it must query.
+
+use crate::State;
+use crate::council::electors::{electors, goes_before};
+use crate::feature_level::{FOUNDING_LEVEL, MUTUAL_YIELD_LEVEL, TAKES_LATER_LEVEL, YIELDS_LAST_LEVEL};
+use crate::model::key::Key;
+use crate::model::multi_region::{MultiRegion, Role};
+use crate::model::recovery::Succession;
+use crate::model::rows::Region;
+use crate::state::copies::{last_holders, present_succession};
+use crate::vocabulary::{Incarnation, RegionName};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Succession {
+    /// Nothing claimed and nothing yielded yet under the newest resolution.
+    pub(crate) fn begin(state: &State, copy: Option<&MultiRegion>) -> Self {
+        let last = copy.and_then(|copy| copy.succession.as_ref());
+        let yielded = last.map_or(0, |last| match last.yielded_to.is_empty() {
+            true => last.yielded_before,
+            false => last.resolution,
+        });
+        Self {
+            resolution: state.generation(),
+            yielded_before: if state.has_level(YIELDS_LAST_LEVEL) {
+                yielded
+            } else {
+                0
+            },
+            claims: false,
+            abstains: false,
+            yielded_to: BTreeSet::new(),
+            yielded_by: BTreeMap::new(),
+            behind: BTreeMap::new(),
+        }
+    }
+}
+
+/// Whether the copy's state allows it the primary role. One that has the role already keeps it in any state. One from a backup only
+/// asks who has it, unless it is known to be lost.
+pub(crate) fn can_take(state: &State, key: &Key) -> bool {
+    let copy = key.multi_region.as_ref();
+    if copy.is_some_and(|copy| copy.unconfirmed && !state.has_lost_primary(copy)) {
+        return false;
+    }
+    let had_it = copy.is_some_and(|copy| copy.role == Role::Primary);
+    let creating = copy.is_none_or(|copy| copy.creating);
+    had_it || (!creating && key.deletion.is_none() && !key.awaits_import())
+}
+
+/// Whether this copy may withdraw its yield to `other`, because both have yielded to each other and this
+/// region comes first in the order of succession. That is safe: `other` has yielded and comes later, so it
+/// cannot take the role.
+///
+/// Only a copy that took the role on the losing side of a split brain yields out of order like this.
+pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -> bool {
+    let is_mutual = present_succession(state, key).is_some_and(|own| own.yielded_by.contains_key(other));
+    let lost_split_brain = || key.multi_region.iter().any(|copy| state.has_given_up(copy));
+    let comes_first = || {
+        let newest = state.newest_loss().zip(state.region());
+        newest.is_some_and(|(newest, own)| goes_before(newest, &own.name, other))
+    };
+    state.has_level(MUTUAL_YIELD_LEVEL) && is_mutual && lost_split_brain() && comes_first()
+}
+
+/// Whether this region is to ask for the primary role of this orphan, and has not yet.
+pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
+    // One that could not take the role when it asked may be able to now.
+    let undecided = present_succession(state, key).is_none_or(|succession| {
+        // Those who have not yielded may have been dismissed since.
+        let has_all = || {
+            let mut electors = electors(state).into_iter();
+            electors.all(|elector| succession.yielded_by.contains_key(elector))
+        };
+        let only_waits = || state.has_level(TAKES_LATER_LEVEL) && succession.would_take() && has_all();
+        let is_able = succession.abstains && can_take(state, key);
+        let mut yielded_to = succession.yielded_to.iter();
+        let may_withdraw = yielded_to.any(|other| may_withdraw_yield(state, key, other));
+        !succession.claims
+            || is_able
+            || may_withdraw
+            || only_waits()
+            || !to_be_asked(state, key, succession).is_empty()
+    });
+    let own = state.region().map(|region| &region.name);
+    let newest = state.newest_loss().zip(own);
+    let counts = newest.is_some_and(|(newest, own)| newest.motion.member(own).is_some());
+    state.may_ask() && undecided && counts && state.is_council_member()
+}
+
+/// Whether a copy takes the role though its state does not allow that: every other copy that the key has left has yielded, and there would
+/// be no primary otherwise.
+pub(super) fn is_last(state: &State, region: &Region, held: &Key, succession: &Succession) -> bool {
+    let copy = held.multi_region.as_ref();
+    let is_wanted = copy.is_some_and(|copy| !copy.unconfirmed || state.has_lost_primary(copy));
+    is_wanted
+        && succession.is_free()
+        && state.has_level(FOUNDING_LEVEL)
+        && not_heard(state, &region.name, held, succession).next().is_none()
+}
+
+/// Regions that may have a copy, and have not yielded. One that was dismissed while it was lost has none that counts.
+fn not_heard<'a>(
+    state: &'a State,
+    own: &RegionName,
+    held: &Key,
+    succession: &'a Succession,
+) -> impl Iterator<Item = RegionName> + use<'a> {
+    let copy = held.multi_region.as_ref();
+    let others = copy.map(|copy| copies_left(copy, own, succession).0);
+    let others = others.into_iter().flat_map(BTreeMap::into_keys);
+    let is_dismissed = |region: &RegionName| state.is_away(region) && !state.is_member(region);
+    others.filter(move |region| !succession.yielded_by.contains_key(region) && !is_dismissed(region))
+}
+
+/// Whom a copy has yet to ask that takes the role only if it is the last: beyond the electors also lost regions that have returned.
+pub(crate) fn to_be_asked(state: &State, held: &Key, succession: &Succession) -> Vec<RegionName> {
+    let waits = succession.abstains && succession.is_free() && state.has_level(FOUNDING_LEVEL);
+    let Some(region) = state.region().filter(|_| waits) else {
+        return Vec::new();
+    };
+    let is_asked = |peer: &RegionName| state.outbox_row(peer, &held.name.into()).is_some();
+    let others = not_heard(state, &region.name, held, succession);
+    others
+        .filter(|other| state.peer(other).is_some() && !state.is_away(other) && !is_asked(other))
+        .collect()
+}
+
+/// The copies, each with its life as far as it is known; and the regions that should have one, and have said that they have none.
+pub(super) fn copies_left(
+    copy: &MultiRegion,
+    own: &RegionName,
+    succession: &Succession,
+) -> (BTreeMap<RegionName, Incarnation>, Vec<RegionName>) {
+    // A primary's copy is not named to its replicas. When its region returns it says which life it has.
+    let holders = last_holders(copy).map(|region| (region.clone(), Incarnation::UNKNOWN));
+    let replicas = copy
+        .replicas
+        .iter()
+        .map(|(region, replica)| (region.clone(), replica.incarnation));
+    let mut lives: BTreeMap<RegionName, Incarnation> = holders.chain(replicas).collect();
+    lives.remove(own);
+    let mut lost = Vec::new();
+    for (region, told) in &succession.yielded_by {
+        match lives.get_mut(region) {
+            Some(_) if told.incarnation == Incarnation::UNKNOWN => {
+                lives.remove(region);
+                lost.push(region.clone());
+            }
+            Some(life) => *life = told.incarnation,
+            None => {}
+        }
+    }
+    (lives, lost)
+}

@@ -1,0 +1,65 @@
+//! Builds the shipment that an orphan sends to a peer.
+
+use crate::State;
+use crate::model::key::Key;
+use crate::model::multi_region::{Role, ShipmentBody};
+use crate::model::recovery::Claim;
+use crate::model::rows::{PeerRegion, Region};
+use crate::multi_region::keys::outgoing::{possession_of, record_for, shared_record, with_possession};
+use crate::multi_region::peer_crypto::{Reseal, ResealError, Said};
+use crate::state::copies::present_succession;
+use std::collections::BTreeMap;
+
+/// Of an orphan: to a region that knows less, its record as it is known here; to another one that has not yielded yet, the claim.
+pub(crate) fn orphan_body<R: Reseal>(
+    state: &State,
+    region: &Region,
+    peer: &PeerRegion,
+    key: &Key,
+    reseal: &R,
+) -> Result<Option<ShipmentBody<R::Sealed>>, ResealError> {
+    let Some((copy, succession)) = key.multi_region.as_ref().zip(present_succession(state, key)) else {
+        return Ok(None);
+    };
+    let said = Said {
+        holder: (&region.name, region.incarnation),
+        asker: (&peer.name, peer.incarnation),
+        resolution: succession.resolution,
+    };
+    // The oldest is known wherever there is a copy.
+    let oldest = state.materials_of(key.name, 0).next();
+    let possession = oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &said, reseal));
+    if let Some(life) = succession.behind.get(&peer.name)
+        && let Some(mut record) = shared_record(state, key)
+    {
+        // It may have been the primary, which is not among the replicas.
+        record.replicas.insert(peer.name.clone(), *life);
+        // Nor is this region in a record of its own former life, though it has followed that as a replica since its restore.
+        if record.stamp.epoch.region == region.name {
+            record.replicas.remove(&region.name);
+        }
+        let body = record_for(state, region, peer, key, record, (*life, None), reseal)?;
+        return Ok(body.map(|body| with_possession(body, possession)));
+    }
+    let claims = succession.claims && !succession.yielded_by.contains_key(&peer.name);
+    Ok(claims.then(|| {
+        ShipmentBody::Claim(Box::new(Claim {
+            resolution: succession.resolution,
+            takes_role: succession.would_take(),
+            incarnation: copy.incarnation,
+            stamp: copy.stamp(),
+            materials: state.materials_of(key.name, 0).map(|m| m.material_id).collect(),
+            replicas: match copy.role {
+                Role::Primary => copy
+                    .replicas
+                    .iter()
+                    .map(|(name, r)| (name.clone(), r.incarnation))
+                    .collect(),
+                Role::Replica => BTreeMap::new(),
+            },
+            possession,
+            proofs: copy.proofs.clone(),
+            unconfirmed: copy.unconfirmed,
+        }))
+    }))
+}

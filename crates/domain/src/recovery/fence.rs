@@ -1,0 +1,115 @@
+//! The conditions that a fenced region must meet before it serves requests again.
+
+use crate::State;
+use crate::model::council::Resolution;
+use crate::model::home_row::Homed;
+use crate::model::key::Key;
+use crate::model::rows::OutboxRow;
+use crate::multi_region::outbox::waits_for_account;
+use crate::vocabulary::RegionName;
+use std::fmt;
+use std::sync::Arc;
+
+/// How often a fenced region may refuse a record before nobody waits for that any more.
+const REFUSALS_WAITED_FOR: u32 = 3;
+
+/// What a fenced region waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Awaits {
+    /// Its disks are old copies: it has to begin a new life.
+    NewLife,
+    /// The other regions have not readmitted it.
+    Readmission,
+    /// So many copies of multi-Region keys have not been confirmed.
+    Keys(usize),
+    /// So many accounts and access keys have their home in a region that was lost.
+    Homes(usize),
+    /// There is no other region that could tell it anything.
+    Nobody,
+}
+
+impl fmt::Display for Awaits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NewLife => {
+                f.write_str("it runs on old copies of its disks: put the newest ones back, or restore the region (`kmsd restore`)")
+            }
+            Self::Readmission => f.write_str(
+                "the other regions have not readmitted it: pair it with each of them, and run `kmsctl disaster readmit` in one; or `kmsctl \
+                 council refound` here, if all were restored",
+            ),
+            Self::Keys(count) => write!(f, "{count} copies of multi-Region keys wait for word from other regions"),
+            Self::Homes(count) => write!(f, "{count} accounts and access keys wait for word from other regions"),
+            Self::Nobody => f.write_str(
+                "it knows of no other region that could tell what it has missed: pair it with those that there are, or run `kmsctl region \
+                 unfence` if it is alone",
+            ),
+        }
+    }
+}
+
+impl State {
+    /// What a fenced region waits for, as far as its state tells; `None` when that is nothing, or when it is not fenced.
+    pub fn awaits(&self) -> Option<Awaits> {
+        let region = self.region().filter(|region| region.fenced)?;
+        if !region.doubted_by.is_empty() {
+            return Some(Awaits::NewLife);
+        }
+        if self.peers().next().is_none() {
+            return Some(Awaits::Nobody);
+        }
+        if !self.is_readmitted() {
+            return Some(Awaits::Readmission);
+        }
+        let keys = self.derived.unconfirmed.len();
+        // What this region is to take over itself, it takes afterwards; where all were restored the others wait for that.
+        let takes_first = self.has_founded_council();
+        let is_awaited = |row: &&dyn Homed| {
+            let is_lost = self.has_lost_home(row.home(), row.revision());
+            is_lost && (takes_first || !self.is_renewed_here(*row))
+        };
+        let homes = self.home_rows().filter(is_awaited);
+        match (keys, homes.count()) {
+            (0, 0) => None,
+            (0, homes) => Some(Awaits::Homes(homes)),
+            (keys, _) => Some(Awaits::Keys(keys)),
+        }
+    }
+
+    /// The resolution that gave the place of this life of a region to another one.
+    pub fn replaced_by(&self, region: &RegionName, incarnation: &[u8]) -> Option<&Resolution> {
+        let life_in =
+            |resolution: &Resolution| resolution.motion.member(region).map(|member| member.incarnation);
+        let present = self.newest_resolution().and_then(|newest| life_in(newest))?;
+        let mut resolutions = self.resolutions.values();
+        resolutions.find(|resolution| life_in(resolution).is_some_and(|life| life.0 == incarnation))?;
+        let is_newer =
+            |resolution: &&Arc<Resolution>| life_in(resolution).is_some_and(|life| life.0 != incarnation);
+        resolutions
+            .find(is_newer)
+            .map(AsRef::as_ref)
+            .filter(|_| present.0 != incarnation)
+    }
+
+    /// How many records this region has yet to tell another one. One that was refused again and again is no news.
+    pub fn untold(&self, peer: &RegionName) -> usize {
+        let is_news = |row: &&Arc<OutboxRow>| {
+            let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
+            refused < REFUSALS_WAITED_FOR && !waits_for_account(self, peer, &row.record)
+        };
+        let told = self.outbox_of(peer, None).filter(is_news).count();
+        if !self.region().is_some_and(|own| own.fenced) || !self.has_founded_council() {
+            return told;
+        }
+        // What founders hold of lost homes they hear of from whoever takes it over, which may have yet to hear of it itself.
+        let is_awaited = |row: &&dyn Homed| {
+            self.has_lost_home(row.home(), row.revision()) && self.heir_of(*row) != Some(peer)
+        };
+        told + self.home_rows().filter(is_awaited).count()
+    }
+
+    /// Keys whose copies here are from a backup, and have not been confirmed by other regions.
+    pub(crate) fn unconfirmed_keys(&self) -> impl Iterator<Item = &Arc<Key>> {
+        self.derived.unconfirmed.iter().filter_map(|name| self.key(name))
+    }
+}

@@ -1,0 +1,40 @@
+//! Recovers key materials that only a lost region held.
+
+use crate::model::key::Key;
+use crate::model::multi_region::{AcceptOutcome, MultiRegion};
+use crate::model::rows::Row;
+use crate::multi_region::keys::incoming::RecordView;
+use crate::multi_region::keys::materials::{Cargo, add_materials, follow_import, missing_material};
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::rules::keys::count_authz_change;
+use crate::state::copies::lacks_material;
+use crate::{Changes, State};
+use std::sync::Arc;
+
+/// Adds to a copy here what a lost primary, or a copy of its, alone had rotated to. Nothing else of that record counts any more.
+pub(crate) fn add_lost_materials(
+    state: &State,
+    view: &RecordView<'_>,
+    cargo: &Cargo<'_>,
+    held: &Key,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let mut key = held.clone();
+    add_materials(state, changes, &mut key, cargo, view);
+    if lacks_material(state, held) && missing_material(state, view, cargo).is_none() {
+        key.current_material = view.record.current_material;
+        follow_import(state, changes, &mut key, view.record);
+        count_authz_change(held, &mut key);
+    }
+    if key != *held && state.has_role(held) {
+        shared_change(state, changes, key);
+    } else if key != *held {
+        changes.put(Row::Key(Arc::new(key)));
+    }
+    AcceptOutcome::Stale {
+        stamp: held
+            .multi_region
+            .as_ref()
+            .map_or_else(|| view.record.stamp.clone(), MultiRegion::stamp),
+    }
+}

@@ -1,0 +1,12 @@
+//! Checks and row updates that several commands share. Nothing here sends anything to another region.
+
+pub(crate) mod aliases;
+pub mod events;
+pub mod iam;
+pub(crate) mod identities;
+pub(crate) mod keys;
+pub(crate) mod materials;
+pub(crate) mod primary;
+pub(crate) mod region;
+pub mod rotation;
+pub mod validation;

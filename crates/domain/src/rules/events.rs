@@ -1,0 +1,59 @@
+//! Derives the [`KeyEvent`]s of a log entry from the rows that it changed, so all nodes derive the same ones.
+
+use crate::model::key::{Key, Material};
+use crate::model::key_event::{KeyEvent, KeyEventKind};
+use crate::model::rows::{Row, RowChange};
+use crate::{Command, Proposal, State};
+
+/// Returns the events of one applied proposal. `state` is the state after it.
+pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> Vec<KeyEvent> {
+    let events = changes.iter().filter_map(|change| {
+        let (key, kind) = match (&change.before, &change.after) {
+            (None, Some(Row::Key(key))) if !matches!(proposal.command, Command::CreateKey(_)) => {
+                (key.name, KeyEventKind::Created)
+            }
+            (Some(Row::Key(key)), None) => (key.name, KeyEventKind::Deleted),
+            (Some(Row::Key(before)), Some(Row::Key(after))) => {
+                (after.name, update(state, proposal, before, after)?)
+            }
+            (Some(Row::Material(before)), _) if has_expired(state, proposal, before) => {
+                (before.key, KeyEventKind::MaterialExpired(before.material_id))
+            }
+            _ => return None,
+        };
+        let time = proposal.time;
+        Some(KeyEvent { key, time, kind })
+    });
+    events.collect()
+}
+
+fn update(state: &State, proposal: &Proposal, before: &Key, after: &Key) -> Option<KeyEventKind> {
+    if let Some((old, new)) = before.current_material.zip(after.current_material)
+        && old != new
+    {
+        let cause = state
+            .material(&after.name, &new)
+            .and_then(|material| material.rotation_kind);
+        return Some(KeyEventKind::Rotated(new, cause));
+    }
+    if proposal.principal.is_some() {
+        return None;
+    }
+    let (old, new) = before.multi_region.as_ref().zip(after.multi_region.as_ref())?;
+    let differs = old.epoch.region != new.epoch.region
+        || before.enabled != after.enabled
+        || before.deletion.is_some() != after.deletion.is_some()
+        || before.rotation.automatic != after.rotation.automatic
+        || before.tags != after.tags
+        || before.policy != after.policy;
+    differs.then_some(KeyEventKind::Synchronized)
+}
+
+/// A Pulse removes the bytes of a key that remains only when they have expired.
+fn has_expired(state: &State, proposal: &Proposal, before: &Material) -> bool {
+    let after = || state.material(&before.key, &before.material_id);
+    matches!(proposal.command, Command::Pulse(_))
+        && before.wrapped.is_some()
+        && state.key(&before.key).is_some()
+        && after().is_none_or(|after| after.wrapped.is_none())
+}

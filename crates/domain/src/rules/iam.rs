@@ -1,0 +1,172 @@
+//! What may stand in a user, a group, a role, a managed policy or a provider of web identities, whoever says it. Lengths of documents without their white space, and
+//! what they say, are judged by whoever proposes them.
+
+use super::validation::check_tags;
+use crate::limits::{
+    ATTACHED_POLICIES_MAX, CLIENT_ID_CHARS_MAX, CLIENT_IDS_MAX, GROUPS_PER_USER_MAX, IAM_NAME_CHARS_MAX,
+    IAM_PATH_CHARS_MAX, IAM_TEXT_BYTES_MAX, KEY_SET_BYTES_MAX, POLICY_VERSIONS_MAX,
+    PROVIDER_ADDRESS_CHARS_MAX, THUMBPRINTS_MAX, USER_NAME_CHARS_MAX,
+};
+use crate::model::iam::{BuiltInPolicy, IamResource, Provider};
+use crate::vocabulary::IamKind;
+use crate::{KmsError, State};
+
+/// Refuses what no home may say of a resource.
+///
+/// # Errors
+/// [`KmsError::Validation`], [`KmsError::LimitExceeded`], [`KmsError::Tag`].
+pub(crate) fn check_resource(row: &IamResource) -> Result<(), KmsError> {
+    check_name(row.kind(), &row.name)?;
+    check_path(&row.path)?;
+    check_tags(&row.tags)?;
+    row.inline_policies
+        .keys()
+        .try_for_each(|name| check_name(IamKind::Policy, name))?;
+    check_fields(row)?;
+    row.provider.as_ref().map_or(Ok(()), check_provider)?;
+    let over = |what: &str, count: usize, max: usize| match count > max {
+        true => Err(KmsError::LimitExceeded(format!(
+            "Cannot exceed quota for {what}: {max}"
+        ))),
+        false => Ok(()),
+    };
+    let attached = row.attached_policies.len();
+    over("PoliciesPerPrincipal", attached, ATTACHED_POLICIES_MAX)?;
+    over("GroupsPerUser", row.groups.len(), GROUPS_PER_USER_MAX)?;
+    over("VersionsPerPolicy", row.versions.len(), POLICY_VERSIONS_MAX)?;
+    if let Some(provider) = &row.provider {
+        let (ids, thumbprints) = (provider.client_ids.len(), provider.thumbprints.len());
+        over("ClientIdsPerOpenIdConnectProvider", ids, CLIENT_IDS_MAX)?;
+        over(
+            "ThumbprintsPerOpenIdConnectProvider",
+            thumbprints,
+            THUMBPRINTS_MAX,
+        )?;
+        over("BytesPerKeySet", provider.key_set.len(), KEY_SET_BYTES_MAX)?;
+    }
+    over("BytesPerResource", text_bytes(row), IAM_TEXT_BYTES_MAX)
+}
+
+/// A name of a user, group, role, managed policy or inline policy, or a provider's address.
+///
+/// # Errors
+/// [`KmsError::Validation`].
+pub fn check_name(kind: IamKind, name: &str) -> Result<(), KmsError> {
+    let chars_max = match kind {
+        IamKind::User | IamKind::Role => USER_NAME_CHARS_MAX,
+        IamKind::Group | IamKind::Policy => IAM_NAME_CHARS_MAX,
+        IamKind::Provider => return check_address(name),
+    };
+    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '+' | '=' | ',' | '.' | '@' | '-');
+    if (1..=chars_max).contains(&name.len()) && name.chars().all(allowed) {
+        return Ok(());
+    }
+    Err(KmsError::Validation(format!(
+        "The specified value for {}Name is invalid. It must contain only alphanumeric characters and/or the following: \
+         +=,.@_- and be 1 to {chars_max} of them",
+        kind.as_str()
+    )))
+}
+
+/// A provider's address, as its tokens name it: a host, and what follows it but a query.
+fn check_address(address: &str) -> Result<(), KmsError> {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/".contains(&byte);
+    let begins = address
+        .bytes()
+        .next()
+        .is_some_and(|byte| byte.is_ascii_alphanumeric());
+    match begins && address.len() <= PROVIDER_ADDRESS_CHARS_MAX && address.bytes().all(allowed) {
+        true => Ok(()),
+        false => Err(KmsError::Validation(format!(
+            "Invalid Open ID Connect Provider URL: it is https://, a host, and a path of letters, digits and -._~/, {PROVIDER_ADDRESS_CHARS_MAX} characters at most"
+        ))),
+    }
+}
+
+fn check_provider(provider: &Provider) -> Result<(), KmsError> {
+    let is_id = |id: &String| (1..=CLIENT_ID_CHARS_MAX).contains(&id.chars().count());
+    if !provider.client_ids.iter().all(is_id) {
+        let text = format!("A client id has 1 to {CLIENT_ID_CHARS_MAX} characters");
+        return Err(KmsError::Validation(text));
+    }
+    let is_thumbprint = |text: &String| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match provider.thumbprints.iter().all(is_thumbprint) {
+        true => Ok(()),
+        false => Err(KmsError::Validation(
+            "A thumbprint has 40 hexadecimal digits".into(),
+        )),
+    }
+}
+
+/// A path.
+///
+/// # Errors
+/// [`KmsError::Validation`].
+pub fn check_path(path: &str) -> Result<(), KmsError> {
+    let ends = path.starts_with('/') && path.ends_with('/');
+    if ends && path.len() <= IAM_PATH_CHARS_MAX && path.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(());
+    }
+    Err(KmsError::Validation(
+        "The specified value for path is invalid. It must begin and end with / and contain only printable characters and/or /"
+            .into(),
+    ))
+}
+
+/// Each kind says only what it has.
+fn check_fields(row: &IamResource) -> Result<(), KmsError> {
+    let has_rights = !row.inline_policies.is_empty() || !row.attached_policies.is_empty();
+    let is_provider = row.provider.is_some() && row.path == "/";
+    let fits = match row.kind() {
+        IamKind::Provider => {
+            (row.deleted || is_provider)
+                && !has_rights
+                && row.trust.is_none()
+                && row.versions.is_empty()
+                && row.references().next().is_none()
+        }
+        _ if row.provider.is_some() => false,
+        IamKind::User => row.trust.is_none() && row.versions.is_empty(),
+        IamKind::Group => {
+            row.trust.is_none() && row.versions.is_empty() && row.groups.is_empty() && row.boundary.is_none()
+        }
+        IamKind::Role => {
+            (row.deleted || row.trust.is_some()) && row.versions.is_empty() && row.groups.is_empty()
+        }
+        IamKind::Policy => {
+            !has_rights && row.trust.is_none() && row.groups.is_empty() && row.boundary.is_none()
+        }
+    };
+    match fits {
+        true => Ok(()),
+        false => Err(KmsError::Validation(format!(
+            "a {} does not have all that it is said to",
+            row.kind().as_str()
+        ))),
+    }
+}
+
+fn text_bytes(row: &IamResource) -> usize {
+    let inline = row.inline_policies.values().map(|text| text.len());
+    let versions = row.versions.values().map(|version| version.document.len());
+    let trust = row.trust.iter().map(|text| text.len());
+    let key_set = row.provider.iter().map(|provider| provider.key_set.len());
+    inline.chain(versions).chain(trust).chain(key_set).sum::<usize>() + row.description.len()
+}
+
+/// The refusal of a name that another one has.
+pub fn name_taken(kind: IamKind, name: &str) -> KmsError {
+    let (first, rest) = kind.as_str().split_at(1);
+    KmsError::AlreadyExists(match kind {
+        IamKind::Provider => format!("Provider with url https://{name} already exists."),
+        _ => format!(
+            "{}{rest} with name {name} already exists.",
+            first.to_ascii_uppercase()
+        ),
+    })
+}
+
+/// Whether this is a managed policy that every account has at the region's feature level.
+pub(crate) fn is_built_in(state: &State, id: &crate::vocabulary::IamId) -> bool {
+    BuiltInPolicy::of(id).is_some_and(|policy| state.has_level(policy.level))
+}

@@ -1,0 +1,75 @@
+//! What the commands on accounts and access keys share: they change only what has its home here.
+
+use super::region::current_region;
+use crate::model::home_row::Homed;
+use crate::model::identity::{AccessKey, Account, AccountStatus, IdentityId};
+use crate::model::rows::Region;
+use crate::vocabulary::{AccessKeyId, AccountId};
+use crate::{KmsError, State};
+use std::sync::Arc;
+
+/// The region, if it may change what other regions follow.
+///
+/// # Errors
+/// [`KmsError::IdentityConflict`] in a fenced region, which may not know the newest record.
+pub(crate) fn deciding_region(state: &State) -> Result<&Region, KmsError> {
+    let region = current_region(state)?;
+    if region.fenced {
+        return Err(KmsError::IdentityConflict(
+            "the region is fenced: it was restored and its peers have not yet told it what it missed".into(),
+        ));
+    }
+    Ok(region)
+}
+
+/// An account that this region may change; a deleted one is there.
+///
+/// # Errors
+/// [`KmsError::IdentityNotFound`], [`KmsError::NotHomeRegion`].
+pub(crate) fn home_account(state: &State, id: AccountId) -> Result<&Arc<Account>, KmsError> {
+    let region = deciding_region(state)?;
+    let name = IdentityId::Account(id);
+    let row = state.account(id).ok_or(KmsError::IdentityNotFound(name))?;
+    check_home(state, name, &**row, region)?;
+    Ok(row)
+}
+
+/// An account in which access keys may be made.
+///
+/// # Errors
+/// As [`home_account`]; [`KmsError::IdentityConflict`] when it is disabled.
+pub(crate) fn active_home_account(state: &State, id: AccountId) -> Result<&Arc<Account>, KmsError> {
+    let row = home_account(state, id)?;
+    match row.status {
+        AccountStatus::Active => Ok(row),
+        AccountStatus::Disabled => Err(KmsError::IdentityConflict(format!("account {id} is disabled"))),
+        AccountStatus::Deleted => Err(KmsError::IdentityNotFound(IdentityId::Account(id))),
+    }
+}
+
+/// An access key that this region may change; a deleted one is there.
+///
+/// # Errors
+/// [`KmsError::IdentityNotFound`], [`KmsError::NotHomeRegion`].
+pub(crate) fn home_access_key<'a>(
+    state: &'a State,
+    id: &AccessKeyId,
+) -> Result<&'a Arc<AccessKey>, KmsError> {
+    let region = deciding_region(state)?;
+    let name = IdentityId::AccessKey(*id);
+    let row = state.access_key(id).ok_or(KmsError::IdentityNotFound(name))?;
+    check_home(state, name, &**row, region)?;
+    Ok(row)
+}
+
+fn check_home(state: &State, id: IdentityId, row: &dyn Homed, region: &Region) -> Result<(), KmsError> {
+    let (home, heir) = (row.home(), state.heir_of(row));
+    match state.has_lost_home(home, row.revision()) {
+        true if heir == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
+            "{home}, the home of {id}, was lost: this region is about to take it over, try again"
+        ))),
+        true => Err(KmsError::NotHomeRegion(id, heir.unwrap_or(home).clone())),
+        false if *home == region.name => Ok(()),
+        false => Err(KmsError::NotHomeRegion(id, home.clone())),
+    }
+}

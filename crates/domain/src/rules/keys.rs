@@ -1,0 +1,66 @@
+//! Reads and updates the rows of a key while a command collects its changes.
+
+use crate::key_states::check_state;
+use crate::limits::UPDATING_PATIENCE_MS;
+use crate::model::key::{DeletionDeadline, Key, KeyName};
+use crate::model::rows::{Row, RowKey};
+use crate::vocabulary::Timestamp;
+use crate::{Changes, KeyState, KmsError, Operation, State};
+use std::sync::Arc;
+
+/// Writes a changed copy of a key.
+pub(crate) fn replace_key(changes: &mut Changes, key: &Key, change: impl FnOnce(&mut Key)) {
+    let mut key = key.clone();
+    change(&mut key);
+    changes.put(Row::Key(Arc::new(key)));
+}
+
+/// The key of an operation that takes a right away, state checked. A hand-over refuses it for a while only: ending a
+/// right never waits for another region.
+pub(crate) fn key_whose_rights_end<'a>(
+    state: &'a State,
+    name: &KeyName,
+    operation: Operation,
+) -> Result<&'a Arc<Key>, KmsError> {
+    let (key, arn) = state.existing_key(name)?;
+    let handover = key.multi_region.as_ref().and_then(|m| m.handover.as_ref());
+    let waited_ms = handover.map_or(0, |h| state.log_time().since_ms(h.since));
+    if key.state() == KeyState::Updating && waited_ms >= UPDATING_PATIENCE_MS {
+        return Ok(key);
+    }
+    check_state(key, operation, &arn)?;
+    Ok(key)
+}
+
+/// A key as it will be once `changes` are written.
+pub(crate) fn key_after(state: &State, changes: &Changes, name: &KeyName) -> Option<Arc<Key>> {
+    match changes.pending(&RowKey::Key(*name)) {
+        Some(Some(Row::Key(key))) => Some(Arc::clone(key)),
+        Some(_) => None,
+        None => state.key(name).cloned(),
+    }
+}
+
+/// Raises the `authz` revision, by one whatever changed, when something that state checks read has changed. A log entry
+/// raises it once at most: that keeps the revisions of a key's lives apart.
+pub(crate) fn count_authz_change(before: &Key, after: &mut Key) {
+    let checked = |key: &Key| {
+        let copy = key.multi_region.as_ref();
+        let handover = copy.and_then(|m| m.handover.clone());
+        let import = (key.import.clone(), key.awaits_import());
+        (key.deletion, copy.map(|m| (m.role, m.creating)), handover, import)
+    };
+    if checked(before) != checked(after) {
+        after.revisions.authz = before.revisions.authz.saturating_add(1);
+    }
+}
+
+/// A deletion that waited for replicas waits its own period from the next Pulse on.
+pub(crate) fn start_waiting_period(key: &mut Key, time: Timestamp) {
+    if let Some(deletion) = &mut key.deletion
+        && deletion.deadline == DeletionDeadline::AwaitingReplicas
+    {
+        deletion.deadline = DeletionDeadline::StartsAtNextPulse;
+        deletion.shown_date = Some(time.plus_days(deletion.pending_window_days));
+    }
+}

@@ -1,0 +1,51 @@
+//! Reads and updates key material while a command collects its changes.
+
+use crate::model::key::{Import, Key, KeyName, Material};
+use crate::model::rows::{Row, RowKey};
+use crate::vocabulary::MaterialId;
+use crate::{Changes, Effect, State};
+use std::sync::Arc;
+
+/// A material as it will be once `changes` are written.
+pub(crate) fn material_after(
+    state: &State,
+    changes: &Changes,
+    key: &KeyName,
+    id: &MaterialId,
+) -> Option<Arc<Material>> {
+    match changes.pending(&RowKey::Material(*key, *id)) {
+        Some(Some(Row::Material(material))) => Some(Arc::clone(material)),
+        Some(_) => None,
+        None => state.material(key, id).cloned(),
+    }
+}
+
+/// Removes the row of a material, and its bytes wherever a node keeps them.
+pub(crate) fn remove_material(changes: &mut Changes, material: &Material) {
+    changes.remove(RowKey::Material(material.key, material.material_id));
+    evict(changes, material);
+}
+
+pub(crate) fn evict(changes: &mut Changes, material: &Material) {
+    changes.effect(Effect::Evict {
+        key: material.key,
+        material: Some(material.material_id),
+    });
+}
+
+/// Where the import of the key's materials stands, to be changed.
+pub(crate) fn import_of(key: &mut Key) -> &mut Import {
+    key.import.get_or_insert_with(Import::default)
+}
+
+/// The imported materials of a key whose bytes are here, ascending.
+pub(crate) fn materials_with_bytes(state: &State, key: &KeyName) -> Vec<MaterialId> {
+    let with_bytes = |m: &&Arc<Material>| m.wrapped.is_some();
+    let mut ids: Vec<MaterialId> = state
+        .materials_of(*key, 0)
+        .filter(with_bytes)
+        .map(|m| m.material_id)
+        .collect();
+    ids.sort_unstable();
+    ids
+}

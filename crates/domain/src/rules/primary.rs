@@ -1,0 +1,71 @@
+//! Preconditions of the commands that only the primary of a multi-Region key accepts.
+
+use crate::limits::REPLICAS_PER_KEY_MAX;
+use crate::model::error::StateProblem;
+use crate::model::key::Key;
+use crate::model::multi_region::{MultiRegion, Role};
+use crate::model::rows::Region;
+use crate::vocabulary::{KeyArn, KeyOrigin, RegionName};
+use crate::{KmsError, State};
+
+/// The copy of a key whose primary role is here and is not being moved, in a region that may decide.
+///
+/// # Errors
+/// [`KmsError::UnsupportedOperation`] for any other key, [`KmsError::InvalidState`] while Updating,
+/// [`KmsError::KeyUnavailable`] in a fenced region, and of an orphan.
+pub(crate) fn deciding_primary<'a>(
+    state: &State,
+    region: &Region,
+    key: &'a Key,
+    arn: &KeyArn,
+) -> Result<&'a MultiRegion, KmsError> {
+    let multi_region = key
+        .multi_region
+        .as_ref()
+        .filter(|m| m.role == Role::Primary)
+        .ok_or_else(|| KmsError::UnsupportedOperation(format!("{arn} is not a multi-region primary key.")))?;
+    if multi_region.handover.is_some() {
+        return Err(KmsError::InvalidState(arn.clone(), StateProblem::Updating));
+    }
+    if region.fenced || state.is_orphan(multi_region) {
+        return Err(KmsError::KeyUnavailable(arn.clone()));
+    }
+    Ok(multi_region)
+}
+
+/// Refuses a region in which no replica of the key can be made now.
+pub(crate) fn check_target(
+    state: &State,
+    key: &Key,
+    arn: &KeyArn,
+    multi_region: &MultiRegion,
+    target: &RegionName,
+) -> Result<(), KmsError> {
+    if matches!(key.origin, KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{arn} origin is {} which is not valid for this operation.",
+            key.origin
+        )));
+    }
+    if *target == arn.region || multi_region.replicas.contains_key(target) {
+        return Err(KmsError::AlreadyExists(format!(
+            "Key {} already exists in region {target}.",
+            key.name.key_id
+        )));
+    }
+    if state.peer(target).is_none() {
+        return Err(KmsError::RegionNotPaired(target.clone()));
+    }
+    if state.generation() > 0 && !state.is_member(target) {
+        return Err(KmsError::Validation(format!(
+            "{target} is no member of the council, and does not know who decides after the loss of a region: an operator has to \
+             admit it (`kmsctl council admit {target}`)"
+        )));
+    }
+    if multi_region.replicas.len() >= REPLICAS_PER_KEY_MAX {
+        return Err(KmsError::LimitExceeded(format!(
+            "{arn} has {REPLICAS_PER_KEY_MAX} replicas, as many as it may have"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! Queries about resolutions and council membership.
+
+use super::State;
+use crate::feature_level::FOUNDING_LEVEL;
+use crate::model::council::{BallotRow, CouncilMember, Motion, Resolution};
+use crate::vocabulary::RegionName;
+use std::sync::Arc;
+
+impl State {
+    /// A resolution.
+    pub fn resolution(&self, number: u64) -> Option<&Arc<Resolution>> {
+        self.resolutions.get(&number)
+    }
+
+    /// The newest resolution, which says who the members are.
+    pub fn newest_resolution(&self) -> Option<&Arc<Resolution>> {
+        self.resolutions.get_max().map(|(_, row)| row)
+    }
+
+    /// The members of the council, as far as this region knows.
+    pub fn council(&self) -> &[CouncilMember] {
+        self.newest_resolution()
+            .map_or(&[], |resolution| &resolution.motion.members)
+    }
+
+    /// Where this region stands in deciding a number.
+    pub fn ballot(&self, number: u64) -> Option<&Arc<BallotRow>> {
+        self.ballots.get(&number)
+    }
+
+    /// Whether a region of this name is a member.
+    pub fn is_member(&self, region: &RegionName) -> bool {
+        self.council().iter().any(|member| member.region == *region)
+    }
+
+    /// Whether this region's present life is a member.
+    pub fn is_council_member(&self) -> bool {
+        let Some(region) = self.region() else {
+            return false;
+        };
+        let council = self.council().iter();
+        let mut own = council.filter(|member| member.region == region.name);
+        own.any(|member| member.incarnation == region.incarnation)
+    }
+
+    /// Whether this region can found the council anew with others: it was restored, and has not got back its place.
+    pub fn may_found_council(&self) -> bool {
+        let is_restored =
+            |region: &crate::model::rows::Region| region.as_of.is_some() && region.doubted_by.is_empty();
+        let restored = self.region().is_some_and(|region| is_restored(region));
+        restored && !self.is_council_member() && self.has_level(FOUNDING_LEVEL)
+    }
+
+    /// Whether a region was lost when a council was founded anew: nobody may have remembered since then what had its home there.
+    pub(crate) fn was_lost_with_all(&self, region: &RegionName) -> bool {
+        let losing = self.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
+        let mut losing = losing.filter_map(|number| self.resolution(*number));
+        losing.any(|resolution| resolution.motion.founds_anew())
+    }
+
+    /// Whether this life of the region has founded the council anew. Nobody knows more than the founders then, so that what each decides
+    /// counts, behind the fence, too: they would wait for each other otherwise. So it stays if one is named lost before its fence falls.
+    pub fn has_founded_council(&self) -> bool {
+        let Some((own, loss)) = self.region().and_then(|own| Some((own, self.loss(&own.name)?))) else {
+            return false;
+        };
+        let mut losing = loss
+            .resolutions
+            .iter()
+            .filter_map(|number| self.resolution(*number));
+        let is_founder = |motion: &Motion| {
+            let member = motion.member(&own.name);
+            motion.founders.contains(&own.name)
+                && member.is_some_and(|member| member.incarnation == own.incarnation)
+        };
+        losing.any(|resolution| is_founder(&resolution.motion)) && self.is_readmitted()
+    }
+}

@@ -1,0 +1,93 @@
+//! Queries about the home regions of identities, including homes that were lost.
+
+use super::State;
+use crate::feature_level::USERS_TAKEN_LEVEL;
+use crate::model::home_row::Homed;
+use crate::model::identity::IdentityId;
+use crate::vocabulary::{RegionName, first_counter};
+
+macro_rules! home_rows {
+    ($($(#[$doc:meta])* $kind:ident($id:ident) $called:literal in $rows:ident;)+) => {
+        impl State {
+            /// A row that has a home.
+            pub(crate) fn home_row(&self, id: IdentityId) -> Option<&dyn Homed> {
+                match id {
+                    $(IdentityId::$kind(id) => self.$rows.get(&id).map(|row| &**row as &dyn Homed),)+
+                }
+            }
+
+            /// All rows that have a home.
+            pub(crate) fn home_rows(&self) -> impl Iterator<Item = &dyn Homed> {
+                let rows = std::iter::empty();
+                $(let rows = rows.chain(self.$rows.values().map(|row| &**row as &dyn Homed));)+
+                rows
+            }
+        }
+    };
+}
+
+crate::every_home_row!(home_rows);
+
+impl State {
+    /// The region that takes over the accounts and access keys of lost homes: the first in the order of succession.
+    pub fn heir(&self) -> Option<&RegionName> {
+        self.newest_loss()?.motion.order.first()
+    }
+
+    /// The region that takes over a row of a lost home: access keys go where their account has its home by now.
+    pub(crate) fn heir_of(&self, row: &dyn Homed) -> Option<&RegionName> {
+        let account = row.account().and_then(|id| self.account(id));
+        let account = account.filter(|account| !self.has_lost_home(&account.home, account.revision));
+        account.map(|account| &account.home).or(self.heir())
+    }
+
+    /// Whether a resolution has named a row's home lost since the row was changed last.
+    pub fn has_lost_home(&self, home: &RegionName, revision: u64) -> bool {
+        let newest = self.loss(home).and_then(|loss| loss.resolutions.last());
+        newest.is_some_and(|number| revision < first_counter(*number))
+    }
+
+    /// Whether a region was the heir of a lost home at some time up to the generation of this revision, but not before the home was
+    /// lost.
+    pub(crate) fn was_heir(&self, region: &RegionName, revision: u64, home: &RegionName, held: u64) -> bool {
+        let Some(loss) = self.loss(home) else {
+            return false;
+        };
+        let mut ending = loss.resolutions.iter();
+        let first = ending.find(|number| held < first_counter(**number)).copied();
+        let newest = revision / first_counter(1);
+        let mut since = first.unwrap_or(u64::MAX)..=newest.min(self.generation());
+        since.any(|number| {
+            let resolution = self.resolution(number);
+            resolution.is_some_and(|resolution| resolution.motion.order.first() == Some(region))
+        })
+    }
+
+    /// Whether this region gives a row a new revision, because its home is lost or because a lost region may have taken it.
+    pub(crate) fn is_renewed_here(&self, row: &dyn Homed) -> bool {
+        let Some(own) = self.region().map(|region| &region.name) else {
+            return false;
+        };
+        match self.has_lost_home(row.home(), row.revision()) {
+            true => self.heir_of(row) == Some(own),
+            false => {
+                let is_older = row.home() == own && row.revision() < first_counter(self.generation());
+                is_older && (self.is_unfenced() || self.may_be_made_twice(row))
+            }
+        }
+    }
+
+    /// Whether a row is a user that was made here for an access key which a lost region had: that one may have made it, too, and gives way
+    /// only to a revision that says "taken over".
+    fn may_be_made_twice(&self, row: &dyn Homed) -> bool {
+        let IdentityId::IamResource(user) = row.id() else {
+            return false;
+        };
+        let generation = |revision: u64| revision / first_counter(1);
+        let key = user.access_key().filter(|_| self.has_level(USERS_TAKEN_LEVEL));
+        let key = key.and_then(|id| self.access_key(&id));
+        key.is_some_and(|key| {
+            key.home == *row.home() && generation(key.revision) > generation(row.revision())
+        })
+    }
+}

@@ -1,0 +1,142 @@
+//! Looking up users, groups, roles, managed policies and grants.
+
+use super::State;
+use crate::model::grant::Grant;
+use crate::model::iam::{IamResource, ProviderKeys};
+use crate::model::identity::{AccessKey, Block, IdentityId};
+use crate::model::key::KeyName;
+use crate::model::last_use::LastUse;
+use crate::vocabulary::{AccessKeyId, AccountId, GrantId, IamId, IamKind, Principal};
+use std::sync::Arc;
+
+impl State {
+    /// A user, group, role or managed policy, deleted ones included.
+    pub fn iam_resource(&self, id: &IamId) -> Option<&Arc<IamResource>> {
+        self.iam_resources.get(id)
+    }
+
+    /// How many have a row, deleted ones included.
+    pub fn iam_row_count(&self) -> usize {
+        self.iam_resources.len()
+    }
+
+    /// What there is of a kind in an account, in the order of names, whatever their case.
+    pub fn iam_of(&self, account: AccountId, kind: IamKind) -> impl Iterator<Item = &Arc<IamResource>> {
+        let first = (account, kind, String::new(), FIRST);
+        let rows = self.derived.iam_names.range(first..);
+        let own = rows.take_while(move |(owner, of, ..)| (*owner, *of) == (account, kind));
+        own.filter_map(|(.., id)| self.iam_resources.get(id))
+    }
+
+    /// The one of this name. Names differ in more than case, but for those of users who were there before users had rows: then
+    /// the exact one is meant.
+    pub fn iam_named(&self, account: AccountId, kind: IamKind, name: &str) -> Option<&Arc<IamResource>> {
+        let mut alike = self.iam_named_alike(account, kind, name).peekable();
+        let first = alike.peek().copied();
+        alike.find(|row| row.name == name).or(first)
+    }
+
+    /// Those whose names differ from this one in case only.
+    pub(crate) fn iam_named_alike(
+        &self,
+        account: AccountId,
+        kind: IamKind,
+        name: &str,
+    ) -> impl Iterator<Item = &Arc<IamResource>> {
+        let name = name.to_ascii_lowercase();
+        let rows = self
+            .derived
+            .iam_names
+            .range((account, kind, name.clone(), FIRST)..);
+        let alike = rows.take_while(move |(owner, of, named, _)| {
+            (*owner, *of, named.as_str()) == (account, kind, name.as_str())
+        });
+        alike.filter_map(|(.., id)| self.iam_resources.get(id))
+    }
+
+    /// Who names this one: the members of a group, or who has a policy attached or for a boundary.
+    pub fn iam_referring_to(&self, id: IamId) -> impl Iterator<Item = &Arc<IamResource>> {
+        let rows = self.derived.iam_references.range((id, FIRST)..);
+        let referring = rows.take_while(move |(named, _)| *named == id);
+        referring.filter_map(|(_, by)| self.iam_resources.get(by))
+    }
+
+    /// Access keys that prove a user and are not deleted.
+    pub fn access_keys_of_user(&self, user: IamId) -> impl Iterator<Item = &Arc<AccessKey>> {
+        let rows = self
+            .derived
+            .access_keys_by_user
+            .range((user, AccessKeyId::FIRST)..);
+        let own = rows.take_while(move |(owner, _)| *owner == user);
+        own.filter_map(|(_, id)| self.access_keys.get(id))
+    }
+
+    /// Whom an access key proves: its user as that is called now.
+    pub fn principal_of(&self, access_key: &AccessKey) -> Principal {
+        let named = &access_key.principal;
+        let user = access_key.user.and_then(|user| self.iam_resource(&user));
+        let renamed = user.filter(|user| {
+            let (_, name) = named.arn().rsplit_once('/').unwrap_or_default();
+            user.path != "/" || user.name != name
+        });
+        let renamed = renamed.and_then(|user| user.arn().parse().ok());
+        renamed.unwrap_or_else(|| named.clone())
+    }
+
+    /// What a provider of web identities has told.
+    pub fn provider_keys(&self, id: &IamId) -> Option<&Arc<ProviderKeys>> {
+        self.provider_keys.get(id)
+    }
+
+    /// Whether and why this region lets somebody do nothing.
+    pub fn block(&self, of: &IdentityId) -> Option<&Arc<Block>> {
+        self.blocks.get(of)
+    }
+
+    /// Everybody whom this region has blocked.
+    pub fn blocks(&self) -> impl ExactSizeIterator<Item = &Arc<Block>> {
+        self.blocks.values()
+    }
+
+    /// A grant.
+    pub fn grant(&self, key: &KeyName, id: &GrantId) -> Option<&Arc<Grant>> {
+        self.grants.get(&(*key, *id))
+    }
+
+    /// All grants on a key, by id.
+    pub fn grants_on(&self, key: KeyName) -> impl Iterator<Item = &Arc<Grant>> {
+        let all = (key, GrantId([0; 32]))..=(key, GrantId([0xff; 32]));
+        self.grants.range(all).map(|(_, grant)| grant)
+    }
+
+    /// How many grants there are on a key.
+    pub fn grant_count_on(&self, key: &KeyName) -> u64 {
+        self.derived.grants_per_key.get(key).copied().unwrap_or(0)
+    }
+
+    /// The grants that somebody may retire because they say so, on keys of any account.
+    pub fn grants_retired_by(&self, retiring: &str) -> impl Iterator<Item = &Arc<Grant>> {
+        let wanted = retiring.to_owned();
+        let first = (wanted.clone(), KeyName::FIRST, GrantId([0; 32]));
+        let rows = self.derived.grants_by_retiring.range(first..);
+        let own = rows.take_while(move |(by, ..)| *by == wanted);
+        own.filter_map(|(_, key, id)| self.grants.get(&(*key, *id)))
+    }
+
+    /// The grants on a key that have this name.
+    pub(crate) fn grants_named(&self, key: KeyName, name: &str) -> impl Iterator<Item = &Arc<Grant>> {
+        let of = |id: u8| (key, name.to_owned(), GrantId([id; 32]));
+        let rows = self.derived.grants_by_name.range(of(0)..=of(0xff));
+        rows.filter_map(|(key, _, id)| self.grants.get(&(*key, *id)))
+    }
+}
+
+/// The id that sorts first.
+const FIRST: IamId = IamId::FIRST;
+
+impl State {
+    /// The last recorded use of an access key or role.
+    pub fn last_use(&self, of: &IdentityId) -> Option<&Arc<LastUse>> {
+        self.last_uses.get(of)
+    }
+}

@@ -1,0 +1,291 @@
+//! Indexes that are derived from the rows and updated on every write.
+
+use super::grant_index::GrantIndex;
+use crate::limits::UPDATING_PATIENCE_MS;
+use crate::model::grant::{Grant, GrantPrincipal};
+use crate::model::iam::IamResource;
+use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
+use crate::model::key::{DeletionDeadline, Key, KeyName, Material};
+use crate::model::rows::{Answer, ImportParameters, Row};
+use crate::vocabulary::{
+    AccessKeyId, AccountId, AliasName, GrantId, IamId, IamKind, ImportTokenId, MaterialId, Principal,
+    RegionName, Timestamp,
+};
+use imbl::{OrdMap, OrdSet};
+use std::sync::Arc;
+
+/// Indexes that follow from the rows; never persisted, rebuilt as rows are written.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Derived {
+    pub(crate) aliases_by_key: OrdMap<KeyName, OrdSet<AliasName>>,
+    pub(crate) materials_by_sequence: OrdMap<(KeyName, u64), MaterialId>,
+    pub(crate) keys_per_account: OrdMap<AccountId, u64>,
+    pub(crate) aliases_per_account: OrdMap<AccountId, u64>,
+    /// Multi-Region keys by the region and the counter of the epoch that is held, and of one that is on its way.
+    pub(crate) keys_by_holder: OrdSet<(RegionName, u64, KeyName)>,
+    /// Copies that came from a backup and that nobody has confirmed.
+    pub(crate) unconfirmed: OrdSet<KeyName>,
+    pub(crate) deadlines: OrdSet<(Timestamp, Deadline)>,
+    pub(crate) deletions_to_start: OrdSet<KeyName>,
+    pub(crate) answers_by_age: OrdMap<(Timestamp, u64), Arc<Answer>>,
+    pub(crate) answers_by_principal: OrdMap<(Principal, u64), Arc<Answer>>,
+    pub(crate) answers_per_principal: OrdMap<Principal, u64>,
+    pub(crate) tombstones_to_tell: OrdSet<KeyName>,
+    pub(crate) accounts_kept: u64,
+    pub(crate) access_keys_kept: u64,
+    pub(crate) access_keys_per_principal: OrdMap<Principal, u64>,
+    pub(crate) active_access_keys_per_account: OrdMap<AccountId, u64>,
+    /// Access keys that are not deleted, by the user whom they prove.
+    pub(crate) access_keys_by_user: OrdSet<(IamId, AccessKeyId)>,
+    /// IAM resources that are not deleted, by their names in lower case.
+    pub(crate) iam_names: OrdSet<(AccountId, IamKind, String, IamId)>,
+    /// IAM resources that are named by others, each with those.
+    pub(crate) iam_references: OrdSet<(IamId, IamId)>,
+    /// Grants by whom they are for and the mark of their constraint, by who may retire them, and by their names.
+    pub(crate) grants_by_grantee: GrantIndex,
+    pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
+    pub(crate) grants_by_name: OrdSet<(KeyName, String, GrantId)>,
+    pub(crate) grants_per_key: OrdMap<KeyName, u64>,
+}
+
+/// What is due at a deadline.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Deadline {
+    /// The key's waiting period ends.
+    Deletion(KeyName),
+    /// The key's rotation period ends.
+    Rotation(KeyName),
+    /// A hand-over has lasted as long as callers must wait for it.
+    HandoverPatience(KeyName),
+    /// Imported material is to be deleted.
+    MaterialExpiry(KeyName, MaterialId),
+    /// An import token is worth nothing more.
+    ImportParametersExpiry(KeyName, ImportTokenId),
+}
+
+impl Derived {
+    pub(crate) fn learn(&mut self, row: &Row) {
+        match row {
+            Row::Key(key) => {
+                *self.keys_per_account.entry(key.name.account).or_insert(0) += 1;
+                self.keys_by_holder.extend(holders_of(key));
+                self.deadlines.extend(deadlines_of(key));
+                if starts_at_next_pulse(key) {
+                    self.deletions_to_start.insert(key.name);
+                }
+                if key.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed) {
+                    self.unconfirmed.insert(key.name);
+                }
+            }
+            Row::Material(row) => {
+                self.materials_by_sequence
+                    .insert((row.key, row.sequence), row.material_id);
+                self.deadlines.extend(expiry_of(row));
+            }
+            Row::ImportParameters(row) => drop(self.deadlines.insert(end_of(row))),
+            Row::Alias(row) => {
+                let key = crate::model::key::KeyName {
+                    account: row.account,
+                    key_id: row.key_id,
+                };
+                self.aliases_by_key
+                    .entry(key)
+                    .or_default()
+                    .insert(row.alias.clone());
+                *self.aliases_per_account.entry(row.account).or_insert(0) += 1;
+            }
+            Row::Tombstone(row) if row.tell.is_some() => drop(self.tombstones_to_tell.insert(row.key)),
+            Row::Answer(answer) => {
+                self.answers_by_age
+                    .insert((answer.remembered_at, answer.sequence), Arc::clone(answer));
+                self.answers_by_principal
+                    .insert((answer.principal.clone(), answer.sequence), Arc::clone(answer));
+                *self
+                    .answers_per_principal
+                    .entry(answer.principal.clone())
+                    .or_insert(0) += 1;
+            }
+            Row::Account(row) if row.status != AccountStatus::Deleted => self.accounts_kept += 1,
+            Row::AccessKey(row) => self.learn_access_key(row),
+            Row::IamResource(row) => self.learn_iam_resource(row),
+            Row::Grant(row) => self.learn_grant(row),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn forget(&mut self, row: &Row) {
+        match row {
+            Row::Key(key) => {
+                decrement(&mut self.keys_per_account, &key.name.account);
+                for holder in holders_of(key) {
+                    self.keys_by_holder.remove(&holder);
+                }
+                for deadline in deadlines_of(key) {
+                    self.deadlines.remove(&deadline);
+                }
+                self.deletions_to_start.remove(&key.name);
+                self.unconfirmed.remove(&key.name);
+            }
+            Row::Material(row) => {
+                self.materials_by_sequence.remove(&(row.key, row.sequence));
+                if let Some(deadline) = expiry_of(row) {
+                    self.deadlines.remove(&deadline);
+                }
+            }
+            Row::ImportParameters(row) => drop(self.deadlines.remove(&end_of(row))),
+            Row::Alias(row) => {
+                let key = crate::model::key::KeyName {
+                    account: row.account,
+                    key_id: row.key_id,
+                };
+                let mut names = self.aliases_by_key.remove(&key).unwrap_or_default();
+                names.remove(&row.alias);
+                if !names.is_empty() {
+                    self.aliases_by_key.insert(key, names);
+                }
+                decrement(&mut self.aliases_per_account, &row.account);
+            }
+            Row::Tombstone(row) => drop(self.tombstones_to_tell.remove(&row.key)),
+            Row::Answer(answer) => {
+                self.answers_by_age
+                    .remove(&(answer.remembered_at, answer.sequence));
+                self.answers_by_principal
+                    .remove(&(answer.principal.clone(), answer.sequence));
+                decrement(&mut self.answers_per_principal, &answer.principal);
+            }
+            Row::Account(row) if row.status != AccountStatus::Deleted => {
+                self.accounts_kept = self.accounts_kept.saturating_sub(1);
+            }
+            Row::AccessKey(row) => self.forget_access_key(row),
+            Row::IamResource(row) => self.forget_iam_resource(row),
+            Row::Grant(row) => self.forget_grant(row),
+            _ => {}
+        }
+    }
+
+    fn learn_access_key(&mut self, row: &AccessKey) {
+        if row.status == AccessKeyStatus::Deleted {
+            return;
+        }
+        self.access_keys_kept += 1;
+        self.access_keys_by_user
+            .extend(row.user.map(|user| (user, row.id)));
+        *self
+            .access_keys_per_principal
+            .entry(row.principal.clone())
+            .or_insert(0) += 1;
+        if row.status == AccessKeyStatus::Active {
+            *self
+                .active_access_keys_per_account
+                .entry(row.principal.account())
+                .or_insert(0) += 1;
+        }
+    }
+
+    fn forget_access_key(&mut self, row: &AccessKey) {
+        if row.status == AccessKeyStatus::Deleted {
+            return;
+        }
+        self.access_keys_kept = self.access_keys_kept.saturating_sub(1);
+        if let Some(user) = row.user {
+            self.access_keys_by_user.remove(&(user, row.id));
+        }
+        decrement(&mut self.access_keys_per_principal, &row.principal);
+        if row.status == AccessKeyStatus::Active {
+            decrement(&mut self.active_access_keys_per_account, &row.principal.account());
+        }
+    }
+
+    fn learn_iam_resource(&mut self, row: &IamResource) {
+        if !row.deleted {
+            self.iam_names.insert(iam_name(row));
+            self.iam_references
+                .extend(row.references().map(|named| (named, row.id)));
+        }
+    }
+
+    fn forget_iam_resource(&mut self, row: &IamResource) {
+        self.iam_names.remove(&iam_name(row));
+        for named in row.references() {
+            self.iam_references.remove(&(named, row.id));
+        }
+    }
+
+    fn learn_grant(&mut self, row: &Grant) {
+        let by = |principal: &GrantPrincipal| (principal.key().to_owned(), row.key, row.id);
+        self.grants_by_grantee.insert(row);
+        self.grants_by_retiring.extend(row.retiring.as_ref().map(by));
+        self.grants_by_name.insert((row.key, row.name.clone(), row.id));
+        *self.grants_per_key.entry(row.key).or_insert(0) += 1;
+    }
+
+    fn forget_grant(&mut self, row: &Grant) {
+        let by = |principal: &GrantPrincipal| (principal.key().to_owned(), row.key, row.id);
+        self.grants_by_grantee.remove(row);
+        if let Some(retiring) = &row.retiring {
+            self.grants_by_retiring.remove(&by(retiring));
+        }
+        self.grants_by_name.remove(&(row.key, row.name.clone(), row.id));
+        decrement(&mut self.grants_per_key, &row.key);
+    }
+}
+
+fn iam_name(row: &IamResource) -> (AccountId, IamKind, String, IamId) {
+    (row.account, row.kind(), row.name.to_ascii_lowercase(), row.id)
+}
+
+/// Counts reach zero by removal, so that equal rows always give equal indexes.
+fn decrement<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, key: &K) {
+    let left = counts.get(key).copied().unwrap_or(0).saturating_sub(1);
+    if left == 0 {
+        counts.remove(key);
+    } else {
+        counts.insert(key.clone(), left);
+    }
+}
+
+fn starts_at_next_pulse(key: &Key) -> bool {
+    key.deletion
+        .is_some_and(|d| d.deadline == DeletionDeadline::StartsAtNextPulse)
+}
+
+/// Bytes that are here and do not stay.
+fn expiry_of(row: &Material) -> Option<(Timestamp, Deadline)> {
+    let imported = row.imported.as_ref().filter(|_| row.wrapped.is_some())?;
+    let what = Deadline::MaterialExpiry(row.key, row.material_id);
+    imported.expires.map(|at| (at, what))
+}
+
+fn end_of(row: &ImportParameters) -> (Timestamp, Deadline) {
+    (row.expires, Deadline::ImportParametersExpiry(row.key, row.id))
+}
+
+fn holders_of(key: &Key) -> impl Iterator<Item = (RegionName, u64, KeyName)> + '_ {
+    let epochs = key.multi_region.iter().flat_map(|copy| {
+        let next = copy.handover.as_ref().map(|handover| &handover.epoch);
+        std::iter::once(&copy.epoch).chain(next)
+    });
+    epochs.map(|epoch| (epoch.region.clone(), epoch.counter, key.name))
+}
+
+fn deadlines_of(key: &Key) -> Vec<(Timestamp, Deadline)> {
+    let mut deadlines = Vec::new();
+    if let Some(DeletionDeadline::At(at)) = key.deletion.map(|d| d.deadline) {
+        deadlines.push((at, Deadline::Deletion(key.name)));
+    }
+    let rotates = key.deletion.is_none() && key.enabled && key.rotation.pending.is_none();
+    let decides = key.multi_region.as_ref().is_none_or(|m| m.decides_shared_state());
+    if let Some(at) = key.rotation.next_date
+        && rotates
+        && decides
+    {
+        deadlines.push((at, Deadline::Rotation(key.name)));
+    }
+    if let Some(handover) = key.multi_region.as_ref().and_then(|m| m.handover.as_ref()) {
+        deadlines.push((
+            handover.since.plus_ms(UPDATING_PATIENCE_MS),
+            Deadline::HandoverPatience(key.name),
+        ));
+    }
+    deadlines
+}

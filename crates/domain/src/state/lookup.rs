@@ -1,0 +1,351 @@
+//! Looks up the region, its peers, keys, aliases, accounts, the outbox and deadlines.
+
+use super::State;
+use super::indexes::Deadline;
+use crate::model::identity::{AccessKey, Account};
+use crate::model::key::{Alias, Key, KeyName, Material};
+use crate::model::multi_region::{RecordId, Tombstone};
+use crate::model::peer_blocks::PeerBlock;
+use crate::model::rows::{
+    Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Region, WrappingKeyRow,
+};
+use crate::vocabulary::{
+    AccessKeyId, AccountId, AliasName, HpkeKeyId, ImportTokenId, KeyArn, MaterialId, Principal, RegionName,
+    Timestamp, WrappingKeyId,
+};
+use std::sync::Arc;
+
+impl State {
+    /// The region; `None` until bootstrap.
+    pub fn region(&self) -> Option<&Arc<Region>> {
+        self.region.as_ref()
+    }
+
+    /// Whether all nodes of the region have the semantics of this feature level.
+    pub fn has_level(&self, level: u32) -> bool {
+        self.region().is_some_and(|region| region.feature_level >= level)
+    }
+
+    /// Log time: moved by Pulse only.
+    pub fn log_time(&self) -> Timestamp {
+        self.region.as_ref().map(|r| r.log_time).unwrap_or_default()
+    }
+
+    /// A wrapping key.
+    pub fn wrapping_key(&self, id: WrappingKeyId) -> Option<&Arc<WrappingKeyRow>> {
+        self.wrapping_keys.get(&id)
+    }
+
+    /// All wrapping keys, oldest first.
+    pub fn wrapping_keys(&self) -> impl Iterator<Item = &Arc<WrappingKeyRow>> {
+        self.wrapping_keys.values()
+    }
+
+    /// An HPKE key pair of this region.
+    pub fn hpke_key(&self, id: HpkeKeyId) -> Option<&Arc<HpkeKeyRow>> {
+        self.hpke_keys.get(&id)
+    }
+
+    /// A pinned region.
+    pub fn peer(&self, name: &RegionName) -> Option<&Arc<PeerRegion>> {
+        self.peers.get(name)
+    }
+
+    /// All pinned regions, by name.
+    pub fn peers(&self) -> impl Iterator<Item = &Arc<PeerRegion>> {
+        self.peers.values()
+    }
+
+    /// A key.
+    pub fn key(&self, name: &KeyName) -> Option<&Arc<Key>> {
+        self.keys.get(name)
+    }
+
+    /// Keys of one account in key id order, from `after` (exclusive).
+    pub fn keys_of(
+        &self,
+        account: AccountId,
+        after: Option<crate::vocabulary::KeyId>,
+    ) -> impl Iterator<Item = &Arc<Key>> {
+        use std::ops::Bound;
+        let first = crate::vocabulary::KeyId::uuid([0; 16]);
+        let from = match after {
+            Some(key_id) => Bound::Excluded(KeyName { account, key_id }),
+            None => Bound::Included(KeyName {
+                account,
+                key_id: first,
+            }),
+        };
+        self.keys
+            .range((from, Bound::Unbounded))
+            .map(|(_, key)| key)
+            .take_while(move |k| k.name.account == account)
+    }
+
+    /// The key with this id, whoever owns it. Looks once into each account that has keys.
+    pub fn key_of_any_account(&self, key_id: crate::vocabulary::KeyId) -> Option<&Arc<Key>> {
+        let mut accounts = self.derived.keys_per_account.keys();
+        accounts.find_map(|account| {
+            self.keys.get(&KeyName {
+                account: *account,
+                key_id,
+            })
+        })
+    }
+
+    /// Every key, by account and id.
+    pub fn keys(&self) -> impl Iterator<Item = &Arc<Key>> {
+        self.keys.values()
+    }
+
+    /// How many keys there are in all accounts.
+    pub fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// How many keys an account has.
+    pub fn key_count_of(&self, account: AccountId) -> u64 {
+        self.derived.keys_per_account.get(&account).copied().unwrap_or(0)
+    }
+
+    /// A material of a key.
+    pub fn material(&self, key: &KeyName, id: &MaterialId) -> Option<&Arc<Material>> {
+        self.materials.get(&(*key, *id))
+    }
+
+    /// A key's materials, in the order in which this region learned of them, from sequence `from`.
+    pub fn materials_of(&self, key: KeyName, from: u64) -> impl Iterator<Item = &Arc<Material>> {
+        self.derived
+            .materials_by_sequence
+            .range((key, from)..=(key, u64::MAX))
+            .filter_map(move |(_, id)| self.materials.get(&(key, *id)))
+    }
+
+    /// An alias.
+    pub fn alias(&self, account: AccountId, alias: &AliasName) -> Option<&Arc<Alias>> {
+        self.aliases.get(&(account, alias.clone()))
+    }
+
+    /// Aliases of one account in name order, from `after` (exclusive).
+    pub fn aliases_of(
+        &self,
+        account: AccountId,
+        after: Option<&AliasName>,
+    ) -> impl Iterator<Item = &Arc<Alias>> {
+        use std::ops::Bound;
+        let from = match after {
+            Some(alias) => Bound::Excluded((account, alias.clone())),
+            None => Bound::Included((account, AliasName::lower_bound())),
+        };
+        self.aliases
+            .range((from, Bound::Unbounded))
+            .take_while(move |((owner, _), _)| *owner == account)
+            .map(|(_, alias)| alias)
+    }
+
+    /// How many aliases an account has.
+    pub fn alias_count_of(&self, account: AccountId) -> u64 {
+        self.derived
+            .aliases_per_account
+            .get(&account)
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// Names of a key's aliases, in order.
+    pub fn aliases_of_key(&self, key: &KeyName) -> impl Iterator<Item = &AliasName> {
+        self.derived.aliases_by_key.get(key).into_iter().flatten()
+    }
+
+    /// Whether a key is a service's own in its account.
+    pub fn is_of_service(&self, key: &KeyName) -> bool {
+        self.aliases_of_key(key).any(AliasName::is_reserved)
+    }
+
+    /// A tombstone.
+    pub fn tombstone(&self, key: &KeyName) -> Option<&Arc<Tombstone>> {
+        self.tombstones.get(key)
+    }
+
+    /// Tombstones whose end the recorded primary has not been told.
+    pub fn tombstones_to_tell(&self) -> impl Iterator<Item = &Arc<Tombstone>> {
+        self.derived
+            .tombstones_to_tell
+            .iter()
+            .filter_map(|key| self.tombstones.get(key))
+    }
+
+    /// Dirty rows of one peer, in the order of records, from `after` (exclusive).
+    pub fn outbox_of(
+        &self,
+        peer: &RegionName,
+        after: Option<RecordId>,
+    ) -> impl Iterator<Item = &Arc<OutboxRow>> {
+        use std::ops::Bound;
+        let wanted = peer.clone();
+        let first = RecordId::Key(KeyName {
+            account: AccountId::FIRST,
+            key_id: crate::vocabulary::KeyId::uuid([0; 16]),
+        });
+        let from = match after {
+            Some(record) => Bound::Excluded((peer.clone(), record)),
+            None => Bound::Included((peer.clone(), first)),
+        };
+        self.outbox
+            .range((from, Bound::Unbounded))
+            .take_while(move |((owner, _), _)| *owner == wanted)
+            .map(|(_, row)| row)
+    }
+
+    /// One dirty row.
+    pub fn outbox_row(&self, peer: &RegionName, record: &RecordId) -> Option<&Arc<OutboxRow>> {
+        self.outbox.get(&(peer.clone(), *record))
+    }
+
+    /// How many dirty rows there are for all peers.
+    pub fn outbox_len(&self) -> usize {
+        self.outbox.len()
+    }
+
+    /// What GetParametersForImport made for a key, by its import token.
+    pub fn import_parameters(&self, key: &KeyName, id: &ImportTokenId) -> Option<&Arc<ImportParameters>> {
+        self.import_parameters.get(&(*key, *id))
+    }
+
+    /// Everything that GetParametersForImport made for a key and that is still worth something, used ones included.
+    pub fn import_parameters_of(&self, key: KeyName) -> impl Iterator<Item = &Arc<ImportParameters>> {
+        let range = (key, ImportTokenId([0; 32]))..=(key, ImportTokenId([0xff; 32]));
+        self.import_parameters.range(range).map(|(_, row)| row)
+    }
+
+    /// When a key was last used, as far as the log knows.
+    pub fn key_usage(&self, key: &KeyName) -> Option<&Arc<KeyUsageRow>> {
+        self.key_usages.get(key)
+    }
+
+    /// An account that has a row, deleted ones included.
+    pub fn account(&self, id: AccountId) -> Option<&Arc<Account>> {
+        self.accounts.get(&id)
+    }
+
+    /// All accounts that have a row, by id, deleted ones included.
+    pub fn accounts(&self) -> impl ExactSizeIterator<Item = &Arc<Account>> {
+        self.accounts.values()
+    }
+
+    /// How many accounts have a row and are not deleted.
+    pub fn account_count(&self) -> u64 {
+        self.derived.accounts_kept
+    }
+
+    /// An access key, deleted ones included.
+    pub fn access_key(&self, id: &AccessKeyId) -> Option<&Arc<AccessKey>> {
+        self.access_keys.get(id)
+    }
+
+    /// All access keys, by id, deleted ones included.
+    pub fn access_keys(&self) -> impl ExactSizeIterator<Item = &Arc<AccessKey>> {
+        self.access_keys.values()
+    }
+
+    /// How many access keys there are that are not deleted.
+    pub fn access_key_count(&self) -> u64 {
+        self.derived.access_keys_kept
+    }
+
+    /// How many access keys a principal has that are not deleted.
+    pub fn access_key_count_of(&self, principal: &Principal) -> u64 {
+        let count = self.derived.access_keys_per_principal.get(principal).copied();
+        count.unwrap_or(0)
+    }
+
+    /// How many active access keys the principals of an account have together.
+    pub fn active_access_key_count_of(&self, account: AccountId) -> u64 {
+        let count = self.derived.active_access_keys_per_account.get(&account).copied();
+        count.unwrap_or(0)
+    }
+
+    /// A remembered answer.
+    pub fn answer(&self, principal: &Principal, operation: &str, id: &str) -> Option<&Arc<Answer>> {
+        self.answers
+            .get(&(principal.clone(), operation.to_owned(), id.to_owned()))
+    }
+
+    /// How many answers to a principal are remembered.
+    pub fn answer_count_of(&self, principal: &Principal) -> usize {
+        let count = self.derived.answers_per_principal.get(principal).copied();
+        usize::try_from(count.unwrap_or(0)).unwrap_or(usize::MAX)
+    }
+
+    /// Remembered answers of a principal, oldest first.
+    pub(crate) fn answers_of(&self, principal: &Principal) -> impl Iterator<Item = &Arc<Answer>> {
+        let range = (principal.clone(), 0)..=(principal.clone(), u64::MAX);
+        self.derived
+            .answers_by_principal
+            .range(range)
+            .map(|(_, answer)| answer)
+    }
+
+    /// Answers remembered at `limit` or before, oldest first.
+    pub(crate) fn answers_until(&self, limit: Timestamp) -> impl Iterator<Item = &Arc<Answer>> {
+        self.derived
+            .answers_by_age
+            .range(..=(limit, u64::MAX))
+            .map(|(_, answer)| answer)
+    }
+
+    /// The ARN of a key in this region.
+    pub fn key_arn(&self, name: &KeyName) -> Option<KeyArn> {
+        let region = self.region.as_ref()?.name.clone();
+        Some(KeyArn {
+            region,
+            account: name.account,
+            key_id: name.key_id,
+        })
+    }
+
+    /// The log time at which a Pulse has something to do, if anything is scheduled.
+    pub fn next_deadline(&self) -> Option<Timestamp> {
+        self.derived.deadlines.get_min().map(|(at, _)| *at)
+    }
+
+    /// What is due at or before `now`, earliest first.
+    pub fn due(&self, now: Timestamp) -> impl Iterator<Item = &Deadline> {
+        self.derived
+            .deadlines
+            .iter()
+            .take_while(move |(at, _)| *at <= now)
+            .map(|(_, what)| what)
+    }
+
+    /// Whether something falls due after `from` and no later than `to`.
+    pub(crate) fn deadline_between(&self, from: Timestamp, to: Timestamp) -> bool {
+        let first = match from.0.checked_add(1) {
+            Some(next) => Timestamp(next),
+            None => return false,
+        };
+        let lowest = Deadline::Deletion(crate::model::key::KeyName {
+            account: AccountId::FIRST,
+            key_id: crate::vocabulary::KeyId::uuid([0; 16]),
+        });
+        let next = self.derived.deadlines.range((first, lowest)..).next();
+        next.is_some_and(|(at, _)| *at <= to)
+    }
+
+    /// Keys whose waiting period starts at the next Pulse.
+    pub fn deletions_to_start(&self) -> impl Iterator<Item = &KeyName> {
+        self.derived.deletions_to_start.iter()
+    }
+
+    /// The copies of a peer's blocks, from all of its incarnations.
+    pub fn peer_blocks(&self, region: &RegionName) -> impl Iterator<Item = &Arc<PeerBlock>> {
+        let all = (region.clone(), [0; 32])..=(region.clone(), [0xff; 32]);
+        self.peer_blocks.range(all).map(|(_, copy)| copy)
+    }
+
+    /// The copies that a restored peer has yet to fetch: those from its earlier incarnations.
+    pub fn former_blocks_of(&self, peer: &PeerRegion) -> impl Iterator<Item = &Arc<PeerBlock>> {
+        let copies = self.peer_blocks(&peer.name);
+        copies.filter(|copy| copy.incarnation != peer.incarnation)
+    }
+}

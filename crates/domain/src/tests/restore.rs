@@ -1,0 +1,203 @@
+//! A region that was restored, by itself: what it does behind the fence, and when it falls.
+
+use super::replicating::{pair, peer};
+use super::test_region::{START, TestRegion, make_multi_region};
+use crate::feature_level::FOUNDING_LEVEL;
+use crate::model::command::{LiftFence, PledgeBallot, ScheduleKeyDeletion, VoteForMotion};
+use crate::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion};
+use crate::model::key::KeyName;
+use crate::model::rows::HpkeKeyRow;
+use crate::recovery::{Awaits, NewLife};
+use crate::vocabulary::Incarnation;
+use crate::{Command, KeyState, Operation, Reply, UsableKey};
+use std::sync::Arc;
+
+pub(super) fn restore(region: &mut TestRegion) {
+    let life = NewLife {
+        incarnation: Incarnation([9; 16]),
+        signing_public: [9; 32],
+        signing_private_wrapped: Arc::from([9]),
+        hpke_key: HpkeKeyRow {
+            id: 9,
+            public: Arc::from([9]),
+            private_wrapped: Arc::from([9]),
+            valid_until: START,
+            signature: Arc::from([9]),
+        },
+        feature_level: FOUNDING_LEVEL,
+        time: START,
+    };
+    region.state = region.state.in_new_life(&life).expect("it was bootstrapped");
+}
+
+fn is_unconfirmed(region: &TestRegion, key: KeyName) -> bool {
+    region.key(key).multi_region.expect("multi-Region").unconfirmed
+}
+
+#[test]
+fn no_key_is_destroyed_behind_the_fence_and_each_waits_for_a_whole_period_afterwards() {
+    let mut region = TestRegion::new();
+    let key = region.create(1);
+    let pending_window_days = 7;
+    region
+        .run(Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
+            key,
+            pending_window_days,
+        }))
+        .expect("scheduled");
+    region.after_days(1);
+    restore(&mut region);
+    region.after_days(100);
+    region.after_days(100);
+    assert_eq!(
+        region.refusal(Command::CancelKeyDeletion(key)).0,
+        "KeyUnavailableException"
+    );
+    region
+        .run(Command::LiftFence(LiftFence { alone: true }))
+        .expect("lifted");
+    region.pulse();
+    region.after_days(6);
+    region.run(Command::CancelKeyDeletion(key)).expect("cancelled");
+    assert_eq!(region.key(key).state(), KeyState::Disabled);
+}
+
+#[test]
+fn a_state_that_is_saved_behind_the_fence_is_as_old_as_it_was() {
+    let mut region = TestRegion::new();
+    region.after_days(1);
+    let as_of = |region: &TestRegion| region.state.region().expect("bootstrapped").as_of;
+    let backed_up = region.state.log_time();
+    restore(&mut region);
+    region.after_days(7);
+    restore(&mut region);
+    assert_eq!(as_of(&region), Some(backed_up));
+    region
+        .run(Command::LiftFence(LiftFence { alone: true }))
+        .expect("lifted");
+    restore(&mut region);
+    assert_eq!(as_of(&region), Some(backed_up.plus_days(7)));
+}
+
+#[test]
+fn alone_it_decides_for_its_multi_region_keys_and_beside_others_only_once_they_have_spoken() {
+    let mut region = TestRegion::new();
+    let key = region.create_with(1, make_multi_region);
+    restore(&mut region);
+    assert_eq!(region.state.awaits(), Some(Awaits::Nobody));
+    assert!(is_unconfirmed(&region, key), "it may have been paired since");
+    region
+        .run(Command::LiftFence(LiftFence { alone: true }))
+        .expect("lifted");
+    assert!(!is_unconfirmed(&region, key));
+
+    let mut region = TestRegion::new();
+    region.run(pair(peer("eu-west-1", 2))).expect("paired");
+    let key = region.create_primary(1, &["eu-west-1"]);
+    restore(&mut region);
+    assert_eq!(region.state.awaits(), Some(Awaits::Readmission));
+    region.refusal(Command::LiftFence(LiftFence { alone: false }));
+    region
+        .run(Command::LiftFence(LiftFence { alone: true }))
+        .expect("lifted");
+    assert!(is_unconfirmed(&region, key));
+}
+
+/// A motion by which this region and the one that it is paired with found the council anew.
+fn founding(region: &TestRegion) -> Motion {
+    let own = region.state.region().expect("bootstrapped");
+    let peers = region.state.peers().map(|peer| CouncilMember {
+        region: peer.name.clone(),
+        incarnation: peer.incarnation,
+        signing_public: peer.signing_public,
+    });
+    let mut members: Vec<CouncilMember> = peers.collect();
+    members.push(CouncilMember {
+        region: own.name.clone(),
+        incarnation: own.incarnation,
+        signing_public: own.signing_public,
+    });
+    members.sort_by(|a, b| a.region.cmp(&b.region));
+    let names: Vec<_> = members.iter().map(|member| member.region.clone()).collect();
+    Motion {
+        previous: [0; 32],
+        members,
+        reason: String::new(),
+        operator: "alice".into(),
+        time: START,
+        lost: names.clone(),
+        order: names.clone(),
+        consents: Vec::new(),
+        second_operator: Some("bob".into()),
+        founders: names,
+    }
+}
+
+fn vote(region: &TestRegion, round: u64, motion: Motion) -> [Command; 2] {
+    let ballot = BallotId {
+        round,
+        region: region.state.region().expect("bootstrapped").name.clone(),
+    };
+    let pledge = PledgeBallot {
+        number: 1,
+        ballot: ballot.clone(),
+    };
+    let vote = VoteForMotion {
+        number: 1,
+        ballot,
+        motion,
+    };
+    [
+        Command::PledgeBallot(pledge),
+        Command::VoteForMotion(Box::new(vote)),
+    ]
+}
+
+#[test]
+fn a_council_is_founded_anew_by_restored_regions_alone_and_by_two_operators() {
+    let mut region = TestRegion::new();
+    region.run(pair(peer("eu-west-1", 2))).expect("paired");
+    let [pledge, voted] = vote(&region, 1, founding(&region));
+    region.run(pledge).expect("the first council takes all");
+    region.refusal(voted);
+
+    restore(&mut region);
+    let motion = founding(&region);
+    let one_operator = Motion {
+        second_operator: None,
+        ..motion.clone()
+    };
+    let one_founder = Motion {
+        founders: motion.founders[..1].to_vec(),
+        ..motion.clone()
+    };
+    for (round, wrong) in [(2, one_operator), (3, one_founder)] {
+        let [pledge, voted] = vote(&region, round, wrong);
+        region.run(pledge).expect("it may found a council");
+        region.refusal(voted);
+    }
+    let [pledge, voted] = vote(&region, 4, motion);
+    region.run(pledge).expect("pledged");
+    assert_eq!(region.run(voted), Ok(Reply::Council(CouncilAnswer::Voted)));
+}
+
+#[test]
+fn no_operation_uses_a_key_behind_the_fence() {
+    let mut region = TestRegion::new();
+    let key = region.create(1);
+    restore(&mut region);
+    let uses: Vec<_> = Operation::ALL
+        .iter()
+        .filter(|operation| operation.uses_keys())
+        .collect();
+    assert!(uses.len() > 10);
+    for operation in uses {
+        let refused = UsableKey::check(&region.state, &key, *operation)
+            .map(drop)
+            .expect_err("fenced");
+        assert!(
+            refused.to_string().contains("is fenced"),
+            "{operation}: {refused}"
+        );
+    }
+}

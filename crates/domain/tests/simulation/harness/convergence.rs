@@ -1,0 +1,291 @@
+//! Heal, wait, and compare: when nothing goes wrong any more, all copies of a key become equal and nothing is due.
+
+use super::network::Weather;
+use super::region::SimRegion;
+use super::world::World;
+use kms_domain::State;
+use kms_domain::feature_level::IAM_LEVEL;
+use kms_domain::model::identity::AccessKeyStatus;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::multi_region::{RecordId, Role, SharedRecord};
+use kms_domain::multi_region::shared_record;
+use kms_domain::vocabulary::{Incarnation, MaterialId};
+use std::collections::BTreeSet;
+
+/// Rounds within which everything must have settled.
+const ROUNDS_MAX: usize = 400;
+/// True time that passes in one round, in milliseconds; longer than the longest back-off.
+const ROUND_MS: u64 = 301_000;
+
+impl World {
+    /// Ends all faults; only the network may stay bad, as `weather` says.
+    pub(crate) fn heal(&mut self, weather: Weather) {
+        self.network.weather = weather;
+        for region in &mut self.regions {
+            region.away = false;
+            region.old_leader = None;
+        }
+    }
+
+    /// Lets the drivers work until nothing is due; answers after how many rounds.
+    pub(crate) fn converge(&mut self) -> usize {
+        for round in 0..ROUNDS_MAX {
+            if self.round() {
+                return round;
+            }
+            if round == ROUNDS_MAX / 2 {
+                self.upgrade_where_users_are_refused();
+            }
+        }
+        panic!(
+            "seed {}: not settled after {ROUNDS_MAX} rounds:\n{}",
+            self.seed,
+            self.what_is_due()
+        );
+    }
+
+    /// At feature levels 7 and 8 a user that a lost region and its heir have both made stays in dispute.
+    fn upgrade_where_users_are_refused(&mut self) {
+        for here in 0..self.regions.len() {
+            let state = self.regions[here].state.clone();
+            let mut due = state.peers().flat_map(|peer| state.outbox_of(&peer.name, None));
+            if due.any(|row| {
+                matches!(row.record, RecordId::Identity(IdentityId::IamResource(_))) && row.refusal.is_some()
+            }) {
+                self.raise_level(here, self.levels.last());
+            }
+        }
+    }
+
+    /// One round: a Pulse everywhere, every due shipment once, and all that follows. True when nothing was due.
+    pub(crate) fn round(&mut self) -> bool {
+        self.now_ms += ROUND_MS;
+        let mut idle = true;
+        for here in 0..self.regions.len() {
+            self.pulse(here);
+            idle &= self.regions[here].queue.is_empty();
+            self.rotate_due(here);
+            (0..self.resolutions.len()).for_each(|_| self.learn_resolution(here));
+            self.settle_losses(here);
+            self.commit_all(here);
+            for there in (0..self.regions.len()).filter(|there| *there != here) {
+                idle &= self.drive_all(here, there) == 0;
+            }
+        }
+        self.settle_network();
+        idle && self.regions.iter().all(|region| {
+            region.state.outbox_len() == 0
+                && region.state.tombstones_to_tell().next().is_none()
+                && region.state.to_be_claimed().next().is_none()
+                && region.state.homes_to_take().is_empty()
+                && region.state.losses().all(|loss| !loss.away)
+        })
+    }
+
+    /// All that is due from one region reaches another one, and is answered.
+    pub(crate) fn tell(&mut self, here: usize, there: usize) {
+        self.drive_all(here, there);
+        self.settle_network();
+    }
+
+    /// Everything in flight arrives or is lost, and all that follows from it.
+    pub(crate) fn settle_network(&mut self) {
+        while !self.network.is_empty() {
+            self.deliver();
+            (0..self.regions.len()).for_each(|here| self.commit_all(here));
+        }
+    }
+
+    pub(crate) fn commit_all(&mut self, here: usize) {
+        while !self.regions[here].queue.is_empty() {
+            self.commit_next(here, true);
+        }
+    }
+
+    /// Panics unless every key's copies are equal and complete, and nothing is under way.
+    pub(crate) fn assert_converged(&self) {
+        for region in &self.regions {
+            assert_eq!(
+                region.state.outbox_len(),
+                0,
+                "seed {}: outbox of {}",
+                self.seed,
+                region.name
+            );
+            for key in region.state.keys() {
+                self.assert_settled(&region.state, key);
+            }
+            self.assert_access_keys_have_users(region);
+        }
+        self.assert_identities_agree(|_| true);
+        if let Err(violation) = self.invariants.converged(&self.regions) {
+            panic!("seed {}: {violation}", self.seed);
+        }
+    }
+
+    fn assert_settled(&self, state: &State, key: &Key) {
+        let Some(copy) = &key.multi_region else {
+            return;
+        };
+        let at = format!(
+            "seed {}: {} in {:?}",
+            self.seed,
+            key.name.key_id,
+            state.region().unwrap().name
+        );
+        assert!(!copy.creating, "{at} is creating");
+        assert!(copy.handover.is_none(), "{at} is updating");
+        assert!(key.rotation.pending.is_none(), "{at} waits with a rotation");
+        let primary = &self.regions[self.index_of(&copy.epoch.region)];
+        let lead = primary
+            .state
+            .key(&key.name)
+            .unwrap_or_else(|| panic!("{at} has no primary"));
+        assert_eq!(
+            comparable(state, key),
+            comparable(&primary.state, lead),
+            "{at} differs from its primary"
+        );
+        assert_eq!(
+            material_ids(state, &key.name),
+            material_ids(&primary.state, &key.name),
+            "{at} has other materials:\n{}",
+            self.copies_of(&key.name)
+        );
+        if copy.role == Role::Primary {
+            self.assert_imports_are_known(state, key, &at);
+            for (peer, replica) in &copy.replicas {
+                let there = &self.regions[self.index_of(peer)];
+                let life = there
+                    .state
+                    .key(&key.name)
+                    .and_then(|k| k.multi_region.as_ref())
+                    .map(|m| m.incarnation);
+                assert_eq!(life, Some(replica.incarnation), "{at}: its replica in {peer}");
+            }
+        } else {
+            let listed = lead
+                .multi_region
+                .as_ref()
+                .and_then(|m| m.replicas.get(&state.region().unwrap().name))
+                .map(|replica| replica.incarnation);
+            assert_eq!(listed, Some(copy.incarnation), "{at} is unknown to its primary");
+        }
+    }
+
+    /// Who has none administers its account, and no policy could restrict it.
+    fn assert_access_keys_have_users(&self, region: &SimRegion) {
+        let state = &region.state;
+        let own = state.access_keys().filter(|row| row.home == region.name);
+        for row in own.filter(|row| row.status != AccessKeyStatus::Deleted) {
+            assert!(
+                row.user.is_some() || !state.has_level(IAM_LEVEL),
+                "seed {}: {} has no user in {}",
+                self.seed,
+                row.id,
+                region.name
+            );
+        }
+    }
+
+    /// The primary knows which replicas have which imported bytes.
+    fn assert_imports_are_known(&self, state: &State, key: &Key, at: &str) {
+        let replicas = key.multi_region.iter().flat_map(|copy| copy.replicas.keys());
+        for material in state.materials_of(key.name, 0) {
+            let Some(imported) = &material.imported else {
+                continue;
+            };
+            let have = replicas
+                .clone()
+                .filter(|name| {
+                    let there = &self.regions[self.index_of(name)].state;
+                    let row = there.material(&key.name, &material.material_id);
+                    row.is_some_and(|row| row.wrapped.is_some())
+                })
+                .cloned()
+                .collect();
+            assert_eq!(
+                imported.imported_in, have,
+                "{at} believes otherwise of its imports"
+            );
+        }
+    }
+
+    fn copies_of(&self, key: &KeyName) -> String {
+        let copy = |region: &SimRegion| {
+            let copy = region
+                .state
+                .key(key)
+                .map(|held| (held.state(), held.multi_region.clone()));
+            format!("    {}: {copy:?}\n", region.name)
+        };
+        self.regions.iter().map(copy).collect()
+    }
+
+    pub(crate) fn what_is_due(&self) -> String {
+        let mut text = String::new();
+        for region in &self.regions {
+            let to_itself = region.state.outbox_of(&region.name, None);
+            to_itself.for_each(|row| text.push_str(&format!("{} tells itself: {row:?}\n", region.name)));
+            for peer in region.state.peers() {
+                for row in region.state.outbox_of(&peer.name, None).take(5) {
+                    text.push_str(&format!("{}: {row:?}\n", region.name));
+                    if let RecordId::Key(key) = &row.record {
+                        text.push_str(&self.copies_of(key));
+                    }
+                }
+            }
+            for loss in region.state.losses().filter(|loss| loss.away) {
+                text.push_str(&format!("{}: {loss:?}\n", region.name));
+            }
+            for id in region.state.homes_to_take().iter().take(5) {
+                text.push_str(&format!("{} is to take {id:?}\n", region.name));
+            }
+            for key in region.state.to_be_claimed().take(5) {
+                text.push_str(&format!(
+                    "{} claims {}\n{}",
+                    region.name,
+                    key.name,
+                    self.copies_of(&key.name)
+                ));
+            }
+            for tombstone in region.state.tombstones_to_tell().take(5) {
+                text.push_str(&format!("{}: {tombstone:?}\n", region.name));
+                text.push_str(&self.copies_of(&tombstone.key));
+            }
+        }
+        text
+    }
+}
+
+/// A copy's shared record without what differs by role, and by the feature level at which it was followed.
+pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
+    let mut record = shared_record(state, key)?;
+    record.excluded.clear();
+    record.taken.clear();
+    record.lost_home = None;
+    record.lost_copies.clear();
+    record.abandoned.clear();
+    // One side may have rotated to imported material that the other has deleted before it was current there.
+    if let Some(import) = record
+        .import
+        .as_mut()
+        .filter(|_| record.stamp.epoch.generation() > 0)
+    {
+        import.materials.clear();
+    }
+    record.primary_incarnation = Incarnation([0; 16]);
+    Some(record)
+}
+
+/// Of a key whose primary was lost, a copy may hold material that was prepared and never used, or date one otherwise; what was used
+/// is looked at by an invariant.
+fn material_ids(state: &State, key: &KeyName) -> BTreeSet<(MaterialId, Option<u64>)> {
+    let copy = state.key(key).and_then(|key| key.multi_region.as_ref());
+    let materials = state.materials_of(*key, 0);
+    materials
+        .filter(|_| copy.is_some_and(|copy| copy.epoch.generation() == 0))
+        .map(|m| (m.material_id, m.rotation_date.map(|date| date.0)))
+        .collect()
+}

@@ -1,0 +1,181 @@
+//! Safety properties, one file each. Every one looks at each applied command and at what it changed, with the truth of
+//! all regions at hand, which no region has.
+
+mod acknowledged_is_held;
+mod ciphertexts_arrive;
+mod confirmed_stays;
+mod deleted_stays_deleted;
+mod identities_follow_home;
+mod imported_bytes;
+mod materials_only_grow;
+mod one_primary_per_epoch;
+mod regional_state_is_regional;
+mod rotated_material_is_held;
+mod stamps_never_go_back;
+mod unshipped_is_kept;
+
+use super::region::SimRegion;
+use ciphertexts_arrive::CiphertextsArrive;
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::multi_region::MultiRegion;
+use kms_domain::model::rows::{Row, RowChange};
+use kms_domain::vocabulary::{Incarnation, MaterialId, RegionName};
+use kms_domain::{Applied, Proposal};
+use std::sync::Arc;
+
+/// What an invariant is shown.
+pub(crate) struct Seen<'a> {
+    /// All regions, after the command.
+    pub(crate) regions: &'a [SimRegion],
+    /// Where it was applied.
+    pub(crate) here: &'a SimRegion,
+    pub(crate) proposal: &'a Proposal,
+    pub(crate) changes: &'a [RowChange],
+}
+
+/// A safety property. The error says how it was broken.
+pub(crate) trait Invariant: Fork {
+    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String>;
+
+    /// What it holds against later steps, beyond what regions show.
+    fn memory(&self) -> String {
+        String::new()
+    }
+}
+
+/// A run may go on in several ways.
+pub(crate) trait Fork {
+    fn fork(&self) -> Box<dyn Invariant>;
+}
+
+impl<T: Invariant + Clone + 'static> Fork for T {
+    fn fork(&self) -> Box<dyn Invariant> {
+        Box::new(self.clone())
+    }
+}
+
+/// All of them.
+pub(crate) struct Invariants {
+    properties: Vec<Box<dyn Invariant>>,
+    ciphertexts: CiphertextsArrive,
+}
+
+/// The place of that property.
+const IMPORTED_BYTES: usize = 4;
+
+impl Invariants {
+    pub(crate) fn all() -> Self {
+        Self {
+            properties: vec![
+                Box::new(one_primary_per_epoch::OnePrimaryPerEpoch::default()),
+                Box::new(stamps_never_go_back::StampsNeverGoBack::default()),
+                Box::new(rotated_material_is_held::RotatedMaterialIsHeld),
+                Box::new(materials_only_grow::MaterialsOnlyGrow::default()),
+                Box::new(imported_bytes::ImportedBytes::default()),
+                Box::new(identities_follow_home::IdentitiesFollowHome::default()),
+                Box::new(acknowledged_is_held::AcknowledgedIsHeld::default()),
+                Box::new(confirmed_stays::ConfirmedStays::default()),
+                Box::new(deleted_stays_deleted::DeletedStaysDeleted::default()),
+                Box::new(regional_state_is_regional::RegionalStateIsRegional),
+                Box::new(unshipped_is_kept::UnshippedIsKept::default()),
+            ],
+            ciphertexts: CiphertextsArrive::default(),
+        }
+    }
+
+    pub(crate) fn fork(&self) -> Self {
+        Self {
+            properties: self.properties.iter().map(|property| property.fork()).collect(),
+            ciphertexts: self.ciphertexts.clone(),
+        }
+    }
+
+    /// Nobody is left who remembers what was decided: all is forgotten but the ciphertexts, and which imported bytes came where.
+    pub(crate) fn begin_anew(&mut self) {
+        let mut anew = Self::all().properties;
+        std::mem::swap(&mut anew[IMPORTED_BYTES], &mut self.properties[IMPORTED_BYTES]);
+        self.properties = anew;
+    }
+
+    /// Ciphertexts whose material went with all disks open nowhere any more.
+    pub(crate) fn forget_lost(&mut self, regions: &[SimRegion]) {
+        self.ciphertexts.forget_lost(regions);
+    }
+
+    pub(crate) fn memory(&self) -> String {
+        self.properties.iter().map(|property| property.memory()).collect()
+    }
+
+    pub(crate) fn observe(
+        &mut self,
+        regions: &[SimRegion],
+        here: usize,
+        proposal: &Proposal,
+        applied: &Applied,
+    ) -> Result<(), String> {
+        let seen = Seen {
+            regions,
+            here: &regions[here],
+            proposal,
+            changes: &applied.changes,
+        };
+        self.properties
+            .iter_mut()
+            .try_for_each(|property| property.observe(&seen))
+    }
+
+    pub(crate) fn note_encryption(
+        &mut self,
+        regions: &[SimRegion],
+        here: usize,
+        key: &KeyName,
+        material: MaterialId,
+    ) -> Result<(), String> {
+        self.ciphertexts.note(regions, here, key, material)
+    }
+
+    pub(crate) fn converged(&self, regions: &[SimRegion]) -> Result<(), String> {
+        self.ciphertexts.converged(regions)
+    }
+}
+
+/// The multi-Region keys among the changed rows, before and after.
+pub(crate) fn key_changes<'a>(
+    seen: &Seen<'a>,
+) -> impl Iterator<Item = (Option<&'a Arc<Key>>, Option<&'a Arc<Key>>)> + use<'a> {
+    seen.changes.iter().filter_map(|change| {
+        let key_of = |row: &'a Option<Row>| match row {
+            Some(Row::Key(key)) if key.multi_region.is_some() => Some(key),
+            _ => None,
+        };
+        let (before, after) = (key_of(&change.before), key_of(&change.after));
+        (before.is_some() || after.is_some()).then_some((before, after))
+    })
+}
+
+/// The copy of a key in a region, if it lives.
+pub(crate) fn copy_in<'a>(region: &'a SimRegion, key: &KeyName) -> Option<&'a MultiRegion> {
+    region.state.key(key)?.multi_region.as_ref()
+}
+
+/// Whether a region was named lost without a majority: it may go on as before, and both be believed at home.
+pub(crate) fn glass_is_broken(regions: &[SimRegion]) -> bool {
+    let mut newest = regions.iter().filter_map(|region| region.state.newest_loss());
+    newest.any(|newest| newest.motion.is_unfenced())
+}
+
+/// Whether any region says that rotations of a key do not wait for the copy in that one.
+pub(crate) fn is_excluded(regions: &[SimRegion], key: &KeyName, name: &RegionName) -> bool {
+    let copies = regions.iter().filter_map(|region| copy_in(region, key));
+    let mut replicas = copies.filter_map(|copy| copy.replicas.get(name));
+    replicas.any(|replica| replica.excluded)
+}
+
+/// Whether that life of a copy has ended in a region; of one that was lost and has not said which life its copy has, any.
+pub(crate) fn has_ended(region: &SimRegion, key: &KeyName, life: Incarnation) -> bool {
+    let buried = region
+        .state
+        .tombstone(key)
+        .is_some_and(|tombstone| tombstone.incarnation == life || life == Incarnation::UNKNOWN);
+    buried && copy_in(region, key).is_none_or(|copy| life != Incarnation::UNKNOWN && copy.incarnation != life)
+}

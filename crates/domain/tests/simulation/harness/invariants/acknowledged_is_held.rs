@@ -1,0 +1,61 @@
+//! What a primary believes a replica to hold, that replica holds, unless its life has ended since. A primary whose role
+//! was taken over may not have heard yet that imported material, which was never current, has been deleted for good.
+
+use super::{Invariant, Seen, copy_in, glass_is_broken, has_ended, key_changes};
+use crate::simulation::harness::region::SimRegion;
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::multi_region::Role;
+use kms_domain::model::rows::Row;
+use kms_domain::vocabulary::Incarnation;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+#[derive(Default, Clone)]
+pub(crate) struct AcknowledgedIsHeld {
+    /// Every copy that was destroyed. A region's tombstone names only the last incarnation that ended there.
+    destroyed: BTreeSet<(KeyName, Incarnation)>,
+}
+
+impl Invariant for AcknowledgedIsHeld {
+    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
+        for (before, _) in key_changes(seen).filter(|(_, after)| after.is_none()) {
+            let copy = before.and_then(|key| Some((key.name, key.multi_region.as_ref()?.incarnation)));
+            self.destroyed.extend(copy);
+        }
+        for change in seen.changes {
+            let Some(Row::Material(material)) = &change.after else {
+                continue;
+            };
+            let Some(copy) = copy_in(seen.here, &material.key).filter(|c| c.role == Role::Primary) else {
+                continue;
+            };
+            // Of an imported key each side may replace what waits on the other one.
+            if material.imported.is_some() && glass_is_broken(seen.regions) {
+                continue;
+            }
+            let waits = |key: &Arc<Key>| key.imported_pending() == Some(material.material_id);
+            let ended = |r: &SimRegion| r.state.is_orphan(copy);
+            let left = !copy.decides_shared_state() || seen.regions.iter().any(ended);
+            if left && seen.here.state.key(&material.key).is_some_and(waits) {
+                continue;
+            }
+            for name in &material.held_by {
+                let (Some(replica), Some(there)) = (
+                    copy.replicas.get(name),
+                    seen.regions.iter().find(|r| r.name == *name && !r.restored),
+                ) else {
+                    continue;
+                };
+                let held = there.state.material(&material.key, &material.material_id);
+                let was_destroyed = self.destroyed.contains(&(material.key, replica.incarnation));
+                if held.is_none() && !was_destroyed && !has_ended(there, &material.key, replica.incarnation) {
+                    return Err(format!(
+                        "{} believes that {name} holds a material of {}",
+                        seen.here.name, material.key.key_id
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Messages from other regions never touch what is regional: enabled state, policy, tags, description, and a deletion
+//! that is scheduled, except that one waiting for replicas goes on when they are gone, and that a copy which takes a lost
+//! region's role waits for its replicas from then on, and that a copy from a backup which nobody wants any more is to be deleted.
+
+use super::{Invariant, Seen, key_changes};
+use kms_domain::Command;
+use kms_domain::model::key::{Deletion, DeletionDeadline, Key};
+use kms_domain::model::multi_region::ShipmentBody;
+
+#[derive(Clone)]
+pub(crate) struct RegionalStateIsRegional;
+
+impl Invariant for RegionalStateIsRegional {
+    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
+        if !matches!(
+            seen.proposal.command,
+            Command::AcceptShipment(_) | Command::NoteReceipt(_)
+        ) {
+            return Ok(());
+        }
+        for (before, after) in key_changes(seen) {
+            let Some(before) = before else { continue };
+            let Some(after) = after else {
+                return Err(format!(
+                    "a message removed {} in {}",
+                    before.name.key_id, seen.here.name
+                ));
+            };
+            if regional(before) != regional(after)
+                || !(may_follow(before.deletion, after.deletion)
+                    || waits_as_successor(before, after)
+                    || is_let_go(before, after)
+                    || (is_told_of_its_end(seen) && starts_to_end(before, after)))
+            {
+                return Err(format!(
+                    "a message changed what is regional of {} in {}",
+                    before.name.key_id, seen.here.name
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn regional(key: &Key) -> impl PartialEq + use<> {
+    (
+        // Unless the copy was linked in its own region.
+        key.link()
+            .is_none()
+            .then(|| (key.enabled, key.policy.clone(), key.tags.clone())),
+        key.description.clone(),
+        key.creation_date,
+    )
+}
+
+fn may_follow(before: Option<Deletion>, after: Option<Deletion>) -> bool {
+    let waited = before.is_some_and(|d| d.deadline == DeletionDeadline::AwaitingReplicas);
+    let starts = after.is_some_and(|d| d.deadline == DeletionDeadline::StartsAtNextPulse);
+    before == after || (waited && starts)
+}
+
+/// A copy from a backup that was deleted since is not kept. One that was to be deleted anyway keeps its period.
+fn is_let_go(before: &Key, after: &Key) -> bool {
+    let made_final = before.deletion.map(|deletion| Deletion {
+        is_final: true,
+        ..deletion
+    });
+    before.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed)
+        && (starts_to_end(before, after) || may_follow(made_final, after.deletion))
+}
+
+fn starts_to_end(before: &Key, after: &Key) -> bool {
+    let starts = after
+        .deletion
+        .is_some_and(|d| d.deadline == DeletionDeadline::StartsAtNextPulse);
+    before.deletion.is_none() && starts
+}
+
+/// The primary's region says that it has given this copy up.
+fn is_told_of_its_end(seen: &Seen<'_>) -> bool {
+    let Command::AcceptShipment(shipment) = &seen.proposal.command else {
+        return false;
+    };
+    matches!(shipment.body, ShipmentBody::Abandoned(_))
+}
+
+fn waits_as_successor(before: &Key, after: &Key) -> bool {
+    let waits = |deletion: Deletion| deletion.deadline == DeletionDeadline::AwaitingReplicas;
+    before.is_replica()
+        && !after.is_replica()
+        && before.deletion.is_some()
+        && after.deletion.is_some_and(waits)
+}

@@ -1,0 +1,251 @@
+//! Regions are named lost, rightly or not, by a majority; they return, and follow.
+
+use super::world::World;
+use kms_domain::feature_level::{ASIDE_LEVEL, LOSS_LEVEL};
+use kms_domain::model::command::{ExcludeReplicas, SettleAside, SettleLoss, TakeHomes};
+use kms_domain::model::council::{BallotId, CouncilMember, Motion, Resolution, Vote};
+use kms_domain::model::key::KeyName;
+use kms_domain::model::recovery::ChangesAside;
+use kms_domain::multi_region::rotation_blocked_by;
+use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
+use kms_domain::{Command, State};
+use std::collections::BTreeSet;
+
+impl World {
+    /// All regions make a council, and each has seen it.
+    pub(crate) fn form_council(&mut self) {
+        let everybody = (0..self.regions.len()).collect::<Vec<_>>();
+        self.resolve(&everybody, Vec::new());
+        for here in everybody {
+            self.learn_resolution(here);
+        }
+    }
+
+    /// The council has decided something, whose votes were given by these regions. Gives the order of succession.
+    pub(crate) fn resolve(&mut self, voters: &[usize], lost: Vec<RegionName>) -> &mut Vec<RegionName> {
+        let before = self
+            .resolutions
+            .last()
+            .map(|before| before.motion.members.clone());
+        let present = || self.regions.iter().map(|region| member(region.region()));
+        let mut members: Vec<CouncilMember> = before.unwrap_or_else(|| present().collect());
+        members.sort_by(|a, b| a.region.cmp(&b.region));
+        let mut order = Vec::new();
+        if !lost.is_empty() {
+            order = members.iter().map(|member| member.region.clone()).collect();
+            let turned = self.prng.below(order.len());
+            order.rotate_left(turned);
+            order.sort_by_key(|region| lost.contains(region));
+        }
+        let number = self.resolutions.len() as u64 + 1;
+        let mut votes: Vec<Vote> = voters
+            .iter()
+            .map(|voter| vote(self.regions[*voter].name.clone()))
+            .collect();
+        votes.sort_by(|a, b| a.region.cmp(&b.region));
+        self.resolutions.push(Resolution {
+            number,
+            digest: [u8::try_from(number % 251).unwrap(); 32],
+            ballot: BallotId {
+                round: 1,
+                region: self.regions[voters[0]].name.clone(),
+            },
+            motion: Motion {
+                previous: self.resolutions.last().map_or([0; 32], |before| before.digest),
+                members,
+                reason: String::new(),
+                operator: String::new(),
+                time: Timestamp(self.now_ms),
+                lost,
+                order,
+                consents: Vec::new(),
+                second_operator: None,
+                founders: Vec::new(),
+            },
+            votes,
+        });
+        &mut self.resolutions.last_mut().unwrap().motion.order
+    }
+
+    /// A majority that hears each other names regions lost: those that are away, and now and then one that is not.
+    pub(crate) fn lose_regions(&mut self) {
+        if self.glass {
+            let here = self.prng.below(self.regions.len());
+            return self.break_glass(here);
+        }
+        let decided = self.resolutions.len() as u64;
+        let regions = 0..self.regions.len();
+        let false_alarm = self.prng.chance(20).then(|| self.prng.below(regions.len()));
+        let is_lost = |here: &usize| self.regions[*here].away || Some(*here) == false_alarm;
+        let lost: BTreeSet<RegionName> = regions
+            .clone()
+            .filter(is_lost)
+            .map(|here| self.regions[here].name.clone())
+            .collect();
+        let may_vote = |here: &usize| {
+            let region = &self.regions[*here];
+            let is_able = region.state.is_council_member() && region.state.has_level(LOSS_LEVEL);
+            !region.away && is_able && newest(&region.state) == decided
+        };
+        let voters: Vec<usize> = regions.filter(may_vote).collect();
+        let is_majority = |count: usize| count * 2 > self.regions.len();
+        let left = self.regions.len() - lost.len();
+        if decided == 0 || lost.is_empty() || !is_majority(voters.len()) || !is_majority(left) {
+            return;
+        }
+        let lost: Vec<RegionName> = lost.into_iter().collect();
+        self.census.count(match false_alarm {
+            Some(_) => "a region was named lost that was not",
+            None => "a region was named lost",
+        });
+        self.note(|| format!("resolution {} names {lost:?} lost", decided + 1));
+        self.resolve(&voters, lost);
+        self.learn_resolution(voters[0]);
+    }
+
+    /// Adopts the next resolution, if somebody who is heard has it.
+    pub(crate) fn learn_resolution(&mut self, here: usize) {
+        let held = newest(&self.regions[here].state);
+        let Some(next) = self.resolutions.get(held as usize).cloned() else {
+            return;
+        };
+        if !next.motion.lost.is_empty() && self.level(here) < LOSS_LEVEL {
+            return;
+        }
+        let first = next.votes[0].region == self.regions[here].name;
+        let heard = self
+            .regions
+            .iter()
+            .any(|other| !other.away && newest(&other.state) > held);
+        if first || next.number == 1 || (heard && !self.regions[here].away) {
+            self.propose_now(here, Command::AdoptResolution(Box::new(next)))
+                .unwrap();
+        }
+    }
+
+    /// The leader of `here` looks after what lost regions have left, and after those that have returned.
+    pub(crate) fn settle_losses(&mut self, here: usize) {
+        let state = self.regions[here].state.clone();
+        let claimed = state.to_be_claimed().map(|key| key.name);
+        let held_up = state.held_up_by_loss().map(|key| key.name);
+        let keys: Vec<KeyName> = claimed.take(4).chain(held_up.take(4)).collect();
+        if !keys.is_empty() {
+            self.propose_now(here, Command::SettleLoss(SettleLoss { keys }))
+                .unwrap();
+        }
+        self.take_homes(here, &state);
+        for loss in state.losses().filter(|loss| loss.away) {
+            let there = &self.regions[self.index_of(&loss.region)];
+            let last = *loss.resolutions.last().unwrap();
+            let knows = there.state.resolution(last) == state.resolution(last);
+            if knows && !there.away && !self.regions[here].away {
+                self.census.count("a lost region returned");
+                self.propose_now(here, Command::NoteReturn(loss.region.clone()))
+                    .unwrap();
+            }
+        }
+    }
+}
+
+impl World {
+    /// The heir takes over the homes of lost regions once every other one has told it what it holds.
+    fn take_homes(&mut self, here: usize, state: &State) {
+        let identities = state.homes_to_take();
+        let Some(newest) = state.newest_loss().filter(|_| !identities.is_empty()) else {
+            return;
+        };
+        let told = self
+            .regions
+            .iter()
+            .filter(|region| !newest.motion.leaves_out(&region.name));
+        let told = told.filter(|region| region.name != self.regions[here].name);
+        let mut settled =
+            told.map(|region| region.state.generation() == newest.number && region.state.has_settled());
+        if settled.all(|settled| settled) {
+            let command = Command::TakeHomes(TakeHomes {
+                resolution: newest.number,
+                identities: identities.into_iter().take(8).collect(),
+            });
+            self.propose_now(here, command).unwrap();
+        }
+    }
+}
+
+impl World {
+    /// An operator does not wait for the replicas in another region any more.
+    pub(crate) fn exclude(&mut self, here: usize) {
+        let there = self.prng.below(self.regions.len());
+        let region = self.regions[there].name.clone();
+        let state = &self.regions[here].state;
+        let is_blocking = |key: &KeyName| rotation_blocked_by(state, key).contains(&region);
+        let keys = state.keys().map(|key| key.name).filter(is_blocking);
+        let keys: Vec<KeyName> = keys.collect();
+        if state.has_level(ASIDE_LEVEL) && !keys.is_empty() {
+            self.propose_now(here, Command::ExcludeReplicas(ExcludeReplicas { region, keys }))
+                .unwrap();
+        }
+    }
+
+    /// An operator asks again for what a loss has undone, after the role was given back, or lets it go.
+    pub(crate) fn settle_aside(&mut self, here: usize) {
+        let state = self.regions[here].state.clone();
+        let aside: Vec<ChangesAside> = state.changes_aside().collect();
+        let Some(aside) = self.prng.pick(&aside).cloned() else {
+            return;
+        };
+        let copy = state.key(&aside.key).and_then(|key| key.multi_region.as_ref());
+        let primary = copy.map_or(here, |copy| self.index_of(&copy.epoch.region));
+        if primary != here && self.prng.chance(90) {
+            // A role passes only between copies that can be used.
+            for region in [primary, here] {
+                for command in [
+                    Command::CancelKeyDeletion(aside.key),
+                    Command::EnableKey(aside.key),
+                ] {
+                    let _ = self.propose_now(region, command);
+                }
+            }
+            let key = self.regions[primary].state.key(&aside.key).cloned();
+            let name = &state.region().unwrap().name;
+            if let Some(command) = key.and_then(|key| self.update_primary(primary, &key, name)) {
+                self.decide(primary, None, command);
+            }
+            return;
+        }
+        let lives = aside.replicas.keys().cloned();
+        let lives = lives
+            .map(|region| (region, Incarnation(self.prng.bytes())))
+            .collect();
+        let command = SettleAside {
+            key: aside.key,
+            adopts: self.prng.chance(70),
+            lives,
+        };
+        if self
+            .propose_now(here, Command::SettleAside(command.clone()))
+            .is_ok()
+            && command.adopts
+        {
+            self.census.count("undone changes were asked for again");
+        }
+    }
+}
+
+fn newest(state: &State) -> u64 {
+    state.newest_resolution().map_or(0, |newest| newest.number)
+}
+
+pub(crate) fn member(region: &kms_domain::model::rows::Region) -> CouncilMember {
+    CouncilMember {
+        region: region.name.clone(),
+        incarnation: region.incarnation,
+        signing_public: region.signing_public,
+    }
+}
+
+pub(crate) fn vote(region: RegionName) -> Vote {
+    Vote {
+        region,
+        signature: [0; 64],
+    }
+}

@@ -1,0 +1,111 @@
+//! One region: a state, the list of what was applied to it, and proposals that are decided but not yet in that list.
+
+use super::model_reseal::Sealed;
+use kms_domain::messages::AnyShipment;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::rows::{PeerRegion, Region};
+use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
+use kms_domain::{Applied, Proposal, State};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+
+/// A region of the simulation.
+#[derive(Clone)]
+pub(crate) struct SimRegion {
+    pub(crate) name: RegionName,
+    pub(crate) state: State,
+    pub(crate) log: Vec<Proposal>,
+    /// Entries that were dropped from the start of `log`.
+    pub(crate) compacted: u64,
+    /// The state after each restore, under the number of log entries before it.
+    pub(crate) restores: BTreeMap<usize, State>,
+    pub(crate) queue: VecDeque<Queued>,
+    /// What a deposed leader still believes; it ships, judges and proposes from this.
+    pub(crate) old_leader: Option<State>,
+    /// Cut off from all other regions.
+    pub(crate) away: bool,
+    /// It lost what came after a backup: nobody may count on what it acknowledged.
+    pub(crate) restored: bool,
+    /// Copies here that an operator elsewhere has given up, each in its life.
+    pub(crate) given_up: BTreeSet<(KeyName, Incarnation)>,
+    /// Its clock is this far ahead of true time, in milliseconds.
+    pub(crate) clock_ahead_ms: u64,
+    /// The signing key of its present life.
+    pub(crate) signing_public: [u8; 32],
+}
+
+/// A proposal between decision and log.
+#[derive(Clone)]
+pub(crate) struct Queued {
+    pub(crate) proposal: Proposal,
+    /// A shipment whose sender waits for the outcome.
+    pub(crate) answers: Option<Rc<AnyShipment<Sealed>>>,
+}
+
+impl SimRegion {
+    pub(crate) fn region(&self) -> &Region {
+        self.state.region().unwrap()
+    }
+
+    /// What another region's administrator pins.
+    pub(crate) fn pinned_form(&self) -> PeerRegion {
+        let region = self.region();
+        let hpke_key = self.state.hpke_key(region.hpke_key).unwrap();
+        PeerRegion {
+            name: self.name.clone(),
+            incarnation: region.incarnation,
+            signing_public: region.signing_public,
+            hpke_key: hpke_key.id,
+            hpke_public: hpke_key.public.clone(),
+            hpke_valid_until: hpke_key.valid_until,
+            issuing_ca_spki_sha256: [1; 32],
+            endpoints: vec![format!("https://{}.example:7000", self.name)],
+        }
+    }
+
+    /// Puts the proposal at the end of the list and applies it.
+    pub(crate) fn apply(&mut self, proposal: &Proposal) -> Applied {
+        self.log.push(proposal.clone());
+        self.state.apply(self.compacted + self.log.len() as u64, proposal)
+    }
+
+    /// Drops the log, as after a snapshot, so that the region is cheap to clone.
+    pub(crate) fn compact_log(&mut self) {
+        self.compacted += self.log.len() as u64;
+        self.log = Vec::new();
+        self.restores.clear();
+    }
+
+    /// A node that starts from its image holds what the others hold.
+    pub(crate) fn restart_from_rows(&mut self) -> Result<(), String> {
+        let loaded = State::from_rows(self.state.rows());
+        if loaded != self.state {
+            return Err(format!("{} read from rows is another state", self.name));
+        }
+        self.state = loaded;
+        Ok(())
+    }
+
+    /// The state that follows from the log alone, in a region that was never restored.
+    pub(crate) fn replayed(&self) -> State {
+        let mut state = State::default();
+        for (index, proposal) in self.log.iter().enumerate() {
+            let _ = state.apply(index as u64 + 1, proposal);
+        }
+        state
+    }
+
+    pub(crate) fn clock(&self, true_time: u64) -> Timestamp {
+        Timestamp(true_time + self.clock_ahead_ms)
+    }
+
+    /// Whether the copy that is here was given up.
+    pub(crate) fn is_given_up(&self, key: &KeyName) -> bool {
+        let copy = self.state.key(key).and_then(|key| key.multi_region.as_ref());
+        copy.is_some_and(|copy| self.given_up.contains(&(*key, copy.incarnation)))
+    }
+
+    pub(crate) fn has_multi_region(&self, key: &KeyName) -> bool {
+        self.state.key(key).is_some_and(|k| k.multi_region.is_some())
+    }
+}

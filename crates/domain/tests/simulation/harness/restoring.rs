@@ -1,0 +1,143 @@
+//! How regions come back from backups: what the program and its operators do, step by step.
+
+use super::losses::member;
+use super::network::{Network, Weather};
+use super::world::{World, hpke_key};
+use kms_domain::feature_level::NEW_LIFE_LEVEL;
+use kms_domain::messages::ship_record;
+use kms_domain::model::command::LiftFence;
+use kms_domain::multi_region::due;
+use kms_domain::recovery::{Awaits, NewLife};
+use kms_domain::vocabulary::time::DAY_MS;
+use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
+use kms_domain::{Command, State};
+
+/// Rounds until every region must have been told all.
+const ROUNDS_MAX: usize = 100;
+
+impl World {
+    /// The backup becomes the region's state, in a new life, behind the fence.
+    pub(crate) fn restore(&mut self, here: usize, backup: &State) {
+        assert!(
+            self.levels.last() >= NEW_LIFE_LEVEL,
+            "this feature level has no restore"
+        );
+        let name = &self.regions[here].name;
+        let life = NewLife {
+            incarnation: Incarnation(self.prng.bytes()),
+            signing_public: self.prng.bytes(),
+            signing_private_wrapped: [0; 40].into(),
+            hpke_key: hpke_key(name, backup.region().unwrap().hpke_key + 1),
+            feature_level: self.levels.last(),
+            time: Timestamp(self.now_ms),
+        };
+        let region = &mut self.regions[here];
+        region.state = backup.in_new_life(&life).unwrap();
+        region.restores.insert(region.log.len(), region.state.clone());
+        region.signing_public = life.signing_public;
+        region.queue.clear();
+        region.old_leader = None;
+        region.restored = true;
+        // No administrator pins the former life any more, and calls to it have ended without an answer.
+        for region in &mut self.regions {
+            let is_late =
+                |command: &Command| matches!(command, Command::PairRegion(_) | Command::NoteReceipt(_));
+            region.queue.retain(|queued| !is_late(&queued.proposal.command));
+        }
+        self.network = Network::new(Weather::FOUL);
+        self.is_silent(here);
+    }
+
+    /// Steps, after each of which these regions have still said nothing.
+    pub(crate) fn step_silently(&mut self, steps: usize, restored: &[usize]) {
+        for _ in 0..steps {
+            self.step(5);
+            restored.iter().for_each(|here| self.is_silent(*here));
+        }
+    }
+
+    fn is_silent(&self, here: usize) {
+        let state = &self.regions[here].state;
+        assert_eq!(state.awaits(), Some(Awaits::Readmission));
+        for peer in state.peers() {
+            for record in due(state, &peer.name, state.log_time()) {
+                let shipment = ship_record(state, peer, &record, &super::model_reseal::ModelReseal).unwrap();
+                assert!(shipment.is_none(), "seed {}: a fenced region speaks", self.seed);
+            }
+        }
+    }
+
+    /// Administrators pin the new life in these regions, and them again in it.
+    pub(crate) fn pair_again(&mut self, restored: usize, with: &[usize]) {
+        for there in with.iter().copied().filter(|there| *there != restored) {
+            let anew = self.regions[restored].pinned_form();
+            let other = self.regions[there].pinned_form();
+            for (here, peer) in [(there, anew), (restored, other)] {
+                self.propose_now(here, Command::PairRegion(Box::new(peer)))
+                    .unwrap();
+            }
+        }
+    }
+
+    /// Those that are left name the region lost, with others that are, and give its place to the new life.
+    pub(crate) fn readmit(&mut self, restored: usize, left: &[usize], mut lost: Vec<RegionName>) {
+        for here in left {
+            (0..self.resolutions.len()).for_each(|_| self.learn_resolution(*here));
+        }
+        lost.push(self.regions[restored].name.clone());
+        lost.sort();
+        self.resolve(left, lost);
+        let present = member(self.regions[restored].region());
+        let members = &mut self.resolutions.last_mut().unwrap().motion.members;
+        let place = members.iter_mut().find(|before| before.region == present.region);
+        *place.unwrap() = present;
+        self.learn_resolution(left[0]);
+    }
+
+    /// The leader of a restored region ends its fence once every other one has told it all.
+    pub(crate) fn lift_fence(&mut self, here: usize) {
+        let restored = &self.regions[here];
+        let counts = |name: &RegionName| *name != restored.name && !restored.state.is_away(name);
+        let mut others = self.regions.iter().filter(|region| counts(&region.name));
+        let has_told = |region: &super::region::SimRegion| {
+            let knows = region.state.generation() == restored.state.generation();
+            knows && region.state.untold(&restored.name) == 0
+        };
+        let waits = restored.state.awaits().is_some();
+        if restored.region().fenced && !waits && others.all(has_told) {
+            self.census.count("a fence was lifted");
+            self.propose_now(here, Command::LiftFence(LiftFence { alone: false }))
+                .unwrap();
+        }
+    }
+
+    /// Lets everybody tell everything, until these regions serve again, and what nobody wants any more is gone.
+    pub(crate) fn serve_again(&mut self, restored: &[usize]) {
+        self.heal(Weather::FAIR);
+        let is_fenced = |world: &Self, here: &usize| world.regions[*here].region().fenced;
+        for _ in 0..ROUNDS_MAX {
+            self.round();
+            restored.iter().for_each(|here| self.lift_fence(*here));
+            if !restored.iter().any(|here| is_fenced(self, here)) {
+                break;
+            }
+        }
+        if let Some(waiting) = restored.iter().find(|here| is_fenced(self, here)) {
+            let waits_for = self.regions[*waiting].state.awaits();
+            let name = &self.regions[*waiting].name;
+            let untold = self.regions.iter().map(|other| other.state.untold(name));
+            panic!(
+                "seed {}: region {waiting} waits: {waits_for:?}, and is to be told {:?}\n{}",
+                self.seed,
+                untold.collect::<Vec<_>>(),
+                self.what_is_due()
+            );
+        }
+        // Copies that are not wanted any more go after their waiting period.
+        self.now_ms += 31 * DAY_MS;
+        self.converge();
+        self.now_ms += 31 * DAY_MS;
+        self.converge();
+        self.assert_converged();
+    }
+}

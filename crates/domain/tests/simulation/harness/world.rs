@@ -1,0 +1,434 @@
+//! Regions joined by a network, one thread, one seed. Every step is one small thing that may happen, so that a crash
+//! can fall between any two.
+
+use super::census::Census;
+use super::invariants::Invariants;
+use super::levels::Levels;
+use super::model_reseal::{ModelReseal, Sealed, sign};
+use super::network::{Message, Network, Weather};
+use super::prng::Prng;
+use super::region::{Queued, SimRegion};
+use super::released_faults::triggers_released_fault;
+use crate::replay::save_candidate;
+use crate::settings::{log_directory, trace_lines_max};
+use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record, ship_record};
+use kms_domain::model::command::{Bootstrap, Pulse};
+use kms_domain::model::council::Resolution;
+use kms_domain::model::multi_region::RecordId;
+use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
+use kms_domain::multi_region::due;
+use kms_domain::vocabulary::{Incarnation, Principal, RegionName, Timestamp};
+use kms_domain::{Applied, Command, Guard, KmsError, Proposal, Reply, State};
+use kms_encoding::feature_level_of;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+
+/// True time at which a simulation starts, in milliseconds.
+const START_MS: u64 = 1_700_000_000_000;
+/// Regions of a simulation, the first ones being used.
+const NAMES: [&str; 4] = ["us-east-1", "eu-west-1", "ap-southeast-1", "sa-east-1"];
+
+/// The whole simulation.
+pub(crate) struct World {
+    pub(crate) seed: u64,
+    pub(crate) prng: Prng,
+    pub(crate) regions: Vec<SimRegion>,
+    pub(crate) network: Network,
+    pub(crate) invariants: Invariants,
+    pub(crate) now_ms: u64,
+    pub(crate) principal: Principal,
+    pub(crate) census: Census,
+    /// What the council has decided; each region may know less.
+    pub(crate) resolutions: Vec<Resolution>,
+    /// Regions are named lost by one side alone, and never by a majority.
+    pub(crate) glass: bool,
+    pub(crate) levels: Levels,
+    /// A fork reports nothing when it fails: a search holds thousands of them, and reports the path itself.
+    is_fork: bool,
+    /// The last steps, printed when the run fails.
+    trace: VecDeque<String>,
+    trace_lines_max: usize,
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        self.save_logs();
+        if self.is_fork {
+            return;
+        }
+        if std::thread::panicking() && self.trace_lines_max == 0 {
+            eprintln!(
+                "--- seed {0} failed; CONCORD_SIM_SEED={0} shows its last steps",
+                self.seed
+            );
+        } else if std::thread::panicking() {
+            eprintln!("--- seed {} failed; the last steps were:", self.seed);
+            for line in &self.trace {
+                eprintln!("{line}");
+            }
+            eprintln!("--- seed {}", self.seed);
+        }
+    }
+}
+
+impl World {
+    /// Bootstrapped regions, each pinned in all others, at the newest feature level.
+    pub(crate) fn new(seed: u64, regions: usize, weather: Weather) -> Self {
+        Self::with_levels(seed, regions, weather, Levels::newest())
+    }
+
+    /// Like [`Self::new`], at other feature levels.
+    pub(crate) fn with_levels(seed: u64, regions: usize, weather: Weather, levels: Levels) -> Self {
+        let mut world = Self::resume(seed, Vec::new(), weather);
+        world.levels = levels;
+        for name in NAMES.iter().take(regions) {
+            world.bootstrap(name.parse().unwrap());
+        }
+        for here in 0..regions {
+            for there in (0..regions).filter(|there| *there != here) {
+                let peer = world.regions[there].pinned_form();
+                world
+                    .propose_now(here, Command::PairRegion(Box::new(peer)))
+                    .unwrap();
+            }
+            world.pulse(here);
+        }
+        world
+    }
+
+    /// Regions as they are, in a new simulation.
+    pub(crate) fn resume(seed: u64, regions: Vec<SimRegion>, weather: Weather) -> Self {
+        let latest = regions.iter().map(|region| region.state.log_time().0).max();
+        Self {
+            seed,
+            prng: Prng::new(seed),
+            now_ms: latest.unwrap_or(START_MS),
+            regions,
+            network: Network::new(weather),
+            invariants: Invariants::all(),
+            principal: "arn:aws:iam::111122223333:user/sim".parse().unwrap(),
+            census: Census::default(),
+            resolutions: Vec::new(),
+            glass: false,
+            levels: Levels::newest(),
+            is_fork: false,
+            trace: VecDeque::new(),
+            trace_lines_max: trace_lines_max(),
+        }
+    }
+
+    fn bootstrap(&mut self, name: RegionName) {
+        let signing_public = self.prng.bytes();
+        let bootstrap = Bootstrap {
+            cluster: "simulation".into(),
+            region: name.clone(),
+            incarnation: Incarnation(self.prng.bytes()),
+            wrapping_key: WrappingKeyRow {
+                id: 1,
+                root_key_id: [7; 16],
+                wrapped: Rc::<[u8]>::from([0; 40]).to_vec().into(),
+                retired: false,
+            },
+            hpke_key: hpke_key(&name, 1),
+            signing_public,
+            signing_private_wrapped: [0; 40].into(),
+            feature_level: self.levels.first(),
+        };
+        self.regions.push(SimRegion {
+            name,
+            state: State::default(),
+            log: Vec::new(),
+            compacted: 0,
+            restores: BTreeMap::new(),
+            queue: VecDeque::new(),
+            old_leader: None,
+            away: false,
+            restored: false,
+            given_up: BTreeSet::new(),
+            clock_ahead_ms: self.prng.next() % 120_000,
+            signing_public,
+        });
+        let here = self.regions.len() - 1;
+        self.propose_now(here, Command::Bootstrap(bootstrap)).unwrap();
+    }
+
+    /// The same again, which goes on by itself and keeps no trace.
+    pub(crate) fn fork(&self) -> Self {
+        Self {
+            seed: self.seed,
+            prng: self.prng.clone(),
+            regions: self.regions.clone(),
+            network: self.network.clone(),
+            invariants: self.invariants.fork(),
+            now_ms: self.now_ms,
+            principal: self.principal.clone(),
+            census: Census::default(),
+            resolutions: self.resolutions.clone(),
+            glass: self.glass,
+            levels: self.levels,
+            is_fork: true,
+            trace: VecDeque::new(),
+            trace_lines_max: 0,
+        }
+    }
+
+    pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
+        if self.trace_lines_max == 0 {
+            return;
+        }
+        self.trace.push_back(line());
+        if self.trace.len() > self.trace_lines_max {
+            self.trace.pop_front();
+        }
+    }
+
+    /// Saves every complete log for the replay test, if a directory is set for that.
+    fn save_logs(&self) {
+        let Some(directory) = log_directory().filter(|_| self.levels != Levels::Pinned) else {
+            return;
+        };
+        let thread = std::thread::current();
+        let test = thread.name().unwrap_or("simulation");
+        for region in &self.regions {
+            if let Some(Command::Bootstrap(_)) = region.log.first().map(|first| &first.command) {
+                let source = format!("{test}, seed {}, {}", self.seed, region.name);
+                save_candidate(directory, source, &region.log, &region.restores);
+            }
+        }
+    }
+
+    /// Panics unless each region's log, applied again, gives the region's state.
+    pub(crate) fn assert_logs_replay(&self) {
+        for region in &self.regions {
+            assert!(
+                region.replayed() == region.state,
+                "seed {}: the log of {} gives another state",
+                self.seed,
+                region.name
+            );
+        }
+    }
+
+    /// Panics unless a regression seed has run the history for which it is kept. The fingerprint is the next
+    /// random number, which depends on how many the run has drawn.
+    pub(crate) fn assert_history(&self, fingerprint: u64) {
+        assert_eq!(
+            self.prng.clone().next(),
+            fingerprint,
+            "seed {} no longer reproduces its history: keep the workload unchanged for it, or turn the \
+             history into a scripted scenario",
+            self.seed
+        );
+    }
+
+    pub(crate) fn index_of(&self, name: &RegionName) -> usize {
+        self.regions.iter().position(|r| r.name == *name).unwrap()
+    }
+
+    /// A proposal by a node of `here` without a decision behind it.
+    pub(crate) fn proposal(&self, here: usize, command: Command) -> Proposal {
+        Proposal {
+            time: self.regions[here].clock(self.now_ms),
+            principal: None,
+            request: None,
+            guard: Guard::default(),
+            command,
+        }
+    }
+
+    /// Decided and applied in one.
+    pub(crate) fn propose_now(&mut self, here: usize, command: Command) -> Result<Reply, KmsError> {
+        let mut proposal = self.proposal(here, command);
+        proposal.principal = Some(self.principal.clone());
+        self.apply(here, &proposal).result
+    }
+
+    /// Applies one proposal in `here` and checks every invariant on what changed. As in a real node, a
+    /// proposal that needs a higher feature level is refused before it enters the log.
+    pub(crate) fn apply(&mut self, here: usize, proposal: &Proposal) -> Applied {
+        let needed = feature_level_of(proposal);
+        if needed > 0 && !self.regions[here].state.has_level(needed) && self.levels != Levels::Pinned {
+            return Applied {
+                result: Err(KmsError::UnsupportedOperation(format!(
+                    "this needs feature level {needed}"
+                ))),
+                effects: Vec::new(),
+                changes: Vec::new(),
+            };
+        }
+        let applied = self.regions[here].apply(proposal);
+        let name = self.regions[here].name.clone();
+        self.note(|| {
+            let command: String = format!("{:?}", proposal.command).chars().take(700).collect();
+            format!("{name} applies {command} -> {:?}", applied.result)
+        });
+        if applied.result.is_err() && !applied.changes.is_empty() {
+            panic!("a refused command changed rows");
+        }
+        self.census.look(proposal, &applied);
+        let seen = self.invariants.observe(&self.regions, here, proposal, &applied);
+        if let Err(violation) = seen {
+            panic!("seed {}: {violation}", self.seed);
+        }
+        applied
+    }
+
+    /// Moves log time of one region by the readings of its three nodes, of which one may be far ahead.
+    pub(crate) fn pulse(&mut self, here: usize) {
+        let clock = self.regions[here].clock(self.now_ms);
+        let wrong = if self.prng.chance(20) { 31_536_000_000 } else { 30 };
+        let readings = vec![(1, clock), (2, clock.plus_ms(17)), (3, clock.plus_ms(wrong))];
+        let proposal = self.proposal(here, Command::Pulse(Pulse { readings }));
+        self.apply(here, &proposal);
+    }
+
+    /// The driver of `here` ships one thing that is due to `there`, chosen by chance among the first few.
+    pub(crate) fn drive(&mut self, here: usize, there: usize, from_old_state: bool) {
+        let state = self.believed(here, from_old_state);
+        let peer_name = self.regions[there].name.clone();
+        let now = state.log_time();
+        let candidates: Vec<RecordId> = due(&state, &peer_name, now).take(8).collect();
+        if let Some(record) = self.prng.pick(&candidates).copied() {
+            self.ship_one(&state, here, there, record);
+        }
+    }
+
+    /// The driver of `here` ships everything that is due to `there`.
+    pub(crate) fn drive_all(&mut self, here: usize, there: usize) -> usize {
+        let state = self.regions[here].state.clone();
+        let peer_name = self.regions[there].name.clone();
+        let records: Vec<RecordId> = due(&state, &peer_name, state.log_time()).collect();
+        for record in &records {
+            self.ship_one(&state, here, there, *record);
+        }
+        records.len()
+    }
+
+    pub(crate) fn ship_one(&mut self, state: &State, here: usize, there: usize, record: RecordId) {
+        let Some(peer) = state.peer(&self.regions[there].name) else {
+            return;
+        };
+        // A request names the life that it is for, and no other one admits it.
+        if peer.incarnation != self.regions[there].region().incarnation {
+            return;
+        }
+        let shipment = ship_record(state, peer, &record, &ModelReseal).unwrap();
+        if let Some(shipment) = shipment {
+            self.note(|| format!("{} ships {record:?} to {}", shipment.sender(), peer.name));
+            self.network.send(Message::Shipment {
+                from: here,
+                to: there,
+                shipment: Rc::new(shipment),
+            });
+        }
+    }
+
+    /// One message arrives, or is lost.
+    pub(crate) fn deliver(&mut self) {
+        if let Some(message) = self.network.next(&mut self.prng) {
+            self.arrive(message);
+        }
+    }
+
+    pub(crate) fn arrive(&mut self, message: Message) {
+        let (from, to) = message.ends();
+        if self.regions[from].away || self.regions[to].away {
+            return;
+        }
+        match message {
+            Message::Shipment { from, to, shipment } => self.receive(from, to, shipment),
+            Message::Answer { to, receipt, .. } => {
+                let proposal = self.proposal(to, (*receipt).clone().into_command());
+                self.regions[to].queue.push_back(Queued {
+                    proposal,
+                    answers: None,
+                });
+            }
+        }
+    }
+
+    fn receive(&mut self, from: usize, to: usize, shipment: Rc<AnyShipment<Sealed>>) {
+        let by_old_leader = self.prng.chance(10);
+        let state = self.believed(to, by_old_leader);
+        let sender = self.regions[from].name.clone();
+        let Some(peer) = state.peer(&sender) else {
+            return;
+        };
+        match receive_record(&state, peer, &shipment, &ModelReseal) {
+            Ok(command) => {
+                let proposal = self.proposal(to, command);
+                self.regions[to].queue.push_back(Queued {
+                    proposal,
+                    answers: Some(shipment),
+                });
+            }
+            Err(answer) => self.answer(&state, from, to, &shipment, answer),
+        }
+    }
+
+    fn answer(
+        &mut self,
+        state: &State,
+        from: usize,
+        to: usize,
+        shipment: &AnyShipment<Sealed>,
+        outcome: AnyOutcome,
+    ) {
+        self.census.count_outcome(&outcome);
+        let receipt = any_receipt(state, shipment, outcome).unwrap();
+        let signer = self.regions[to].signing_public;
+        let claimant = &self.regions[from].name;
+        let receipt = receipt.with_yield_signed(state, claimant, |key, from, to| {
+            Ok::<_, String>(sign(&signer, key, from, to).signature)
+        });
+        let receipt = receipt.unwrap();
+        self.note(|| format!("region {to} answers {:?}: {receipt:?}", shipment.record()));
+        self.network.send(Message::Answer {
+            from: to,
+            to: from,
+            receipt: Rc::new(receipt),
+        });
+    }
+
+    /// The next decided proposal enters the list. With `known`, its proposer learns of it.
+    pub(crate) fn commit_next(&mut self, here: usize, known: bool) {
+        let Some(queued) = self.regions[here].queue.pop_front() else {
+            return;
+        };
+        if triggers_released_fault(&self.regions[here].state, &queued.proposal.command) {
+            return;
+        }
+        let applied = self.apply(here, &queued.proposal);
+        let Some(shipment) = queued.answers.filter(|_| known) else {
+            return;
+        };
+        if let Some(outcome) = applied.result.ok().and_then(any_outcome) {
+            let state = self.regions[here].state.clone();
+            let from = self.index_of(shipment.sender());
+            self.answer(&state, from, here, &shipment, outcome);
+        }
+    }
+
+    /// What a leader, or one that no longer is, believes.
+    fn believed(&self, here: usize, by_old_leader: bool) -> State {
+        let region = &self.regions[here];
+        match &region.old_leader {
+            Some(old) if by_old_leader => old.clone(),
+            _ => region.state.clone(),
+        }
+    }
+}
+
+/// An HPKE key pair of a region.
+pub(crate) fn hpke_key(region: &RegionName, id: u64) -> HpkeKeyRow {
+    let mut public = vec![0; 1_216];
+    let text = format!("{region}/{id}");
+    public[..text.len()].copy_from_slice(text.as_bytes());
+    HpkeKeyRow {
+        id,
+        public: public.into(),
+        private_wrapped: [0; 40].into(),
+        valid_until: Timestamp(u64::MAX),
+        signature: [0; 64].into(),
+    }
+}

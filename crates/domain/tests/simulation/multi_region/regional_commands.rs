@@ -1,0 +1,231 @@
+//! Commands that the random workload does not send, mixed into it: single-Region keys, aliases, tags,
+//! policies, grants, deny lists and retried requests. They must not disturb replication, and the recorded
+//! logs need them.
+
+use crate::simulation::harness::census::Census;
+use crate::simulation::harness::levels::Levels;
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::world::World;
+use crate::simulation::seeds;
+use kms_domain::model::command::{
+    CreateKey, CreateServiceKey, DeleteAlias, EndGrant, NoteKeyUsage, PutKeyPolicy, RemakeReplicas,
+    RenewPeerHpkeKey, SetAlias, TagResource, UntagResource,
+};
+use kms_domain::model::grant::{Grant, GrantPrincipal};
+use kms_domain::model::iam::{IamResource, Provider, ProviderKeys};
+use kms_domain::model::identity::{Block, IdentityId};
+use kms_domain::model::key::KeyName;
+use kms_domain::model::rows::KeyUsageRow;
+use kms_domain::vocabulary::{
+    GrantId, GrantOperation, IamId, IamKind, Incarnation, KeyId, KeySpec, KeyUsage,
+};
+use kms_domain::{Command, Operation, RequestKey};
+use std::collections::BTreeSet;
+
+const STEPS: usize = 400;
+const SEEDS_MAX: usize = 100;
+/// Keys that a region creates at most; fewer for single-Region keys, so that multi-Region keys are created
+/// too.
+const KEYS_MAX: usize = 6;
+const SINGLE_REGION_KEYS_MAX: usize = 3;
+
+#[test]
+fn regions_converge_while_regional_commands_are_applied() {
+    let mut census = Census::default();
+    let seeds = seeds();
+    for seed in seeds.iter().take(SEEDS_MAX) {
+        let mut world = World::with_levels(*seed, 2, Weather::FOUL, Levels::newest());
+        for _ in 0..STEPS {
+            world.step(KEYS_MAX);
+            let here = world.prng.below(2);
+            if let Some(command) = regional_command(&mut world, here) {
+                send_with_retry(&mut world, here, command);
+            }
+        }
+        world.heal(Weather::FAIR);
+        world.converge();
+        world.assert_converged();
+        world.assert_logs_replay();
+        census.add(&world.census);
+    }
+    if seeds.len() >= SEEDS_MAX {
+        census.assert_has(&["a request was retried"]);
+    }
+}
+
+#[test]
+fn region_without_shared_keys_can_be_unpaired() {
+    let mut world = World::new(1, 2, Weather::FAIR);
+    let peer = world.regions[1].name.clone();
+    world.propose_now(0, Command::UnpairRegion(peer.clone())).unwrap();
+    assert!(world.regions[0].state.peer(&peer).is_none());
+}
+
+#[test]
+fn region_is_fenced_when_most_peers_report_a_rollback() {
+    let mut world = World::new(1, 3, Weather::FAIR);
+    for (reporter, is_fenced) in [(1, false), (2, true)] {
+        let report = Command::NoteDoubt(world.regions[reporter].name.clone());
+        world.propose_now(0, report).unwrap();
+        assert_eq!(world.regions[0].region().fenced, is_fenced);
+    }
+}
+
+#[test]
+fn region_is_fenced_when_it_detects_its_own_rollback() {
+    let mut world = World::new(1, 3, Weather::FAIR);
+    let report = Command::NoteDoubt(world.regions[0].name.clone());
+    world.propose_now(0, report).unwrap();
+    assert!(world.regions[0].region().fenced);
+}
+
+/// Sends a command, sometimes with a request id and twice. The retry must get the first reply and change
+/// nothing.
+fn send_with_retry(world: &mut World, here: usize, command: Command) {
+    let mut proposal = world.proposal(here, command);
+    proposal.principal = Some(world.principal.clone());
+    proposal.request = world.prng.chance(20).then(|| RequestKey {
+        operation: "Simulated".into(),
+        id: world.prng.below(20).to_string(),
+        parameters_hash: [world.prng.below(2) as u8; 32],
+    });
+    let first = world.apply(here, &proposal).result;
+    if proposal.request.is_some() && first.is_ok() {
+        let retry = world.apply(here, &proposal);
+        assert_eq!(
+            (retry.result, retry.changes),
+            (first, Vec::new()),
+            "seed {}",
+            world.seed
+        );
+        world.census.count("a request was retried");
+    }
+}
+
+fn regional_command(world: &mut World, here: usize) -> Option<Command> {
+    let state = world.regions[here].state.clone();
+    let keys: Vec<KeyName> = state.keys().map(|key| key.name).collect();
+    match world.prng.below(10) {
+        0 if keys.len() < SINGLE_REGION_KEYS_MAX => Some(create_single_region_key(world, here)),
+        0..=5 => {
+            let key = *world.prng.pick(&keys)?;
+            key_command(world, here, key)
+        }
+        6 => identity_command(world, here),
+        7 if world.prng.chance(20) => {
+            let peer = world.regions[1 - here].pinned_form();
+            Some(Command::RenewPeerHpkeKey(Box::new(RenewPeerHpkeKey {
+                peer: peer.name,
+                incarnation: peer.incarnation,
+                hpke_key: peer.hpke_key,
+                hpke_public: peer.hpke_public,
+                hpke_valid_until: peer.hpke_valid_until,
+            })))
+        }
+        _ => None,
+    }
+}
+
+fn create_single_region_key(world: &mut World, here: usize) -> Command {
+    let Command::CreateKey(template) = world.create_key(here) else {
+        unreachable!("create_key returns CreateKey");
+    };
+    let mut key = CreateKey {
+        multi_region: None,
+        ..*template
+    };
+    key.name.key_id = KeyId::uuid(world.prng.bytes());
+    match world.prng.below(4) {
+        0 => {
+            let alias = "alias/aws/s3".parse().unwrap();
+            return Command::CreateServiceKey(Box::new(CreateServiceKey { key, alias }));
+        }
+        1 => (key.spec, key.usage) = (KeySpec::Hmac256, KeyUsage::GenerateVerifyMac),
+        _ => {}
+    }
+    Command::CreateKey(Box::new(key))
+}
+
+fn key_command(world: &mut World, here: usize, key: KeyName) -> Option<Command> {
+    let now = world.regions[here].clock(world.now_ms);
+    let name = ["a", "b"][world.prng.below(2)].to_owned();
+    let alias = format!("alias/{name}").parse().unwrap();
+    Some(match world.prng.below(10) {
+        0 => Command::CreateAlias(SetAlias { alias, key }),
+        1 => Command::UpdateAlias(SetAlias { alias, key }),
+        2 => Command::DeleteAlias(DeleteAlias {
+            account: key.account,
+            alias,
+        }),
+        3 => Command::TagResource(TagResource {
+            key,
+            tags: vec![(name, world.prng.below(3).to_string())],
+        }),
+        4 => Command::UntagResource(UntagResource {
+            key,
+            tag_keys: vec![name],
+        }),
+        5 => Command::PutKeyPolicy(PutKeyPolicy { key, policy: name }),
+        6 => Command::NoteKeyUsage(NoteKeyUsage {
+            usages: vec![KeyUsageRow {
+                key,
+                operation: Operation::Encrypt,
+                at: now,
+                request_id: None,
+            }],
+        }),
+        7 => Command::CreateGrant(Box::new(Grant {
+            key,
+            id: GrantId(world.prng.bytes()),
+            name,
+            creation_date: now,
+            grantee: GrantPrincipal {
+                arn: "arn:aws:iam::111122223333:user/grantee".into(),
+                id: None,
+            },
+            retiring: None,
+            issuing_account: key.account,
+            operations: BTreeSet::from([GrantOperation::Encrypt]),
+            constraint: None,
+        })),
+        8 => {
+            let id = world.regions[here].state.grants_on(key).next()?.id;
+            Command::EndGrant(EndGrant { key, id })
+        }
+        _ => Command::RemakeReplicas(RemakeReplicas {
+            region: world.regions[1 - here].name.clone(),
+            keys: vec![key],
+            incarnation: Incarnation(world.prng.bytes()),
+            as_primary: false,
+        }),
+    })
+}
+
+fn identity_command(world: &mut World, here: usize) -> Option<Command> {
+    let state = world.regions[here].state.clone();
+    let now = world.regions[here].clock(world.now_ms);
+    let account = state.accounts().next()?;
+    let of = IdentityId::Account(account.id);
+    let provider = state.iam_of(account.id, IamKind::Provider).next();
+    Some(match (world.prng.below(3), provider) {
+        (0, _) => Command::BlockIdentity(Box::new(Block {
+            of,
+            reason: "incident".into(),
+            operator: "alice".into(),
+            since: now,
+        })),
+        (1, _) => Command::UnblockIdentity(of),
+        (_, Some(provider)) => Command::PutProviderKeys(Box::new(ProviderKeys {
+            id: provider.id,
+            key_set: r#"{"keys":[]}"#.into(),
+            fetched: now,
+        })),
+        (_, None) => {
+            let id = IamId::from_random(IamKind::Provider, world.prng.bytes());
+            Command::PutIamResource(Box::new(IamResource {
+                provider: Some(Provider::default()),
+                ..IamResource::new(id, account.id, "login.example", now, account.home.clone())
+            }))
+        }
+    })
+}

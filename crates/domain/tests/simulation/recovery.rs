@@ -1,0 +1,12 @@
+//! Scenarios of failover, failback, abandonment and restore.
+
+pub(crate) mod abandoned_replicas;
+pub(crate) mod failover;
+pub(crate) mod lost_primary;
+pub(crate) mod reformed_council;
+pub(crate) mod restored_alone;
+pub(crate) mod restored_at_any_step;
+pub(crate) mod restored_region;
+pub(crate) mod restored_together;
+pub(crate) mod rolled_back_changes;
+pub(crate) mod split_brain;

@@ -1,0 +1,162 @@
+//! Operators give replicas up, some of which live, or return. Their keys rotate, move and end without them; each copy that was given up is
+//! told, and ends, also when its key is long gone.
+
+use super::failover::{go_on, promote, rotate};
+use super::restored_together::{role, world};
+use crate::simulation::harness::census::Census;
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::key_of;
+use crate::simulation::seeds;
+use kms_domain::Command;
+use kms_domain::model::command::AbandonReplicas;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::Role;
+use kms_domain::vocabulary::RegionName;
+use kms_domain::vocabulary::time::DAY_MS;
+
+/// Steps between two that are given up, and how often.
+const STEPS: usize = 60;
+const TIMES: usize = 15;
+
+/// Rounds until everybody has told everything that nothing holds up.
+const ROUNDS: usize = 30;
+
+/// With so many seeds everything planned must have happened.
+const SEEDS_FOR_CENSUS: usize = 100;
+
+/// What must happen in them.
+const PLANNED: [&str; 3] = [
+    "a replica was given up",
+    "a replica was given up while its region was away",
+    "a key ended without a replica that was given up",
+];
+
+#[test]
+fn a_replica_that_was_given_up_holds_nothing_up_and_ends_when_it_returns() {
+    let (seeds, mut census) = (seeds(), Census::default());
+    for seed in &seeds {
+        census.add(&run(*seed));
+    }
+    if seeds.len() >= SEEDS_FOR_CENSUS {
+        census.assert_has(&PLANNED);
+    }
+}
+
+/// The successor abandons the copy of the lost primary. That region returns and acknowledges the notice
+/// before its own claim arrives. The claim makes it a replica again, so rotations wait until it follows the
+/// successor.
+#[test]
+fn abandoned_former_primary_follows_its_successor_when_it_returns() {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 0);
+    promote(&mut world, 0, [2, 1]);
+    let (region, keys) = (world.regions[0].name.clone(), vec![key]);
+    let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
+    world.propose_now(2, abandon).unwrap();
+    world.heal(Weather::FAIR);
+    world.learn_resolution(0);
+    world.tell(2, 0);
+    world.tell(2, 1);
+    go_on(&mut world);
+    let material = rotate(&mut world, 2, key);
+    go_on(&mut world);
+    let copy_in = |here: usize| world.regions[here].state.key(&key).unwrap();
+    assert_eq!(copy_in(2).current_material, Some(material));
+    assert_eq!(role(&world, 0, &key), Some(Role::Replica));
+    assert!(copy_in(0).deletion.is_some());
+}
+
+fn run(seed: u64) -> Census {
+    let mut world = World::new(seed, 2 + (seed % 3) as usize, Weather::FOUL);
+    for _ in 0..TIMES {
+        for _ in 0..STEPS {
+            world.step(5);
+        }
+        abandon(&mut world);
+        note_ends(&mut world);
+    }
+    world.heal(Weather::FAIR);
+    // Copies that were given up go after their waiting periods.
+    for _ in 0..4 {
+        (0..ROUNDS).for_each(|_| {
+            world.round();
+        });
+        world.now_ms += 31 * DAY_MS;
+    }
+    world.converge();
+    world.assert_converged();
+    for region in &world.regions {
+        for (key, life) in &region.given_up {
+            let copy = region.state.key(key).and_then(|key| key.multi_region.as_ref());
+            let lives = copy.is_some_and(|copy| copy.incarnation == *life);
+            assert!(
+                !lives,
+                "seed {seed}: {} keeps a copy of {key} that was given up",
+                region.name
+            );
+        }
+    }
+    world.census.clone()
+}
+
+/// An operator gives the replica of a key up, most of the time of one that does not answer.
+fn abandon(world: &mut World) {
+    let here = world.prng.below(world.regions.len());
+    let there = world.prng.below(world.regions.len());
+    let (away, name) = (world.regions[there].away, world.regions[there].name.clone());
+    if here == there || (!away && world.prng.chance(60)) {
+        return;
+    }
+    let state = world.regions[here].state.clone();
+    let keys: Vec<KeyName> = state
+        .keys()
+        .filter(|key| state.check_abandonment(key, &name).is_ok())
+        .map(|key| key.name)
+        .collect();
+    let Some(key) = world.prng.pick(&keys).copied() else {
+        return;
+    };
+    let copy = state.key(&key).and_then(|key| key.multi_region.as_ref());
+    let life = copy.unwrap().replicas[&name].incarnation;
+    world.regions[there].given_up.insert((key, life));
+    world.census.count("a replica was given up");
+    if away {
+        world
+            .census
+            .count("a replica was given up while its region was away");
+    }
+    let command = AbandonReplicas {
+        region: name,
+        keys: vec![key],
+    };
+    world
+        .propose_now(here, Command::AbandonReplicas(command))
+        .unwrap();
+}
+
+/// Counts what has ended while a copy that was given up does not know it.
+fn note_ends(world: &mut World) {
+    let untold = |name: &RegionName| {
+        let regions = world.regions.iter();
+        regions
+            .filter(|region| region.name != *name)
+            .flat_map(|region| region.given_up.iter().map(move |(key, _)| (region, key)))
+            .filter(|(region, key)| region.has_multi_region(key) && region.is_given_up(key))
+            .map(|(_, key)| *key)
+            .collect::<Vec<_>>()
+    };
+    let mut ended = 0;
+    for region in &world.regions {
+        for key in untold(&region.name) {
+            let was_primary = |stamp: &RegionName| *stamp == region.name;
+            let tombstone = region.state.tombstone(&key);
+            ended += usize::from(tombstone.is_some_and(|t| was_primary(&t.stamp.epoch.region)));
+        }
+    }
+    if ended > 0 {
+        world
+            .census
+            .count("a key ended without a replica that was given up");
+    }
+}

@@ -1,0 +1,313 @@
+//! A region is named lost while something else is under way, one thing a test. Each ends with the return of that region.
+
+use super::restored_together::{delete, destroy, role, world};
+use crate::simulation::harness::losses::vote;
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
+use crate::simulation::multi_region::imported_keys::{import_missing, import_new, imported_everywhere};
+use kms_domain::council::{Candidacy, Step};
+use kms_domain::model::command::{ExcludeReplicas, PledgeBallot, RotateKey, VoteForMotion};
+use kms_domain::model::council::{CouncilAnswer, Resolution};
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::multi_region::Role;
+use kms_domain::vocabulary::MaterialId;
+use kms_domain::vocabulary::time::DAY_MS;
+use kms_domain::{Command, KeyState, Reply};
+
+/// The orders of succession when region 0 is lost.
+const ORDERS: [[usize; 2]; 2] = [[1, 2], [2, 1]];
+
+/// Rounds in which those that are left must have settled everything.
+const ROUNDS: usize = 8;
+
+#[test]
+fn two_promotions_at_once_from_two_regions_make_one_primary() {
+    let mut winners = [0; 3];
+    // A candidate asks four questions; each bit says whose is next.
+    for turns in 0..=u8::MAX {
+        let (mut world, key) = replicated();
+        let wanted = ORDERS.map(|order| {
+            name_lost(&mut world, 0, order);
+            world.resolutions.pop().unwrap()
+        });
+        let mut standing = [0, 1].map(|at| {
+            let region = &world.regions[ORDERS[at][0]];
+            Some(Candidacy::begin(
+                &region.state,
+                &region.name,
+                wanted[at].motion.clone(),
+                1,
+            ))
+        });
+        let turns = (0..8).map(|bit| usize::from((turns >> bit) & 1));
+        for at in turns.chain([0; 4]).chain([1; 4]) {
+            standing[at] = standing[at]
+                .take()
+                .and_then(|candidacy| ask(&mut world, candidacy, ORDERS[at]));
+        }
+        let mut decided: Vec<Candidacy> = standing.into_iter().flatten().collect();
+        let motion = decided[0].motion().clone();
+        for candidacy in &mut decided {
+            assert_eq!((candidacy.step(), candidacy.motion()), (Step::Decided, &motion));
+        }
+        let first = world.index_of(&motion.order[0]);
+        world.resolutions.push(Resolution {
+            ballot: decided[0].ballot().clone(),
+            votes: decided[0].voters().cloned().map(vote).collect(),
+            motion,
+            ..wanted[0].clone()
+        });
+        go_on(&mut world);
+        assert_stays_primary(&mut world, first, &key);
+        winners[first] += 1;
+    }
+    assert!(winners[1] > 0 && winners[2] > 0, "{winners:?}");
+}
+
+#[test]
+fn a_promotion_during_a_move_from_the_lost_region_leaves_the_role_with_a_target_that_has_taken_it() {
+    let (mut world, key) = replicated();
+    begin_move(&mut world, &key, 0, 1);
+    world.tell(0, 1);
+    promote(&mut world, 0, [2, 1]);
+    assert_stays_primary(&mut world, 1, &key);
+}
+
+#[test]
+fn a_promotion_during_a_move_from_the_lost_region_makes_the_target_refuse_a_late_offer() {
+    let (mut world, key) = replicated();
+    begin_move(&mut world, &key, 0, 1);
+    name_lost(&mut world, 0, [2, 1]);
+    [2, 1].iter().for_each(|here| world.learn_resolution(*here));
+    world.regions[0].away = false;
+    world.tell(0, 1);
+    world.regions[0].away = true;
+    go_on(&mut world);
+    assert_stays_primary(&mut world, 2, &key);
+}
+
+#[test]
+fn a_promotion_during_a_move_to_the_lost_region_gives_the_role_back() {
+    for has_arrived in [false, true] {
+        let (mut world, key) = replicated();
+        begin_move(&mut world, &key, 0, 1);
+        if has_arrived {
+            world.tell(0, 1);
+        }
+        promote(&mut world, 1, [0, 2]);
+        assert_stays_primary(&mut world, 0, &key);
+    }
+}
+
+#[test]
+fn a_promotion_during_a_rotation_finishes_it_with_the_same_material() {
+    for order in ORDERS {
+        let (mut world, key) = replicated();
+        let material = rotate(&mut world, 0, key);
+        world.tell(0, 1);
+        promote(&mut world, 0, order);
+        assert_current(&world, &key, material);
+        assert_stays_primary(&mut world, order[0], &key);
+    }
+}
+
+#[test]
+fn a_promotion_during_an_import_keeps_the_material_that_waits() {
+    for order in ORDERS {
+        let mut world = world(1, 3);
+        let key = imported_everywhere(&mut world);
+        let material = import_new(&mut world, 0, &key);
+        world.tell(0, 1);
+        promote(&mut world, 0, order);
+        let rotate = Command::RotateToImportedMaterial(key);
+        order
+            .iter()
+            .for_each(|here| import_missing(&mut world, *here, &key));
+        go_on(&mut world);
+        // An imported key rotates when every replica has the bytes, those in lost regions, too.
+        assert!(world.propose_now(order[0], rotate.clone()).is_err());
+        assert_stays_primary(&mut world, order[0], &key);
+        world.propose_now(order[0], rotate).unwrap();
+        go_on(&mut world);
+        assert_current(&world, &key, material);
+        assert_stays_primary(&mut world, order[0], &key);
+    }
+}
+
+#[test]
+fn a_promotion_during_a_replica_creation_keeps_the_replica_if_its_region_had_begun() {
+    for has_begun in [false, true] {
+        let (mut world, key) = replicated();
+        destroy(&mut world, 2, &key);
+        world.converge();
+        let replicate = world.replicate_key(key, world.regions[2].name.clone());
+        world.propose_now(0, replicate).unwrap();
+        world.tell(0, if has_begun { 2 } else { 1 });
+        promote(&mut world, 0, [1, 2]);
+        assert_stays_primary(&mut world, 1, &key);
+        assert_eq!(role(&world, 2, &key), has_begun.then_some(Role::Replica));
+    }
+}
+
+#[test]
+fn a_promotion_during_the_deletion_of_the_primary_lets_that_copy_alone_go() {
+    let (mut world, key) = replicated();
+    delete(&mut world, 0, &key);
+    promote(&mut world, 0, [1, 2]);
+    assert_stays_primary(&mut world, 1, &key);
+    assert_eq!(held(&world, 0, &key).state(), KeyState::PendingDeletion);
+    world.now_ms += 31 * DAY_MS;
+    assert_stays_primary(&mut world, 1, &key);
+    assert_eq!(role(&world, 0, &key), None);
+    assert_eq!(held(&world, 1, &key).state(), KeyState::Enabled);
+}
+
+#[test]
+fn a_promotion_during_the_deletion_of_a_replica_passes_it_over() {
+    let (mut world, key) = replicated();
+    delete(&mut world, 1, &key);
+    promote(&mut world, 0, [1, 2]);
+    assert_stays_primary(&mut world, 2, &key);
+    assert_eq!(held(&world, 1, &key).state(), KeyState::PendingDeletion);
+}
+
+#[test]
+fn a_promotion_with_a_replica_excluded_keeps_the_material_that_it_has_missed() {
+    for order in ORDERS {
+        let (mut world, key) = replicated();
+        world.regions[2].away = true;
+        let material = rotate(&mut world, 0, key);
+        let (region, keys) = (world.regions[2].name.clone(), vec![key]);
+        let exclude = Command::ExcludeReplicas(ExcludeReplicas { region, keys });
+        world.propose_now(0, exclude).unwrap();
+        go_on(&mut world);
+        assert_eq!(held(&world, 1, &key).current_material, Some(material));
+        world.regions[2].away = false;
+        promote(&mut world, 0, order);
+        assert_current(&world, &key, material);
+        assert_stays_primary(&mut world, order[0], &key);
+        assert!(copy(&world, order[0], &key).excluded().is_empty());
+    }
+}
+
+#[test]
+fn a_successor_that_is_killed_half_way_takes_the_rest_when_it_starts_again() {
+    let (mut world, keys) = half_way();
+    world.regions[1].restart_from_rows().unwrap();
+    go_on(&mut world);
+    keys.iter()
+        .for_each(|key| assert_stays_primary(&mut world, 1, key));
+}
+
+#[test]
+fn a_successor_that_is_killed_half_way_and_named_lost_leaves_all_keys_to_the_next() {
+    let (mut world, keys) = half_way();
+    // A majority needs the first region again.
+    world.regions[0].away = false;
+    world.learn_resolution(0);
+    promote(&mut world, 1, [2, 0]);
+    assert!(keys.iter().all(|key| role(&world, 2, key) == Some(Role::Primary)));
+    keys.iter()
+        .for_each(|key| assert_stays_primary(&mut world, 2, key));
+}
+
+/// Region 1 succeeds region 0. It has taken one key, has not heard that the second was yielded, and has not asked for the third.
+fn half_way() -> (World, [KeyName; 3]) {
+    let mut world = world(1, 3);
+    let keys = [(); 3].map(|()| key_of(&mut world, 0));
+    name_lost(&mut world, 0, [1, 2]);
+    [2, 1].iter().for_each(|here| world.learn_resolution(*here));
+    world.settle_losses(1);
+    let state = world.regions[1].state.clone();
+    for (key, is_answered) in keys.iter().zip([true, false]) {
+        world.ship_one(&state, 1, 2, (*key).into());
+        world.deliver();
+        world.commit_next(2, is_answered);
+        world.settle_network();
+    }
+    let roles = keys.map(|key| copy(&world, 1, &key).role);
+    assert_eq!(roles, [Role::Primary, Role::Replica, Role::Replica]);
+    (world, keys)
+}
+
+/// Three regions, and a key of the first with a replica in both others.
+fn replicated() -> (World, KeyName) {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 0);
+    (world, key)
+}
+
+/// The region is cut off, and the others have decided so; none has adopted it yet.
+fn name_lost(world: &mut World, lost: usize, order: [usize; 2]) {
+    world.regions[lost].away = true;
+    let names = [order[0], order[1], lost].map(|here| world.regions[here].name.clone());
+    *world.resolve(&order, vec![names[2].clone()]) = names.to_vec();
+}
+
+/// The region is cut off and named lost, and the others take its roles in this order.
+pub(crate) fn promote(world: &mut World, lost: usize, order: [usize; 2]) {
+    name_lost(world, lost, order);
+    go_on(world);
+}
+
+pub(crate) fn go_on(world: &mut World) {
+    for _ in 0..ROUNDS {
+        world.round();
+    }
+}
+
+/// A candidate asks the first of these regions that has yet to answer. It gives up when it is outbid.
+fn ask(world: &mut World, mut candidacy: Candidacy, regions: [usize; 2]) -> Option<Candidacy> {
+    let (number, ballot) = (candidacy.number(), candidacy.ballot().clone());
+    let (missing, question) = match candidacy.step() {
+        Step::Decided => return Some(candidacy),
+        Step::Poll(missing) => (missing, Command::PledgeBallot(PledgeBallot { number, ballot })),
+        Step::Ask(missing) => {
+            let motion = candidacy.motion().clone();
+            let vote = VoteForMotion {
+                number,
+                ballot,
+                motion,
+            };
+            (missing, Command::VoteForMotion(Box::new(vote)))
+        }
+    };
+    let is_missing = |here: &usize| missing.contains(&world.regions[*here].name);
+    let asked = regions.into_iter().find(is_missing).unwrap();
+    match world.propose_now(asked, question).unwrap() {
+        Reply::Council(CouncilAnswer::Outbid(_)) => return None,
+        Reply::Council(answer) => assert!(candidacy.note(&world.regions[asked].name, &answer)),
+        other => panic!("{other:?}"),
+    }
+    Some(candidacy)
+}
+
+pub(crate) fn rotate(world: &mut World, here: usize, key: KeyName) -> MaterialId {
+    let material = world.material(here);
+    let id = material.material_id;
+    let rotate = Command::RotateKeyOnDemand(RotateKey { key, material });
+    world.propose_now(here, rotate).unwrap();
+    id
+}
+
+fn held<'a>(world: &'a World, here: usize, key: &KeyName) -> &'a Key {
+    world.regions[here].state.key(key).unwrap()
+}
+
+/// Both regions that are left encrypt with it.
+fn assert_current(world: &World, key: &KeyName, material: MaterialId) {
+    for here in [1, 2] {
+        assert_eq!(held(world, here, key).current_material, Some(material));
+    }
+}
+
+/// The region decides for the key now, and alone does when all are back.
+fn assert_stays_primary(world: &mut World, here: usize, key: &KeyName) {
+    assert!(world.regions[here].state.decides(held(world, here, key)));
+    world.heal(Weather::FAIR);
+    world.converge();
+    world.assert_converged();
+    let primaries = (0..3).filter(|at| role(world, *at, key) == Some(Role::Primary));
+    assert_eq!(primaries.collect::<Vec<_>>(), [here]);
+}

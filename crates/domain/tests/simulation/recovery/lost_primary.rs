@@ -1,0 +1,67 @@
+//! After the loss of a region, step by step, where order matters.
+
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
+use kms_domain::Command;
+use kms_domain::model::command::EnableKeyRotation;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::Role;
+
+#[test]
+fn a_role_can_be_moved_to_a_region_that_was_lost_once() {
+    moves_to_one_that_was_lost();
+}
+
+#[test]
+fn nothing_more_is_taken_from_a_lost_region_that_does_not_know_it() {
+    lost_and_unaware();
+}
+
+/// Region 0 is named lost by the others, and `home` has a key.
+fn world_with_a_loss(home: usize) -> (World, KeyName) {
+    let mut world = World::new(5, 3, Weather::FAIR);
+    world.form_council();
+    let name = key_of(&mut world, home);
+    let lost = vec![world.regions[0].name.clone()];
+    world.resolve(&[1, 2], lost);
+    (world, name)
+}
+
+pub(crate) fn moves_to_one_that_was_lost() {
+    let (mut world, name) = world_with_a_loss(1);
+    world.converge();
+    begin_move(&mut world, &name, 1, 0);
+    world.converge();
+    world.assert_converged();
+    assert_eq!(copy(&world, 0, &name).role, Role::Primary, "the move was undone");
+}
+
+pub(crate) fn lost_and_unaware() {
+    let (mut world, name) = world_with_a_loss(0);
+    // Each learns it from another one that has it.
+    for here in [1, 2, 1] {
+        world.learn_resolution(here);
+    }
+    for here in 1..3 {
+        world.settle_losses(here);
+    }
+    for (here, there) in [(1, 2), (2, 1)] {
+        world.drive_all(here, there);
+    }
+    world.settle_network();
+    let taker = (1..3).find(|at| copy(&world, *at, &name).role == Role::Primary);
+    // Nobody has told the other replica yet.
+    let other = 3 - taker.unwrap();
+    assert_eq!(copy(&world, other, &name).epoch.generation(), 0);
+    let change = Command::EnableKeyRotation(EnableKeyRotation {
+        key: name,
+        period_days: 200,
+    });
+    world.propose_now(0, change).unwrap();
+    world.drive_all(0, other);
+    // What the invariants say is checked with the answer.
+    world.settle_network();
+    world.converge();
+    world.assert_converged();
+}

@@ -1,0 +1,220 @@
+//! All regions are restored at once, each to a state of its own time, or all but one. Nobody is left who could readmit them, so they found
+//! the council anew. What any of the backups has is kept, and all decide and agree as before.
+
+use crate::simulation::harness::census::Census;
+use crate::simulation::harness::losses::member;
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::region::SimRegion;
+use crate::simulation::harness::world::World;
+use crate::simulation::seeds;
+use kms_domain::model::command::{PledgeBallot, VoteForMotion};
+use kms_domain::model::council::{BallotId, CouncilAnswer};
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::{MaterialId, RegionName};
+use kms_domain::{Command, Reply, State};
+use std::collections::BTreeSet;
+
+/// Steps until all are lost, while nobody says anything, behind the fences, and after they have fallen.
+const STEPS: [usize; 4] = [900, 100, 600, 900];
+
+/// With so many seeds everything planned must have happened.
+const SEEDS_FOR_CENSUS: usize = 100;
+
+/// What must happen in them.
+const PLANNED: [&str; 6] = [
+    "two regions of two were restored",
+    "all of several regions were restored",
+    "all regions but one were restored",
+    "a backup was older than a resolution",
+    "there was no council before",
+    "a fence was lifted",
+];
+
+#[test]
+fn regions_that_were_all_restored_found_the_council_anew_and_agree_again() {
+    let (seeds, mut census) = (seeds(), Census::default());
+    for seed in &seeds {
+        census.add(&run(*seed));
+    }
+    if seeds.len() >= SEEDS_FOR_CENSUS {
+        census.assert_has(&PLANNED);
+    }
+}
+
+fn newest(state: &State) -> usize {
+    state
+        .newest_resolution()
+        .map_or(0, |newest| newest.number as usize)
+}
+
+fn run(seed: u64) -> Census {
+    let regions = 2 + (seed % 3) as usize;
+    let mut world = World::new(seed, regions, Weather::FOUL);
+    match seed % 7 {
+        6 => world.census.count("there was no council before"),
+        _ => world.form_council(),
+    }
+    let backups = work(&mut world);
+    let mut founders: Vec<usize> = (0..regions).collect();
+    let late = world.prng.below(regions);
+    // It must know no decision that all others have forgotten.
+    let known = (0..regions)
+        .filter(|here| *here != late)
+        .map(|here| newest(&backups[here]));
+    let known = known.max().unwrap_or(0);
+    if regions > 2 && (1..=known).contains(&newest(&backups[late])) && world.prng.chance(40) {
+        founders.retain(|here| *here != late);
+    }
+    world.invariants.begin_anew();
+    for (here, backup) in backups.iter().enumerate() {
+        world.restore(here, backup);
+    }
+    let kept = materials(&world);
+    // What no backup knows was never decided.
+    world
+        .resolutions
+        .truncate(backups.iter().map(newest).max().unwrap_or(0));
+    world.step_silently(STEPS[1], &founders);
+    founders
+        .iter()
+        .for_each(|here| world.pair_again(*here, &founders));
+    world.step_silently(STEPS[1], &founders);
+    world.heal(Weather::FOUL);
+    found(&mut world, &founders);
+    for _ in 0..STEPS[2] {
+        world.step(5);
+        founders.iter().for_each(|here| world.lift_fence(*here));
+    }
+    if founders.len() < regions {
+        world.census.count("all regions but one were restored");
+        world.heal(Weather::FOUL);
+        world.pair_again(late, &founders);
+        world.readmit(late, &founders, Vec::new());
+    } else {
+        world.census.count(match regions {
+            2 => "two regions of two were restored",
+            _ => "all of several regions were restored",
+        });
+    }
+    let all: Vec<usize> = (0..regions).collect();
+    world.serve_again(&all);
+    for (key, material) in &kept {
+        let lacks = |region: &&SimRegion| {
+            region.has_multi_region(key) && region.state.material(key, material).is_none()
+        };
+        let lacking = world.regions.iter().find(lacks).map(|region| &region.name);
+        assert_eq!(
+            lacking, None,
+            "seed {seed}: a backup had a material of {key}, and it was not kept"
+        );
+    }
+
+    // From now on everything holds again that holds for regions that have lost nothing.
+    world.invariants.begin_anew();
+    world.invariants.forget_lost(&world.regions);
+    world
+        .regions
+        .iter_mut()
+        .for_each(|region| region.restored = false);
+    (0..STEPS[3]).for_each(|_| world.step(5));
+    world.heal(Weather::FAIR);
+    world.converge();
+    world.assert_converged();
+    world.census.clone()
+}
+
+/// What opens with the backups, but for imported material, whose owner decides what is kept.
+fn materials(world: &World) -> BTreeSet<(KeyName, MaterialId)> {
+    let all = world.regions.iter().flat_map(|region| {
+        let keys = region.state.keys();
+        keys.flat_map(|key| region.state.materials_of(key.name, 0))
+    });
+    let all = all.filter(|material| material.imported.is_none());
+    all.map(|material| (material.key, material.material_id)).collect()
+}
+
+/// What happens until all disks are gone; each region is backed up once meanwhile.
+fn work(world: &mut World) -> Vec<State> {
+    let mut backups: Vec<Option<State>> = vec![None; world.regions.len()];
+    let at: Vec<usize> = backups.iter().map(|_| world.prng.below(STEPS[0])).collect();
+    for step in 0..STEPS[0] {
+        for (here, backup) in backups
+            .iter_mut()
+            .enumerate()
+            .filter(|(here, _)| at[*here] == step)
+        {
+            *backup = Some(world.regions[here].state.clone());
+        }
+        world.step(5);
+    }
+    backups.into_iter().flatten().collect()
+}
+
+/// Two operators have the restored regions found the council anew, after each has learned what any of them knows of its past.
+pub(crate) fn found(world: &mut World, founders: &[usize]) {
+    let known = founders.iter().map(|here| newest(&world.regions[*here].state));
+    let (oldest, last) = (known.clone().min().unwrap(), known.max().unwrap());
+    if oldest < last {
+        world.census.count("a backup was older than a resolution");
+    }
+    world.resolutions.truncate(last);
+    for here in founders {
+        (0..last).for_each(|_| world.learn_resolution(*here));
+    }
+    let mut names: Vec<RegionName> = world.regions.iter().map(|region| region.name.clone()).collect();
+    names.sort();
+    world.resolve(founders, names);
+    let mut lives: Vec<_> = founders
+        .iter()
+        .map(|here| member(world.regions[*here].region()))
+        .collect();
+    lives.sort_by(|a, b| a.region.cmp(&b.region));
+    let digest = world.prng.bytes();
+    let resolution = world.resolutions.last_mut().unwrap();
+    resolution.digest = digest;
+    let motion = &mut resolution.motion;
+    for life in &lives {
+        let place = motion
+            .members
+            .iter_mut()
+            .find(|member| member.region == life.region);
+        *place.unwrap() = life.clone();
+    }
+    motion.founders = lives.iter().map(|life| life.region.clone()).collect();
+    motion
+        .order
+        .sort_by_key(|region| !motion.founders.contains(region));
+    (motion.operator, motion.second_operator) = ("alice".into(), Some("bob".into()));
+    if last > 0 {
+        motion.consents = resolution.votes.clone();
+    }
+    let (number, motion) = (resolution.number, motion.clone());
+    let ballot = BallotId {
+        round: 1,
+        region: world.regions[founders[0]].name.clone(),
+    };
+    for here in founders {
+        let ballot = ballot.clone();
+        let pledge = PledgeBallot {
+            number,
+            ballot: ballot.clone(),
+        };
+        let pledged = world.propose_now(*here, Command::PledgeBallot(pledge));
+        assert_eq!(pledged, Ok(Reply::Council(CouncilAnswer::Pledged(None))));
+        let vote = VoteForMotion {
+            number,
+            ballot,
+            motion: motion.clone(),
+        };
+        let voted = world.propose_now(*here, Command::VoteForMotion(Box::new(vote)));
+        assert_eq!(
+            voted,
+            Ok(Reply::Council(CouncilAnswer::Voted)),
+            "seed {}",
+            world.seed
+        );
+    }
+    // The first to hold it is one that has voted; the others hear of it.
+    founders.iter().for_each(|here| world.learn_resolution(*here));
+    founders.iter().for_each(|here| world.learn_resolution(*here));
+}

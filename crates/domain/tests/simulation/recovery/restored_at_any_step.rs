@@ -1,0 +1,87 @@
+//! One key is made, replicated, rotated, moved and deleted. After every log entry of that, each region is restored to every state that
+//! it has had before.
+
+use super::restored_together::{delete, world};
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::begin_move;
+use kms_domain::model::command::RotateKey;
+use kms_domain::vocabulary::time::DAY_MS;
+use kms_domain::{Command, State};
+
+const REGIONS: usize = 3;
+
+#[test]
+fn each_region_can_be_restored_at_any_step_of_a_keys_life_to_any_step_before() {
+    let steps = life_of_a_key();
+    for here in 0..REGIONS {
+        let mut backups: Vec<(usize, &State)> = Vec::new();
+        for (lost_at, world) in steps.iter().enumerate() {
+            let state = &world.regions[here].state;
+            if backups.last().is_none_or(|(_, last)| *last != state) {
+                backups.push((lost_at, state));
+            }
+            for (taken_at, backup) in &backups {
+                eprintln!("region {here} goes back from step {lost_at} to step {taken_at}");
+                restore(world.fork(), here, backup);
+            }
+        }
+    }
+}
+
+fn restore(mut world: World, here: usize, backup: &State) {
+    let others: Vec<usize> = (0..REGIONS).filter(|other| *other != here).collect();
+    world.restore(here, backup);
+    world.heal(Weather::FAIR);
+    world.pair_again(here, &others);
+    others.iter().for_each(|other| world.tell(*other, here));
+    world.readmit(here, &others, Vec::new());
+    world.serve_again(&[here]);
+}
+
+/// All regions after each step.
+fn life_of_a_key() -> Vec<World> {
+    let mut world = world(1, REGIONS);
+    let mut steps = vec![world.fork()];
+    let Command::CreateKey(create) = world.create_key(0) else {
+        unreachable!("create_key makes CreateKey");
+    };
+    let key = create.name;
+    world.propose_now(0, Command::CreateKey(create)).unwrap();
+    spread(&mut world, &mut steps);
+    for there in 1..REGIONS {
+        let replicate = world.replicate_key(key, world.regions[there].name.clone());
+        world.propose_now(0, replicate).unwrap();
+        spread(&mut world, &mut steps);
+    }
+    let material = world.material(0);
+    let rotate = Command::RotateKeyOnDemand(RotateKey { key, material });
+    world.propose_now(0, rotate).unwrap();
+    spread(&mut world, &mut steps);
+    begin_move(&mut world, &key, 0, 1);
+    spread(&mut world, &mut steps);
+    for here in [2, 0, 1] {
+        delete(&mut world, here, &key);
+        steps.push(world.fork());
+        for _ in 0..2 {
+            world.now_ms += 31 * DAY_MS;
+            world.pulse(here);
+            spread(&mut world, &mut steps);
+        }
+        assert!(world.regions[here].state.key(&key).is_none());
+    }
+    steps
+}
+
+/// Regions tell each other what is due, one message a step.
+fn spread(world: &mut World, steps: &mut Vec<World>) {
+    steps.push(world.fork());
+    let pairs = || (0..REGIONS).flat_map(|here| (0..REGIONS).map(move |there| (here, there)));
+    while pairs().any(|(here, there)| world.drive_all(here, there) > 0) {
+        while !world.network.is_empty() {
+            world.deliver();
+            (0..REGIONS).for_each(|here| world.commit_all(here));
+            steps.push(world.fork());
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! A region is restored to an older state. Until it is readmitted it says nothing, so that what it forgot (a role it gave away, an
+//! epoch it promised, a replica it deleted) cannot speak against those who remember. Then it learns what it has missed, and follows.
+
+use super::failover::go_on;
+use crate::simulation::harness::levels::{Levels, PINNED_LEVEL};
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::{begin_move, key_of};
+use crate::simulation::multi_region::imported_keys::imported_everywhere;
+use crate::simulation::seeds;
+
+/// Steps before the state that is restored, from there to the loss, while the region is silent, and after it was readmitted.
+const STEPS: [usize; 4] = [400, 400, 300, 600];
+/// The region that is restored.
+const RESTORED: usize = 0;
+
+#[test]
+fn a_restored_region_is_silent_until_it_is_readmitted_and_follows_then() {
+    for seed in seeds() {
+        run_with_random_keys(seed, Levels::newest());
+    }
+}
+
+/// Few keys that are made by chance get far before the backup.
+#[test]
+fn a_restored_region_follows_where_keys_had_replicas_everywhere_from_the_start() {
+    for seed in seeds() {
+        run_with_replicated_keys(seed, Levels::newest());
+    }
+}
+
+/// tests/README.md describes these histories. Each runs at the level at which it was found, and at the
+/// newest.
+#[test]
+fn regression_seeds_reproduce_their_restores_and_converge() {
+    run_with_random_keys(5_560, Levels::fixed(PINNED_LEVEL)).assert_history(0xc5a8_0307_e375_d894);
+    run_with_replicated_keys(6_620, Levels::fixed(PINNED_LEVEL)).assert_history(0xc518_99fd_a9e5_f676);
+    run_with_random_keys(5_560, Levels::newest());
+    run_with_replicated_keys(6_620, Levels::newest());
+}
+
+fn run_with_random_keys(seed: u64, levels: Levels) -> World {
+    let mut world = council(seed, levels);
+    restore_by_chance(&mut world);
+    world.serve_again(&[RESTORED]);
+    world
+}
+
+fn run_with_replicated_keys(seed: u64, levels: Levels) -> World {
+    let mut world = council(seed, levels);
+    for home in 0..world.regions.len() {
+        key_of(&mut world, home);
+    }
+    let imported = imported_everywhere(&mut world);
+    if world.prng.chance(50) {
+        begin_move(&mut world, &imported, RESTORED, 1);
+    }
+    restore_by_chance(&mut world);
+    name_former_primaries_lost(&mut world);
+    world.serve_again(&[RESTORED]);
+    world
+}
+
+fn council(seed: u64, levels: Levels) -> World {
+    let mut world = World::with_levels(seed, 3 + (seed % 2) as usize, Weather::FAIR, levels);
+    world.form_council();
+    world
+}
+
+fn restore_by_chance(world: &mut World) {
+    world.network.weather = Weather::FOUL;
+    (0..STEPS[0]).for_each(|_| world.step(5));
+    let backup = world.regions[RESTORED].state.clone();
+    (0..STEPS[1]).for_each(|_| world.step(5));
+    world.restore(RESTORED, &backup);
+    world.step_silently(STEPS[2], &[RESTORED]);
+    let others: Vec<usize> = (0..world.regions.len())
+        .filter(|here| *here != RESTORED)
+        .collect();
+    world.pair_again(RESTORED, &others);
+    world.step_silently(STEPS[2], &[RESTORED]);
+    world.heal(Weather::FOUL);
+    world.readmit(RESTORED, &others, Vec::new());
+    for _ in 0..STEPS[3] {
+        world.step(5);
+        world.lift_fence(RESTORED);
+    }
+}
+
+/// What regions do not settle by themselves: a role was moved to one that is lost, the copy that moved it was destroyed, and the other
+/// copies have heard of neither. Operators name the region lost that those take for the primary's.
+fn name_former_primaries_lost(world: &mut World) {
+    world.heal(Weather::FAIR);
+    go_on(world);
+    for former in 0..world.regions.len() {
+        let (name, state) = (&world.regions[former].name, &world.regions[former].state);
+        let copies = || world.regions.iter().flat_map(|region| region.state.keys());
+        let is_waited_for = copies().any(|key| {
+            let ended = state
+                .tombstone(&key.name)
+                .filter(|_| state.key(&key.name).is_none());
+            key.multi_region.as_ref().zip(ended).is_some_and(|(copy, ended)| {
+                let follows = copy.epoch.region == *name
+                    && !state.is_orphan(copy)
+                    && copy.succession.as_ref().is_none_or(|own| !own.claims);
+                let mut others = copies()
+                    .filter(|other| other.name == key.name)
+                    .flat_map(|other| &other.multi_region);
+                let is_known = others.any(|other| other.epoch >= ended.stamp.epoch);
+                follows && !is_known && state.ended_by(&ended.stamp.epoch).is_some()
+            })
+        });
+        if is_waited_for {
+            eprintln!("seed {}: operators name {name} lost", world.seed);
+            let others: Vec<usize> = (0..world.regions.len()).filter(|here| *here != former).collect();
+            world.resolve(&others, vec![name.clone()]);
+            go_on(world);
+        }
+    }
+}

@@ -1,0 +1,390 @@
+//! What regions that were all restored must settle between them, one thing a test: each has gone wrong in a random history.
+
+use super::reformed_council::found;
+use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
+use kms_domain::model::command::{CreateAccount, ReplicateKey, RotateKey, ScheduleKeyDeletion};
+use kms_domain::model::identity::AccountStatus;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::Role;
+use kms_domain::vocabulary::AccountId;
+use kms_domain::vocabulary::time::DAY_MS;
+use kms_domain::{Command, KeyState, State};
+
+/// Each makes another order of succession, among other things.
+const SEEDS: std::ops::Range<u64> = 0..12;
+
+/// Rounds until all regions serve again.
+const ROUNDS: usize = 40;
+
+#[test]
+fn the_last_copy_of_a_key_becomes_its_primary_though_it_was_to_be_deleted() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let before = backups(&world);
+        let key = key_of(&mut world, 0);
+        delete(&mut world, 1, &key);
+        delete(&mut world, 2, &key);
+        let after = backups(&world);
+        // One copy is left, or two; and the region that should have the other one may be late.
+        let last = if seed % 2 == 0 { &before[2] } else { &after[2] };
+        let founders: &[usize] = if seed % 3 == 0 { &[0, 1] } else { &[0, 1, 2] };
+        restore(&mut world, &[&before[0], &after[1], last], founders);
+        serve(&mut world);
+        let is_primary = |here: &usize| role(&world, *here, &key) == Some(Role::Primary);
+        assert_eq!((0..3).filter(is_primary).count(), 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_copy_that_has_the_first_import_is_not_given_up_for_an_older_primary() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let Command::CreateKey(create) = world.create_imported_key(0) else {
+            unreachable!("create_imported_key makes CreateKey");
+        };
+        let key = create.name;
+        world.propose_now(0, Command::CreateKey(create)).unwrap();
+        let before = backups(&world);
+        let held = world.regions[0].state.key(&key).cloned().unwrap();
+        for command in world.import_commands(0, &held, &[7; 32], None) {
+            world.propose_now(0, command).unwrap();
+        }
+        let region = world.regions[1].name.clone();
+        let replicate = world.replicate_key(key, region);
+        world.propose_now(0, replicate).unwrap();
+        world.converge();
+        let held = world.regions[1].state.key(&key).cloned().unwrap();
+        for command in world.import_commands(1, &held, &[7; 32], None) {
+            world.propose_now(1, command).unwrap();
+        }
+        world.converge();
+        let after = backups(&world);
+        // The newer one may also come when the older one has the role again.
+        let founders: &[usize] = if seed % 2 == 0 { &[0, 1, 2] } else { &[0, 2] };
+        restore(&mut world, &[&before[0], &after[1], &after[2]], founders);
+        serve(&mut world);
+        let state = |here: usize| world.regions[here].state.key(&key).unwrap().state();
+        assert_eq!(
+            (state(0), state(1)),
+            (KeyState::PendingImport, KeyState::Enabled),
+            "seed {seed}"
+        );
+        world.assert_converged();
+    }
+}
+
+#[test]
+fn a_replica_restored_last_brings_the_material_that_no_other_backup_has() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let key = key_of(&mut world, 0);
+        let before = backups(&world);
+        let material = world.material(0);
+        let id = material.material_id;
+        let rotate = RotateKey { key, material };
+        world.propose_now(0, Command::RotateKeyOnDemand(rotate)).unwrap();
+        world.converge();
+        delete(&mut world, 2, &key);
+        let after = backups(&world);
+        restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
+        serve(&mut world);
+        world.now_ms += 31 * DAY_MS;
+        world.converge();
+        assert_eq!(role(&world, 2, &key), None);
+        for here in [0, 1] {
+            assert!(
+                world.regions[here].state.material(&key, &id).is_some(),
+                "seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_copy_that_had_got_the_role_is_kept_though_no_founder_knows_of_it() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let Command::CreateKey(create) = world.create_key(0) else {
+            unreachable!("create_key makes CreateKey");
+        };
+        let key = create.name;
+        world.propose_now(0, Command::CreateKey(create)).unwrap();
+        let before = backups(&world);
+        let replicate = world.replicate_key(key, world.regions[2].name.clone());
+        world.propose_now(0, replicate).unwrap();
+        world.converge();
+        begin_move(&mut world, &key, 0, 2);
+        world.converge();
+        let material = world.material(2);
+        let id = material.material_id;
+        let rotate = RotateKey { key, material };
+        world.propose_now(2, Command::RotateKeyOnDemand(rotate)).unwrap();
+        world.converge();
+        let after = backups(&world);
+        restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
+        serve(&mut world);
+        for here in [0, 2] {
+            let state = &world.regions[here].state;
+            assert_eq!(state.key(&key).unwrap().deletion, None, "seed {seed}");
+            assert!(state.material(&key, &id).is_some(), "seed {seed}");
+        }
+        world.assert_converged();
+    }
+}
+
+#[test]
+fn copies_of_three_different_times_follow_a_move_of_which_nobody_keeps_proofs() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let key = key_of(&mut world, 0);
+        let oldest = backups(&world);
+        let days = kms_domain::model::command::EnableKeyRotation {
+            key,
+            period_days: 200,
+        };
+        world.propose_now(0, Command::EnableKeyRotation(days)).unwrap();
+        world.converge();
+        let older = backups(&world);
+        begin_move(&mut world, &key, 0, 1);
+        world.converge();
+        let newest = backups(&world);
+        restore(&mut world, &[&older[0], &newest[1], &oldest[2]], &[0, 1, 2]);
+        serve(&mut world);
+        world.assert_converged();
+    }
+}
+
+#[test]
+fn a_copy_from_a_backup_says_nothing_of_what_its_former_life_asked() {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 0);
+    world.regions[0].away = true;
+    let lost = vec![world.regions[0].name.clone()];
+    world.resolve(&[1, 2], lost);
+    // Each learns it from another one that has it.
+    [2, 1].iter().for_each(|here| world.learn_resolution(*here));
+    world.settle_losses(1);
+    assert_ne!(world.regions[1].state.outbox_len(), 0, "it asks for the role");
+    let backup = world.regions[1].state.clone();
+    world.restore(1, &backup);
+    assert!(world.regions[1].state.key(&key).is_some());
+    assert_eq!(world.regions[1].state.outbox_len(), 0);
+}
+
+#[test]
+fn a_late_question_of_a_life_that_has_ended_does_not_replace_the_present_replica() {
+    let mut world = world(1, 2);
+    let key = key_of(&mut world, 0);
+    let all = backups(&world);
+    restore(&mut world, &[&all[0], &all[1]], &[0, 1]);
+    (0..2).for_each(|here| world.settle_losses(here));
+    world.drive_all(1, 0);
+    let late = world.network.clone();
+    serve(&mut world);
+    delete(&mut world, 1, &key);
+    world.converge();
+    world.now_ms += 31 * DAY_MS;
+    world.converge();
+    assert_eq!(role(&world, 1, &key), None);
+    let region = world.regions[1].name.clone();
+    let replicate = world.replicate_key(key, region);
+    let Command::ReplicateKey(asked) = &replicate else {
+        unreachable!("replicate_key makes ReplicateKey");
+    };
+    let ReplicateKey { incarnation, .. } = **asked;
+    world.propose_now(0, replicate).unwrap();
+    world.converge();
+    world.network = late;
+    world.converge();
+    world.assert_converged();
+    assert_eq!(copy(&world, 1, &key).incarnation, incarnation);
+}
+
+#[test]
+fn no_fence_falls_before_the_region_has_heard_of_its_own_accounts() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let before = backups(&world);
+        let account = create_account(&mut world, 0);
+        world.converge();
+        let after = backups(&world);
+        restore(&mut world, &[&before[0], &after[1], &before[2]], &[0, 1, 2]);
+        for _ in 0..ROUNDS {
+            for here in 0..3 {
+                world.lift_fence(here);
+                let is_open = !world.regions[here].region().fenced;
+                let knows = world.regions[here].state.account(account).is_some();
+                assert!(knows || !is_open, "seed {seed}: region {here} makes it again");
+            }
+            world.round();
+        }
+        serve(&mut world);
+        world.assert_converged();
+    }
+}
+
+#[test]
+fn a_founder_that_is_named_lost_behind_its_fence_still_says_what_it_knows() {
+    let mut world = world(1, 3);
+    let Command::CreateKey(create) = world.create_key(1) else {
+        unreachable!("create_key makes CreateKey");
+    };
+    let key = create.name;
+    world.propose_now(1, Command::CreateKey(create)).unwrap();
+    let late = world.regions[2].name.clone();
+    let replicate = world.replicate_key(key, late.clone());
+    world.propose_now(1, replicate).unwrap();
+    create_account(&mut world, 1);
+    world.converge();
+    delete(&mut world, 2, &key);
+    let all = backups(&world);
+    found_from(&mut world, &[&all[0], &all[1], &all[2]], &[0, 1]);
+    world.pair_again(2, &[0, 1]);
+    world.readmit(2, &[0, 1], Vec::new());
+    // The next in the order is behind its fence, too.
+    let lost = world.regions[1].name.clone();
+    let order = world.resolve(&[0, 2], vec![lost.clone()]);
+    order.sort_by_key(|region| (*region == lost, *region != late));
+    serve(&mut world);
+    assert_eq!(role(&world, 1, &key), Some(Role::Primary));
+    world.assert_converged();
+}
+
+#[test]
+fn an_account_that_was_made_again_takes_the_place_of_one_that_only_a_late_region_knows() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let before = backups(&world);
+        let account = create_account(&mut world, 0);
+        world.converge();
+        if seed % 2 == 0 {
+            world.propose_now(0, Command::DeleteAccount(account)).unwrap();
+            world.converge();
+        }
+        let after = backups(&world);
+        restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
+        assert_eq!(create_account(&mut world, 0), account);
+        let made = world.regions[0].state.account(account).cloned();
+        serve(&mut world);
+        world.assert_converged();
+        for region in &world.regions {
+            let held = region.state.account(account).cloned();
+            assert_eq!(held, made, "seed {seed}: {}", region.name);
+        }
+    }
+}
+
+#[test]
+fn a_late_region_knows_that_an_account_was_deleted() {
+    for seed in SEEDS {
+        let mut world = world(seed, 3);
+        let account = create_account(&mut world, 0);
+        world.converge();
+        let before = backups(&world);
+        world.propose_now(0, Command::DeleteAccount(account)).unwrap();
+        world.converge();
+        let after = backups(&world);
+        restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
+        serve(&mut world);
+        world.assert_converged();
+        for region in &world.regions {
+            let held = region.state.account(account).unwrap();
+            assert_eq!(
+                held.status,
+                AccountStatus::Deleted,
+                "seed {seed}: {}",
+                region.name
+            );
+        }
+    }
+}
+
+/// A council of regions that can found it anew.
+pub(crate) fn world(seed: u64, regions: usize) -> World {
+    let mut world = World::new(seed, regions, Weather::FAIR);
+    world.form_council();
+    world
+}
+
+fn backups(world: &World) -> Vec<State> {
+    world.regions.iter().map(|region| region.state.clone()).collect()
+}
+
+/// All regions go on from these states. Those that are no founders are readmitted once the others serve again.
+fn restore(world: &mut World, states: &[&State], founders: &[usize]) {
+    found_from(world, states, founders);
+    for late in (0..states.len()).filter(|here| !founders.contains(here)) {
+        world.regions[late].away = true;
+        lift(world, founders);
+        world.regions[late].away = false;
+        world.pair_again(late, founders);
+        world.readmit(late, founders, Vec::new());
+    }
+}
+
+fn found_from(world: &mut World, states: &[&State], founders: &[usize]) {
+    world.invariants.begin_anew();
+    for (here, state) in states.iter().enumerate() {
+        world.restore(here, state);
+    }
+    world.heal(Weather::FAIR);
+    founders.iter().for_each(|here| world.pair_again(*here, founders));
+    found(world, founders);
+}
+
+/// Until no region is fenced any more.
+pub(crate) fn serve(world: &mut World) {
+    let all: Vec<usize> = (0..world.regions.len()).collect();
+    lift(world, &all);
+    world.converge();
+}
+
+fn lift(world: &mut World, regions: &[usize]) {
+    for _ in 0..ROUNDS {
+        world.round();
+        regions.iter().for_each(|here| world.lift_fence(*here));
+    }
+    for here in regions {
+        let state = &world.regions[*here].state;
+        let seed = world.seed;
+        assert!(
+            !world.regions[*here].region().fenced,
+            "seed {seed}: region {here} waits: {:?}",
+            state.awaits()
+        );
+    }
+}
+
+pub(crate) fn delete(world: &mut World, here: usize, key: &KeyName) {
+    let command = ScheduleKeyDeletion {
+        key: *key,
+        pending_window_days: 30,
+    };
+    world
+        .propose_now(here, Command::ScheduleKeyDeletion(command))
+        .unwrap();
+}
+
+/// The copy is deleted, and its waiting period passes; no other region has heard of it yet.
+pub(crate) fn destroy(world: &mut World, here: usize, key: &KeyName) {
+    delete(world, here, key);
+    world.pulse(here);
+    world.now_ms += 31 * DAY_MS;
+    (0..world.regions.len()).for_each(|region| world.pulse(region));
+    assert_eq!(role(world, here, key), None);
+}
+
+pub(crate) fn create_account(world: &mut World, here: usize) -> AccountId {
+    let id: AccountId = "900000000001".parse().unwrap();
+    let name = "made".into();
+    let create = CreateAccount { id, name };
+    world.propose_now(here, Command::CreateAccount(create)).unwrap();
+    id
+}
+
+pub(crate) fn role(world: &World, here: usize, key: &KeyName) -> Option<Role> {
+    let held = world.regions[here].state.key(key)?;
+    held.multi_region.as_ref().map(|copy| copy.role)
+}
