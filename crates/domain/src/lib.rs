@@ -10,7 +10,7 @@
 //!
 //! | Layer | Contents |
 //! |---|---|
-//! | [`vocabulary`], [`limits`], [`feature_level`], [`fault_injection`] | Validated values and constants |
+//! | [`vocabulary`], [`limits`], [`feature_level`], [`named_rules`], [`fault_injection`] | Basics |
 //! | [`model`] | Stored rows, commands, replies, effects and messages |
 //! | [`state`] | The state, its indexes and read-only queries |
 //! | [`key_states`] | The operations that each key state allows |
@@ -35,7 +35,9 @@ pub mod limits;
 pub mod messages;
 pub mod model;
 pub mod multi_region;
+pub mod named_rules;
 pub mod recovery;
+mod rule_tables;
 pub mod rules;
 pub mod state;
 #[cfg(test)]
@@ -51,6 +53,7 @@ pub use model::guard::Guard;
 pub use model::proposal::{Applied, Proposal, RequestKey};
 pub use model::reply::Reply;
 pub use model::rows::{Row, RowKey};
+pub use rule_tables::RULE_TABLES;
 pub use rules::rotation::check_on_demand_quota;
 pub use state::{Resolved, State};
 pub use vocabulary::Operation;

@@ -12,10 +12,12 @@ mod indexes;
 mod lookup;
 mod losses;
 mod resolve;
+mod status;
 
 pub use grant_index::Sought;
 pub use indexes::Deadline;
 pub use resolve::Resolved;
+pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
 
 use crate::model::identity::{AccessKey, Account, IdentityId};
 use crate::model::key::{Alias, Key, KeyName, Material};

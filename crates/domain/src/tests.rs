@@ -14,6 +14,7 @@ mod importing_multi_region;
 mod key_usage;
 mod keys;
 mod log_time;
+mod named_rules;
 mod properties;
 mod replicating;
 mod request_ids;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
 mod injected_faults;
+mod layers;
 mod replay;
 mod settings;
 mod simulation;

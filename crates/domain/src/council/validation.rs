@@ -3,10 +3,9 @@
 use crate::feature_level::{ENDED_LIVES_LEVEL, NEW_LIFE_LEVEL};
 use crate::limits::{COUNCIL_MEMBERS_MAX, REASON_CHARS_MAX};
 use crate::model::council::{CouncilMember, Motion, Resolution};
-use crate::model::rows::Region;
+use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{KmsError, State};
-use std::sync::Arc;
 
 impl State {
     /// Why this region does not take a resolution over from another one: it was decided without a majority, and without this region.
@@ -114,7 +113,7 @@ pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsEr
 /// [`KmsError::Validation`], with what is wrong.
 pub fn examine_admission(state: &State, number: u64, motion: &Motion) -> Result<(), KmsError> {
     check_form(motion)?;
-    let region = own(state)?;
+    let region = current_region(state)?;
     let admits = motion
         .member(&region.name)
         .is_some_and(|member| is_known_as(state, member));
@@ -198,7 +197,7 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
 fn check_first(state: &State, motion: &Motion) -> Result<(), KmsError> {
     let missing = state.peers().find(|peer| motion.member(&peer.name).is_none());
     if let Some(peer) = missing {
-        let (region, peer) = (&own(state)?.name, &peer.name);
+        let (region, peer) = (&current_region(state)?.name, &peer.name);
         return refuse(format!(
             "{region} is paired with {peer}, which is to be a member, too"
         ));
@@ -215,15 +214,10 @@ fn check_members_are_known(state: &State, motion: &Motion) -> Result<(), KmsErro
         None => Ok(()),
         Some(stranger) => refuse(format!(
             "{} is not paired with {} in the life and with the key that the motion names",
-            own(state)?.name,
+            current_region(state)?.name,
             stranger.region
         )),
     }
-}
-
-fn own(state: &State) -> Result<&Region, KmsError> {
-    let region = state.region().map(Arc::as_ref);
-    region.ok_or_else(|| KmsError::Bootstrap("the region is not bootstrapped".into()))
 }
 
 /// Whether a member is this region, or one that an administrator has paired with it, as it is now.
@@ -240,7 +234,7 @@ pub fn is_known_as(state: &State, member: &CouncilMember) -> bool {
 /// Refuses to found the council anew otherwise than together with all that were restored, and where those that were not could still
 /// decide something.
 fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> Result<(), KmsError> {
-    let own = &own(state)?.name;
+    let own = &current_region(state)?.name;
     if !state.may_found_council() || !motion.founders.contains(own) {
         return refuse(format!(
             "{own} founds no council anew: it was not restored, or has its place in one"

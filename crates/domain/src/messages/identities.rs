@@ -13,6 +13,7 @@ use crate::multi_region::addresses::address_problem;
 use crate::multi_region::identities::home_row::{examine_row, is_reported, refused};
 use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
 use crate::recovery::homes::examine_report;
+use crate::state::RegionStatus;
 use crate::vocabulary::{AccessKeyId, Principal};
 
 /// The shipment due to `peer` about `id`; `None` when this is not its home. A fenced region only tells what it holds of lost homes. Errors are
@@ -30,7 +31,7 @@ pub fn ship_identity<R: Reseal>(
         return Ok(None);
     };
     let reported = is_reported(state, region, row, &peer.name);
-    let speaks = !region.fenced || state.has_founded_council();
+    let speaks = state.region_status() != Some(RegionStatus::CatchingUp);
     let Some(reported) = reported.filter(|reported| *reported || speaks) else {
         return Ok(None);
     };

@@ -11,10 +11,10 @@ use crate::model::multi_region::{
 use crate::model::recovery::{Abandonment, Claim};
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::keys::epoch_chain::{former_signer_of, signer_of};
+use crate::multi_region::keys::examine::examine;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
 use crate::multi_region::keys::linking::with_own_arn;
 use crate::multi_region::keys::outgoing::possession_of;
-use crate::multi_region::keys::record_rules::examine;
 use crate::multi_region::peer_crypto::{MaterialBinding, Reseal, Said};
 use std::sync::Arc;
 

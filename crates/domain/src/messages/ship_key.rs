@@ -8,6 +8,7 @@ use crate::multi_region::keys::outgoing::{gone_body, imports_body, record_body};
 use crate::multi_region::peer_crypto::{Reseal, ResealError};
 use crate::recovery::abandonment::abandonment_for;
 use crate::recovery::claims::outgoing::orphan_body;
+use crate::state::RegionStatus;
 
 /// The shipment due to `peer` about `key`; `None` when there is nothing to say. A fenced region only asks who decides for its copies,
 /// unless it has founded the council anew, or others look for a role that it has taken.
@@ -24,6 +25,8 @@ pub fn ship<R: Reseal>(
     let Some(region) = state.region().filter(|_| state.may_ask()) else {
         return Ok(None);
     };
+    let is_catching_up = state.region_status() == Some(RegionStatus::CatchingUp);
+    let owes_notice = state.pending_notice(key, &peer.name).is_some();
     let body = match state.key(key) {
         Some(held)
             if held
@@ -33,19 +36,20 @@ pub fn ship<R: Reseal>(
         {
             orphan_body(state, region, peer, held, reseal)?
         }
-        Some(held) if region.fenced && !state.has_founded_council() && is_looked_for(state, held) => {
+        Some(held) if is_catching_up && is_looked_for(state, held) => {
             record_body(state, region, peer, held, reseal)?
         }
-        _ if region.fenced && !state.has_founded_council() => None,
+        _ if is_catching_up => None,
         Some(held) => match imports_body(state, &peer.name, held) {
-            // A new replica there is told after the old one has ended.
-            None => match abandonment_for(state, &peer.name, key) {
-                None => record_body(state, region, peer, held, reseal)?,
-                abandoned => abandoned,
-            },
+            // The record for a new replica there waits until the old replica has acknowledged its notice.
+            None if owes_notice => abandonment_for(state, &peer.name, key),
+            None => record_body(state, region, peer, held, reseal)?,
             imports => imports,
         },
-        None => gone_body(state, &peer.name, key).or_else(|| abandonment_for(state, &peer.name, key)),
+        None => match gone_body(state, &peer.name, key) {
+            None if owes_notice => abandonment_for(state, &peer.name, key),
+            gone => gone,
+        },
     };
     Ok(body.map(|body| Shipment {
         from: region.name.clone(),

@@ -1,12 +1,13 @@
 //! Replication of multi-Region keys.
 //!
 //! The primary changes shared state through `shared_change` and builds its record in `outgoing`. The
-//! receiver checks the record in `incoming`, classifies it in `record_rules`, and applies it in `follow` or
-//! `handover`. The primary applies the receipt in `receipts`.
+//! receiver checks the record in `incoming`, decides on it in `record_rules` and `examine`, and applies it
+//! in `follow` or `handover`. The primary applies the receipt in `receipts`.
 
 pub(crate) mod confirmation;
 pub(crate) mod describe;
 pub(crate) mod epoch_chain;
+pub(crate) mod examine;
 pub(crate) mod follow;
 pub(crate) mod handover;
 pub(crate) mod incoming;

@@ -4,7 +4,7 @@
 use crate::feature_level::FORGOTTEN_LEVEL;
 use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
 use crate::model::key::{Deletion, Key, KeyName};
-use crate::model::multi_region::{AcceptOutcome, Receipt, Role, ShipmentBody, Tombstone};
+use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, Role, ShipmentBody, Tombstone};
 use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::recovery::Abandonment;
 use crate::model::rows::{Region, Row, RowKey};
@@ -13,6 +13,7 @@ use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::replica_set::{leave_primary_role, remove_replica, standing_of};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::{mark_dirty, push_back};
+use crate::named_rules::named_rules;
 use crate::rules::keys::count_authz_change;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
@@ -65,54 +66,103 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
     })))
 }
 
-/// What this region answers when it is told that its copy was given up. Whoever says so has to be the one that decides for the key.
-pub(crate) fn accept_abandonment(
-    state: &State,
+named_rules! {
+    /// How a region responds to a notice that its replica was abandoned, or that the key was deleted.
+    pub(crate) enum NoticeRule<'a> {
+        /// This region has no copy. Write a tombstone unless a newer one exists, and reply `Gone`.
+        NoCopy,
+        /// The notice names another incarnation than the copy here. Reply `Gone`, and keep the copy.
+        OtherIncarnation,
+        /// The copy's record is newer than the notice. Reply `Stale`.
+        Outdated(RecordStamp),
+        /// The sender does not hold the notice's epoch, that epoch's resolution is unknown here, or no proofs
+        /// lead to it. Refuse.
+        SenderNotPrimary,
+        /// This copy offered the primary role, and the notice shows that the offer was taken. Become a
+        /// replica, schedule the copy's deletion, and reply `Gone`.
+        HandoverWasTaken(&'a Key, &'a Epoch),
+        /// This copy is the primary, and no resolution has ended its epoch. Refuse.
+        PrimaryHere,
+        /// No other rule applies. Schedule the copy's deletion, keeping any existing schedule, and reply
+        /// `Gone`.
+        ScheduleDeletion(&'a Key),
+    }
+}
+
+fn classify_notice<'a>(
+    state: &'a State,
     from: &RegionName,
     key: &KeyName,
-    told: &Abandonment,
-    time: Timestamp,
-    changes: &mut Changes,
-) -> AcceptOutcome {
-    let gone = AcceptOutcome::Gone {
-        incarnation: told.incarnation,
-    };
+    notice: &Abandonment,
+) -> NoticeRule<'a> {
     let held = state
         .key(key)
         .and_then(|key| Some((key, key.multi_region.as_ref()?)));
     let Some((held, copy)) = held else {
-        bury(state, key, told, changes);
-        return gone;
+        return NoticeRule::NoCopy;
     };
-    let is_meant = told.incarnation == copy.incarnation || told.incarnation == Incarnation::UNKNOWN;
-    if !is_meant {
-        return gone;
+    if notice.incarnation != copy.incarnation && notice.incarnation != Incarnation::UNKNOWN {
+        return NoticeRule::OtherIncarnation;
     }
-    if told.stamp < copy.stamp() {
-        return AcceptOutcome::Stale { stamp: copy.stamp() };
+    if notice.stamp < copy.stamp() {
+        return NoticeRule::Outdated(copy.stamp());
     }
-    let next = &told.stamp.epoch;
+    let next = &notice.stamp.epoch;
     let is_known = next.generation() <= state.generation();
-    if next.region != *from || !is_known || !links(state, state.believed_epoch(copy), next, &told.proofs) {
-        return refused(format!("{from} is not known here to decide for the key"));
+    if next.region != *from || !is_known || !links(state, state.believed_epoch(copy), next, &notice.proofs) {
+        return NoticeRule::SenderNotPrimary;
     }
-    let mut key = held.as_ref().clone();
     if copy.role == Role::Primary && state.ended_by(&copy.epoch).is_none() {
-        match copy.handover.as_ref().map(|handover| &handover.epoch) {
+        return match copy.handover.as_ref().map(|handover| &handover.epoch) {
             Some(offered) if offered <= next && state.has_level(FORGOTTEN_LEVEL) => {
-                finish_move(changes, &mut key, offered, time);
+                NoticeRule::HandoverWasTaken(held, offered)
             }
-            _ => return refused("this copy is the primary"),
-        }
+            _ => NoticeRule::PrimaryHere,
+        };
     }
+    NoticeRule::ScheduleDeletion(held)
+}
+
+/// Responds to a notice from the region `from`, as its [`NoticeRule`] prescribes.
+pub(crate) fn accept_abandonment(
+    state: &State,
+    from: &RegionName,
+    key: &KeyName,
+    notice: &Abandonment,
+    time: Timestamp,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let rule = classify_notice(state, from, key, notice);
+    rule.mark_reached();
+    match rule {
+        NoticeRule::Outdated(stamp) => return AcceptOutcome::Stale { stamp },
+        NoticeRule::SenderNotPrimary => {
+            return refused(format!("{from} is not known here to decide for the key"));
+        }
+        NoticeRule::PrimaryHere => return refused("this copy is the primary"),
+        NoticeRule::NoCopy => bury(state, key, notice, changes),
+        NoticeRule::OtherIncarnation => {}
+        NoticeRule::HandoverWasTaken(held, offered) => {
+            let mut key = held.clone();
+            finish_move(changes, &mut key, offered, time);
+            schedule_deletion(changes, held, key, time);
+        }
+        NoticeRule::ScheduleDeletion(held) => schedule_deletion(changes, held, held.clone(), time),
+    }
+    AcceptOutcome::Gone {
+        incarnation: notice.incarnation,
+    }
+}
+
+/// Writes `key`, the updated form of `held`, with its deletion scheduled.
+fn schedule_deletion(changes: &mut Changes, held: &Key, mut key: Key, time: Timestamp) {
     if held.deletion.is_none() {
         key.deletion = Some(Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time));
     }
-    if key != **held {
+    if key != *held {
         count_authz_change(held, &mut key);
         changes.put(Row::Key(Arc::new(key)));
     }
-    gone
 }
 
 /// The role that this copy offered was taken. No record will say so, since it was given up before one arrived.
@@ -150,35 +200,49 @@ fn bury(state: &State, key: &KeyName, told: &Abandonment, changes: &mut Changes)
     }
 }
 
-/// Notes what a region has answered that was told so. Says whether the receipt was about that.
-pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &mut Changes) -> bool {
-    let (from, name) = (&receipt.from, &receipt.key);
-    let is_told = |life: Option<&Incarnation>| life == Some(&receipt.incarnation);
-    let key = state.key(name);
-    let copy = key.and_then(|key| key.multi_region.as_ref());
-    let tombstone = state.tombstone(name).filter(|_| key.is_none());
-    let concerns = copy.is_some_and(|copy| copy.role == Role::Primary && is_told(copy.abandoned.get(from)))
-        || tombstone.is_some_and(|ended| is_told(ended.abandoned.get(from)));
-    if !concerns {
-        return false;
+named_rules! {
+    /// How a region applies the receipt for a pending notice.
+    pub(crate) enum NoticeReceiptRule {
+        /// The peer replied `Gone`. Remove the notice.
+        Acknowledged,
+        /// The peer refused a notice that the key was deleted. Remove the notice: a region whose version does
+        /// not support it has no copy that would survive.
+        DeletionNoticeRefused,
+        /// The peer refused a notice of abandonment. Retry after a back-off.
+        Refused,
+        /// The peer gave another reply, such as `Stale`. Retry after a back-off.
+        NotAccepted,
     }
+}
+
+fn classify_notice_receipt(receipt: &Receipt) -> NoticeReceiptRule {
     match &receipt.outcome {
-        AcceptOutcome::Gone { .. } => {}
-        // A region that is too old to hear of a key's end has no copy that would live on: it is not pressed.
-        AcceptOutcome::Refused { .. } if receipt.incarnation == Incarnation::ALL => {}
-        AcceptOutcome::Refused { .. } => {
-            let reason = StoredReason::from_receipt(receipt);
-            push_back(state, from, &(*name).into(), reason, changes);
-            return true;
+        AcceptOutcome::Gone { .. } => NoticeReceiptRule::Acknowledged,
+        AcceptOutcome::Refused { .. } if receipt.incarnation == Incarnation::ALL => {
+            NoticeReceiptRule::DeletionNoticeRefused
         }
-        _ => {
-            let reason = RetryReason::AbandonmentNotAccepted.into();
-            push_back(state, from, &(*name).into(), reason, changes);
-            return true;
-        }
+        AcceptOutcome::Refused { .. } => NoticeReceiptRule::Refused,
+        _ => NoticeReceiptRule::NotAccepted,
     }
+}
+
+/// Applies the receipt for a pending notice, as its [`NoticeReceiptRule`] prescribes.
+pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
+    let rule = classify_notice_receipt(receipt);
+    rule.mark_reached();
+    let reason = match rule {
+        NoticeReceiptRule::Acknowledged | NoticeReceiptRule::DeletionNoticeRefused => {
+            return remove_notice(state, &receipt.key, &receipt.from, changes);
+        }
+        NoticeReceiptRule::Refused => StoredReason::from_receipt(receipt),
+        NoticeReceiptRule::NotAccepted => RetryReason::AbandonmentNotAccepted.into(),
+    };
+    push_back(state, &receipt.from, &receipt.key.into(), reason, changes);
+}
+
+fn remove_notice(state: &State, name: &KeyName, from: &RegionName, changes: &mut Changes) {
     let mut is_replica = false;
-    if let Some(key) = key {
+    if let Some(key) = state.key(name) {
         let mut key = key.as_ref().clone();
         if let Some(copy) = &mut key.multi_region {
             copy.abandoned.remove(from);
@@ -190,7 +254,7 @@ pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &
             true => drop(shared_change(state, changes, key)),
             false => changes.put(Row::Key(Arc::new(key))),
         }
-    } else if let Some(tombstone) = tombstone {
+    } else if let Some(tombstone) = state.tombstone(name) {
         let mut tombstone = tombstone.as_ref().clone();
         tombstone.abandoned.remove(from);
         changes.put(Row::Tombstone(Arc::new(tombstone)));
@@ -198,5 +262,4 @@ pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &
     if !is_replica {
         changes.remove(RowKey::Outbox(from.clone(), (*name).into()));
     }
-    true
 }

@@ -10,15 +10,21 @@
 //! A lost region that returns adopts the resolution, too, and finds orphans of its own. It claims them like the others, after
 //! them: where another copy has taken the role, that one answers, and ships its record.
 
-use crate::State;
 use crate::council::electors::goes_before;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordId};
-use crate::model::rows::Refusal;
-use crate::multi_region::keys::rotation::is_held_where_needed;
-use crate::recovery::claims::eligibility::{can_take, may_claim};
-use crate::state::copies::{last_holders, present_succession};
-use crate::vocabulary::{RegionName, first_counter};
+use crate::model::rows::{Refusal, Region};
+use crate::multi_region::keys::materials::forget_holdings;
+use crate::multi_region::keys::replica_set::remove_replica;
+use crate::multi_region::keys::rotation::{complete_rotation_if_held, is_held_where_needed};
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::named_rules::named_rules;
+use crate::recovery::claims::claimant::claim;
+use crate::recovery::claims::eligibility::{can_take, may_claim, would_take_role};
+use crate::state::LossStatus;
+use crate::state::copies::last_holders;
+use crate::vocabulary::{RegionName, Timestamp, first_counter};
+use crate::{Changes, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -103,13 +109,7 @@ impl State {
 
     /// Whether this region has any orphan whose primary it may still become.
     pub fn seeks_primary_roles(&self) -> bool {
-        self.orphans().any(|key| {
-            let succession = present_succession(self, key);
-            match succession.filter(|succession| succession.claims) {
-                Some(succession) => succession.would_take(),
-                None => can_take(self, key),
-            }
-        })
+        self.orphans().any(|key| would_take_role(self, key))
     }
 
     /// The members of the council that go before this region in the order of succession and are not lost.
@@ -126,7 +126,7 @@ impl State {
 
 /// Whether this region decides for the key, and either a rotation waits for lost regions only, or a replica that has not been made
 /// was asked for before the newest loss, or a lost region may have taken the role, too.
-pub(crate) fn is_held_up(state: &State, key: &Key) -> bool {
+fn is_held_up(state: &State, key: &Key) -> bool {
     let Some(copy) = key.multi_region.as_ref().filter(|_| state.decides(key)) else {
         return false;
     };
@@ -144,7 +144,78 @@ pub(crate) fn is_held_up(state: &State, key: &Key) -> bool {
 }
 
 /// A replica in a region that was lost and then dismissed from the council: it is not waited for any more.
-pub(crate) fn dismissed_replica<'a>(state: &State, copy: &'a MultiRegion) -> Option<&'a RegionName> {
+fn dismissed_replica<'a>(state: &State, copy: &'a MultiRegion) -> Option<&'a RegionName> {
     let mut replicas = copy.replicas.keys();
-    replicas.find(|region| state.is_away(region) && !state.is_member(region))
+    replicas.find(|region| state.loss_status(region) == LossStatus::Dismissed)
+}
+
+named_rules! {
+    /// What `SettleLoss` does with one key.
+    pub(crate) enum FailoverRule<'a> {
+        /// The copy is an orphan, and its claim has not started or can advance. Send the claim.
+        Claim,
+        /// This region is the primary, and a replica's region was dismissed while lost. Remove that replica.
+        RemoveDismissedReplica(&'a RegionName),
+        /// This region is the primary, and the loss blocks a rotation or a requested replica, or the loss was
+        /// declared without a majority. Complete the rotation if possible, and move to the new generation.
+        ResumePrimary,
+        /// The key needs nothing. Change nothing.
+        Unaffected,
+    }
+}
+
+fn classify_key<'a>(state: &State, key: &'a Key) -> FailoverRule<'a> {
+    let Some(copy) = &key.multi_region else {
+        return FailoverRule::Unaffected;
+    };
+    if state.is_orphan(copy) {
+        return match may_claim(state, key) {
+            true => FailoverRule::Claim,
+            false => FailoverRule::Unaffected,
+        };
+    }
+    match dismissed_replica(state, copy) {
+        Some(dismissed) if state.decides(key) => FailoverRule::RemoveDismissedReplica(dismissed),
+        _ if is_held_up(state, key) => FailoverRule::ResumePrimary,
+        _ => FailoverRule::Unaffected,
+    }
+}
+
+/// Applies the newest loss to one key, as its [`FailoverRule`] prescribes.
+pub(crate) fn fail_over_key(
+    state: &State,
+    region: &Region,
+    key: &Key,
+    time: Timestamp,
+    changes: &mut Changes,
+) {
+    let rule = classify_key(state, key);
+    rule.mark_reached();
+    match rule {
+        FailoverRule::Claim => claim(state, region, key, time, changes),
+        FailoverRule::RemoveDismissedReplica(dismissed) => {
+            remove_replica(state, changes, region, key, dismissed, time)
+        }
+        FailoverRule::ResumePrimary => resume_after_loss(state, key, time, changes),
+        FailoverRule::Unaffected => {}
+    }
+}
+
+fn resume_after_loss(state: &State, held: &Key, time: Timestamp, changes: &mut Changes) {
+    // A region that was declared lost without a majority may have dropped materials that it had acknowledged.
+    let newest = state.newest_loss().filter(|newest| newest.motion.is_unfenced());
+    let copy = held.multi_region.as_ref();
+    if let Some(newest) = newest
+        && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())
+    {
+        for lost in &newest.motion.lost {
+            forget_holdings(state, changes, held, lost);
+        }
+    }
+    let mut key = held.clone();
+    complete_rotation_if_held(state, changes, &mut key, time);
+    if let Some(copy) = &mut key.multi_region {
+        copy.join_generation(state.generation());
+    }
+    shared_change(state, changes, key);
 }

@@ -6,6 +6,7 @@ use crate::model::home_row::Homed;
 use crate::model::key::Key;
 use crate::model::rows::OutboxRow;
 use crate::multi_region::outbox::waits_for_account;
+use crate::state::RegionStatus;
 use crate::vocabulary::RegionName;
 use std::fmt;
 use std::sync::Arc;
@@ -51,19 +52,17 @@ impl fmt::Display for Awaits {
 impl State {
     /// What a fenced region waits for, as far as its state tells; `None` when that is nothing, or when it is not fenced.
     pub fn awaits(&self) -> Option<Awaits> {
-        let region = self.region().filter(|region| region.fenced)?;
-        if !region.doubted_by.is_empty() {
-            return Some(Awaits::NewLife);
-        }
-        if self.peers().next().is_none() {
-            return Some(Awaits::Nobody);
-        }
-        if !self.is_readmitted() {
-            return Some(Awaits::Readmission);
+        let status = self.region_status()?;
+        match status {
+            RegionStatus::Serving => return None,
+            RegionStatus::RolledBack => return Some(Awaits::NewLife),
+            _ if self.peers().next().is_none() => return Some(Awaits::Nobody),
+            RegionStatus::AwaitingReadmission => return Some(Awaits::Readmission),
+            RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder => {}
         }
         let keys = self.derived.unconfirmed.len();
         // What this region is to take over itself, it takes afterwards; where all were restored the others wait for that.
-        let takes_first = self.has_founded_council();
+        let takes_first = status == RegionStatus::CatchingUpAsFounder;
         let is_awaited = |row: &&dyn Homed| {
             let is_lost = self.has_lost_home(row.home(), row.revision());
             is_lost && (takes_first || !self.is_renewed_here(*row))

@@ -2,18 +2,12 @@
 
 use super::State;
 use crate::feature_level::{FOUNDING_LEVEL, KNOWN_ENDS_LEVEL};
-use crate::model::key::Key;
-use crate::model::multi_region::{MultiRegion, RecordStamp};
+use crate::model::key::{Key, KeyName};
+use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
 use crate::model::recovery::Succession;
-use crate::vocabulary::{Epoch, KeyOrigin, RegionName};
+use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName};
 
 impl State {
-    /// Whether nobody decides for the key of this copy, as far as this region knows: its primary's region is lost, or one to
-    /// which the role was on its way; or nobody has said so since the copy came from a backup.
-    pub fn is_orphan(&self, copy: &MultiRegion) -> bool {
-        copy.unconfirmed || self.has_lost_primary(copy)
-    }
-
     /// Whether a resolution has ended the copy's epoch, or the one to which its role was on its way.
     pub(crate) fn has_lost_primary(&self, copy: &MultiRegion) -> bool {
         let on_its_way = copy.handover.as_ref().map(|handover| &handover.epoch);
@@ -33,15 +27,19 @@ impl State {
         before.map_or(&copy.epoch, |taken| &taken.stamp.epoch)
     }
 
-    /// Whether this region's copy of a key may change now what its copies have in common.
-    pub fn decides(&self, key: &Key) -> bool {
-        self.region().is_some_and(|region| !region.fenced) && self.has_role(key)
-    }
-
-    /// Whether it is this region's copy that decides, even if the region is fenced and does not do so now.
-    pub(crate) fn has_role(&self, key: &Key) -> bool {
-        let copy = key.multi_region.as_ref();
-        copy.is_none_or(|copy| copy.decides_shared_state() && !self.is_orphan(copy))
+    /// The incarnation for which `peer` has yet to acknowledge a notice from this region: that its replica of
+    /// the key was abandoned or, with [`Incarnation::ALL`], that the key was deleted.
+    pub(crate) fn pending_notice(&self, key: &KeyName, peer: &RegionName) -> Option<Incarnation> {
+        let notices = match self.key(key) {
+            Some(key) => {
+                &key.multi_region
+                    .as_ref()
+                    .filter(|copy| copy.role == Role::Primary)?
+                    .abandoned
+            }
+            None => &self.tombstone(key)?.abandoned,
+        };
+        notices.get(peer).copied()
     }
 }
 

@@ -1,6 +1,5 @@
 //! Finding the grant that allows a request among tens of thousands: a service has one for each of its volumes.
 
-use super::State;
 use crate::limits::GRANT_CONSTRAINT_PAIRS_MAX;
 use crate::model::grant::{Grant, folded};
 use crate::model::key::KeyName;
@@ -111,26 +110,21 @@ impl GrantIndex {
             self.0.remove(&grant.key);
         }
     }
-}
 
-impl State {
-    /// Whether a grant on a key for one grantee, who is named as [`crate::model::grant::GrantPrincipal::key`] has it, `allows` something. Those
-    /// that cannot be what is sought are not asked, and most callers have none: nor is it worked out then what is sought.
-    pub fn has_grant(
+    /// Whether `allows` accepts one of the grantee's grants on the key whose outline matches `sought`.
+    pub(super) fn any(
         &self,
         grantee: &str,
         key: KeyName,
         sought: impl FnOnce() -> Sought,
-        allows: impl Fn(&Grant) -> bool,
+        allows: impl Fn(&GrantId) -> bool,
     ) -> bool {
-        let grantees = self.derived.grants_by_grantee.0.get(&key);
+        let grantees = self.0.get(&key);
         let Some(outlines) = grantees.and_then(|grantees| grantees.get(grantee)) else {
             return false;
         };
         let sought = sought();
-        let is_it = |((_, id), outline): (&(u64, GrantId), &Outline)| {
-            sought.may_be(outline) && self.grant(&key, id).is_some_and(|grant| allows(grant))
-        };
+        let is_it = |((_, id), outline): (&(u64, GrantId), &Outline)| sought.may_be(outline) && allows(id);
         // A constraint that fits consists of some of the pairs: each choice of them is looked up, unless there are fewer grants.
         let are_few =
             |marks: &&Vec<u64>| marks.len() <= PAIRS_LOOKED_UP_MAX && 1 << marks.len() < outlines.len();

@@ -1,6 +1,7 @@
 //! Looking up users, groups, roles, managed policies and grants.
 
 use super::State;
+use super::grant_index::Sought;
 use crate::model::grant::Grant;
 use crate::model::iam::{IamResource, ProviderKeys};
 use crate::model::identity::{AccessKey, Block, IdentityId};
@@ -101,6 +102,19 @@ impl State {
     /// A grant.
     pub fn grant(&self, key: &KeyName, id: &GrantId) -> Option<&Arc<Grant>> {
         self.grants.get(&(*key, *id))
+    }
+
+    /// Whether a grant on a key for one grantee, who is named as [`crate::model::grant::GrantPrincipal::key`] has it, `allows` something. Those
+    /// that cannot be what is sought are not asked, and most callers have none: nor is it worked out then what is sought.
+    pub fn has_grant(
+        &self,
+        grantee: &str,
+        key: KeyName,
+        sought: impl FnOnce() -> Sought,
+        allows: impl Fn(&Grant) -> bool,
+    ) -> bool {
+        let allows = |id: &GrantId| self.grant(&key, id).is_some_and(|grant| allows(grant));
+        self.derived.grants_by_grantee.any(grantee, key, sought, allows)
     }
 
     /// All grants on a key, by id.

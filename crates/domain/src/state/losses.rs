@@ -67,12 +67,6 @@ impl State {
         self.is_council_member() && member.is_some_and(|member| member.incarnation == region.incarnation)
     }
 
-    /// Whether this region may ask others what it has missed, and tell them what it has: one that is fenced only once it is readmitted.
-    pub(crate) fn may_ask(&self) -> bool {
-        let region = self.region();
-        region.is_some_and(|region| !region.fenced || (region.doubted_by.is_empty() && self.is_readmitted()))
-    }
-
     /// Whether a region may have been restored since this epoch began.
     pub(crate) fn may_have_forgotten(&self, region: &RegionName, epoch: &Epoch) -> bool {
         let newest = self.loss(region).and_then(|loss| loss.resolutions.last());

@@ -6,6 +6,7 @@ use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{IdentityRecord, IdentityShipment};
 use crate::model::rows::Region;
 use crate::multi_region::identities::follow::adopt_identity;
+use crate::recovery::homes::take_report;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 
@@ -16,7 +17,10 @@ pub(crate) fn handle(state: &State, shipment: &IdentityShipment<WrappedMaterial>
     let mut changes = Changes::none();
     let outcome = match examine_identity(state, region, shipment) {
         Err(answer) => answer,
-        Ok(()) => adopt_identity(state, &mut changes, shipment),
+        Ok(()) => match &shipment.lost_home {
+            Some(lost_home) => take_report(state, &mut changes, shipment, lost_home),
+            None => adopt_identity(state, &mut changes, shipment),
+        },
     };
     Ok((Reply::IdentityAccepted(outcome), changes))
 }

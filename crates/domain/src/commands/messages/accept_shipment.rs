@@ -6,11 +6,11 @@ use crate::commands::Outcome;
 use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{AcceptOutcome, MaterialInRecord, Shipment, ShipmentBody};
 use crate::model::rows::Region;
+use crate::multi_region::keys::examine::{Acceptable, examine};
 use crate::multi_region::keys::follow::{bury_unmade, create_replica, follow_record};
 use crate::multi_region::keys::handover::take_over;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
 use crate::multi_region::keys::materials::Cargo;
-use crate::multi_region::keys::record_rules::{Acceptable, examine};
 use crate::multi_region::keys::reports::{ImportsWord, note_imports, note_replica_gone};
 use crate::recovery::abandonment::accept_abandonment;
 use crate::recovery::claims::responder::answer_claim;
@@ -94,7 +94,7 @@ fn accept_record(
     };
     match examine(state, &view) {
         Err(answer) => answer,
-        Ok(Acceptable::AddsMaterials(key)) => add_lost_materials(state, &view, cargo, &key, changes),
+        Ok(Acceptable::AddsMaterials(key)) => add_lost_materials(state, &view, cargo, key, changes),
         Ok(Acceptable::WasNeverMade) => {
             bury_unmade(state, &view, changes);
             AcceptOutcome::Gone {
@@ -107,12 +107,7 @@ fn accept_record(
             refused(reason)
         }
         Ok(Acceptable::Creates) => create_replica(state, &view, cargo, changes),
-        Ok(Acceptable::Continues(key)) => match &view.record.handover {
-            // What a lost region hands over is decided by the order of succession.
-            Some(epoch) if epoch.region == region.name && !view.is_of_lost_region(state) => {
-                take_over(state, region, &view, cargo, &key, epoch, changes)
-            }
-            _ => follow_record(state, &view, cargo, &key, changes),
-        },
+        Ok(Acceptable::Continues(key)) => follow_record(state, &view, cargo, key, changes),
+        Ok(Acceptable::OffersRole(key, epoch)) => take_over(state, region, &view, cargo, key, epoch, changes),
     }
 }

@@ -18,13 +18,13 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
         return Err(KmsError::RegionNotPaired(receipt.from.clone()));
     }
     let mut changes = Changes::none();
-    let is_settled = note_abandonment_told(state, receipt, &mut changes);
+    let is_for_notice = state.pending_notice(&receipt.key, &receipt.from) == Some(receipt.incarnation);
     let orphan = state.key(&receipt.key).filter(|key| {
         let copy = key.multi_region.as_ref();
         copy.is_some_and(|copy| state.is_orphan(copy))
     });
     match &receipt.stamp {
-        _ if is_settled => {}
+        _ if is_for_notice => note_abandonment_told(state, receipt, &mut changes),
         Some(_) if let Some(key) = orphan => {
             note_claim_answer(state, region, receipt, key, proposal.time, &mut changes);
         }

@@ -7,7 +7,6 @@ use crate::model::multi_region::{IdentityOutcome, IdentityRecord, IdentityShipme
 use crate::model::protocol_text::report_pending;
 use crate::model::rows::RowKey;
 use crate::multi_region::outbox::mark_dirty;
-use crate::recovery::homes::take_report;
 use crate::vocabulary::{AccountId, RegionName};
 use crate::{Changes, State};
 use std::sync::Arc;
@@ -19,9 +18,6 @@ pub(crate) fn adopt_identity(
     shipment: &IdentityShipment<WrappedMaterial>,
 ) -> IdentityOutcome {
     let home = &shipment.from;
-    if let Some(lost_home) = &shipment.lost_home {
-        return take_report(state, changes, shipment, lost_home);
-    }
     let is_to_learn = match &shipment.record {
         IdentityRecord::Account(record) => is_to_learn(state, &record.row(home)),
         IdentityRecord::AccessKey(record) => is_to_learn(state, &record.with_secret(None).row(home)),

@@ -7,12 +7,11 @@ use super::materials::{
 };
 use super::replica_set::{leave_primary_role, standing_of};
 use super::reports::report_imports;
-use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, SUCCESSION_LEVEL};
+use crate::feature_level::SUCCESSION_LEVEL;
 use crate::model::key::{Import, Key, Revisions, Rotation};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Role, Tombstone};
 use crate::model::rows::{Row, RowKey};
-use crate::recovery::claims::claimant::ask_on;
-use crate::recovery::rolled_back::keep_aside;
+use crate::recovery::entry::on_record_followed;
 use crate::rules::keys::count_authz_change;
 use crate::rules::validation::check_text_bytes;
 use crate::vocabulary::{Incarnation, KeyOrigin};
@@ -101,7 +100,6 @@ pub(crate) fn follow_record(
     }
     let mut key = held.clone();
     add_materials(state, changes, &mut key, cargo, view);
-    keep_aside(state, changes, held, view.record);
     leave_primary_role(changes, &mut key, cargo.time);
     follow(state, changes, &mut key, view, cargo.complete);
     count_authz_change(held, &mut key);
@@ -155,33 +153,13 @@ pub(super) fn follow(
     multi_region.lost_home.clone_from(&record.lost_home);
     multi_region.lost_copies.clone_from(&record.lost_copies);
     multi_region.abandoned.clone_from(&record.abandoned);
-    multi_region.taken_alone = None;
-    let is_confirmed = multi_region.unconfirmed && confirms(state, view);
-    multi_region.unconfirmed &= !is_confirmed;
     if state.has_level(SUCCESSION_LEVEL) {
         multi_region.proofs = view.proofs.to_vec();
     }
-    let has_found_primary = multi_region.succession.is_some() && !state.is_orphan(multi_region);
-    if state.is_orphan(multi_region) {
-        ask_on(state, changes, key);
-    } else if multi_region.succession.take().is_some() {
-        for peer in state.peers() {
-            changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
-        }
-    }
-    // The primary counts nothing of what the region's former life has told it, and what was due has gone with the claims.
-    let tells_anew = (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_LEVEL);
+    let tells_anew = on_record_followed(state, changes, key, view);
     if bytes_went || stops_creating || tells_another || tells_anew {
         report_imports(state, changes, key);
     }
-}
-
-/// Whether a record is the word of whoever decides for the key. What another copy of an orphan knows is not, nor what a primary says
-/// that has offered its role to a third region: that one may have taken it, and have seen this replica end.
-fn confirms(state: &State, view: &RecordView<'_>) -> bool {
-    let is_of_orphan = view.is_of_lost_region(state) && state.has_level(FOUNDING_LEVEL);
-    let may_have_left = view.record.handover.is_some() && view.offered_here(state).is_none();
-    !(is_of_orphan || (may_have_left && state.has_level(FORGOTTEN_LEVEL)))
 }
 
 /// That life of the replica does not begin any more. The primary takes it out, and it can be asked for again.

@@ -10,9 +10,9 @@ use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, RecordStamp, Role};
 use crate::model::protocol_text::DeclineReason;
 use crate::model::rows::{Region, Row};
-use crate::recovery::rolled_back::keep_aside;
+use crate::named_rules::named_rules;
 use crate::rules::keys::count_authz_change;
-use crate::vocabulary::{Epoch, Incarnation, KeyArn, RegionName, first_counter};
+use crate::vocabulary::{Epoch, Incarnation, KeyArn, MaterialId, RegionName, first_counter};
 use crate::{Changes, KmsError, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,6 +54,49 @@ impl State {
     }
 }
 
+named_rules! {
+    /// How a replica responds to an accepted record that offers it the primary role.
+    pub(crate) enum HandoverRule {
+        /// The replica could take the role, but the offer lacks its proof or some materials. Refuse.
+        Incomplete,
+        /// A material that the record requires is neither here nor in the shipment. Store the materials that
+        /// arrived, and refuse.
+        MaterialMissing(MaterialId),
+        /// The region is fenced or has a new incarnation, the epoch is already promised, or the replica is
+        /// creating, disabled or pending deletion. Follow the record, promise never to take that epoch, and
+        /// decline.
+        Decline(DeclineReason),
+        /// No other rule applies. Follow the record and become primary. If the record leaves the copy without
+        /// imported material that it needs, decline as above instead.
+        Accept,
+    }
+}
+
+fn classify_handover(
+    state: &State,
+    region: &Region,
+    view: &RecordView<'_>,
+    cargo: &Cargo<'_>,
+    held: &Key,
+    epoch: &Epoch,
+) -> HandoverRule {
+    let decline = held
+        .multi_region
+        .as_ref()
+        .and_then(|copy| reason_to_decline(region, held, copy, epoch));
+    let signed = view
+        .proofs
+        .last()
+        .is_some_and(|proof| proof.from == view.record.stamp.epoch && proof.to == *epoch);
+    if decline.is_none() && !(signed && cargo.complete) {
+        return HandoverRule::Incomplete;
+    }
+    if let Some(missing) = missing_material(state, view, cargo) {
+        return HandoverRule::MaterialMissing(missing);
+    }
+    decline.map_or(HandoverRule::Accept, HandoverRule::Decline)
+}
+
 /// Takes the primary role that the record hands to this region at `epoch`, or declines it for good.
 ///
 /// Either way the record itself is followed first. A promise above an epoch that was not followed would shut out its
@@ -68,24 +111,19 @@ pub(crate) fn take_over(
     epoch: &Epoch,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    let decline = held
-        .multi_region
-        .as_ref()
-        .and_then(|copy| reason_to_decline(region, held, copy, epoch));
-    let signed = view
-        .proofs
-        .last()
-        .is_some_and(|proof| proof.from == view.record.stamp.epoch && proof.to == *epoch);
-    if decline.is_none() && !(signed && cargo.complete) {
-        return refused("the hand-over lacks its proof or a material");
-    }
-    if let Some(missing) = missing_material(state, view, cargo) {
-        return await_material(state, changes, held, view, cargo, &missing);
-    }
+    let rule = classify_handover(state, region, view, cargo, held, epoch);
+    rule.mark_reached();
+    let decline = match rule {
+        HandoverRule::Incomplete => return refused("the hand-over lacks its proof or a material"),
+        HandoverRule::MaterialMissing(missing) => {
+            return await_material(state, changes, held, view, cargo, &missing);
+        }
+        HandoverRule::Decline(reason) => Some(reason),
+        HandoverRule::Accept => None,
+    };
     let mut key = held.clone();
     add_materials(state, changes, &mut key, cargo, view);
     // The role may come back to where it has not yet been seen to have left.
-    keep_aside(state, changes, held, view.record);
     leave_primary_role(changes, &mut key, cargo.time);
     follow(state, changes, &mut key, view, cargo.complete);
     if let Some(multi_region) = &mut key.multi_region

@@ -15,11 +15,58 @@ use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, ReplicaPha
 use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::outbox::push_back;
+use crate::named_rules::named_rules;
 use crate::rules::keys::count_authz_change;
 use crate::vocabulary::RegionName;
 use crate::{Changes, Proposal, State};
 use std::sync::Arc;
 
+named_rules! {
+    /// How a primary applies a replica's receipt for its record.
+    pub(crate) enum ReceiptRule<'a> {
+        /// This copy is not the primary, or the receipt is not from the recorded incarnation of a replica.
+        /// Change nothing.
+        UnknownReplica,
+        /// The replica was deleted or never created. Remove it from the replica set.
+        ReplicaGone,
+        /// The target declined the current handover. Resume as primary, one epoch above the offered one.
+        HandoverDeclined,
+        /// The replica refused the current record. Retry after a back-off.
+        Refused,
+        /// The replica adopted a record. Record its materials and its acknowledgement, which may complete a
+        /// rotation. Clear the outbox row if the replica is now current.
+        Adopted(&'a RecordStamp),
+        /// The replica holds a newer record. Record only its materials.
+        Stale,
+        /// The receipt concerns an earlier record or handover, or its outcome does not apply to a record.
+        /// Change nothing.
+        Ignored,
+    }
+}
+
+fn classify_receipt<'a>(key: &Key, receipt: &'a Receipt, is_current: bool) -> ReceiptRule<'a> {
+    if !concerns_replica(key, receipt) {
+        return ReceiptRule::UnknownReplica;
+    }
+    let handover = key.multi_region.as_ref().and_then(|copy| copy.handover.as_ref());
+    let is_offered = |counter: u64| {
+        handover.is_some_and(|offer| offer.target == receipt.from && offer.epoch.counter == counter)
+    };
+    match &receipt.outcome {
+        AcceptOutcome::Gone { incarnation } if *incarnation == receipt.incarnation => {
+            ReceiptRule::ReplicaGone
+        }
+        AcceptOutcome::HandoverDeclined { epoch_counter, .. } if is_offered(*epoch_counter) => {
+            ReceiptRule::HandoverDeclined
+        }
+        AcceptOutcome::Refused { .. } if is_current => ReceiptRule::Refused,
+        AcceptOutcome::Adopted { stamp } => ReceiptRule::Adopted(stamp),
+        AcceptOutcome::Stale { .. } => ReceiptRule::Stale,
+        _ => ReceiptRule::Ignored,
+    }
+}
+
+/// Applies the receipt for the record with this `stamp`, as its [`ReceiptRule`] prescribes.
 pub(crate) fn note_answer(
     state: &State,
     region: &Region,
@@ -28,47 +75,24 @@ pub(crate) fn note_answer(
     stamp: &RecordStamp,
     changes: &mut Changes,
 ) {
-    let Some(key) = state
-        .key(&receipt.key)
-        .filter(|key| concerns_replica(key, receipt))
-    else {
+    let Some(key) = state.key(&receipt.key) else {
         return;
     };
     let is_current = key.multi_region.as_ref().is_some_and(|m| m.stamp() == *stamp);
-    match &receipt.outcome {
-        AcceptOutcome::Gone { incarnation } if *incarnation == receipt.incarnation => {
-            remove_replica(state, changes, region, key, &receipt.from, proposal.time);
-        }
-        AcceptOutcome::HandoverDeclined { epoch_counter, .. } => {
-            take_back_handover(state, region, receipt, *epoch_counter, key, changes);
-        }
-        AcceptOutcome::Refused { .. } if is_current => {
+    let rule = classify_receipt(key, receipt, is_current);
+    rule.mark_reached();
+    match rule {
+        ReceiptRule::ReplicaGone => remove_replica(state, changes, region, key, &receipt.from, proposal.time),
+        ReceiptRule::HandoverDeclined => take_back_handover(state, region, receipt, key, changes),
+        ReceiptRule::Refused => {
             let reason = StoredReason::from_receipt(receipt);
             push_back(state, &receipt.from, &key.name.into(), reason, changes);
         }
-        AcceptOutcome::Adopted { stamp: held } => {
-            note_holding(
-                state,
-                proposal,
-                receipt,
-                Some(held),
-                is_current,
-                (**key).clone(),
-                changes,
-            );
+        ReceiptRule::Adopted(held) => {
+            note_holding(state, proposal, receipt, Some(held), is_current, key, changes)
         }
-        AcceptOutcome::Stale { .. } => {
-            note_holding(
-                state,
-                proposal,
-                receipt,
-                None,
-                is_current,
-                (**key).clone(),
-                changes,
-            );
-        }
-        _ => {}
+        ReceiptRule::Stale => note_holding(state, proposal, receipt, None, is_current, key, changes),
+        ReceiptRule::UnknownReplica | ReceiptRule::Ignored => {}
     }
 }
 
@@ -81,31 +105,17 @@ fn concerns_replica(key: &Key, receipt: &Receipt) -> bool {
         .is_some_and(|replica| replica.incarnation == receipt.incarnation || is_planted(Fault::OldLivesCount))
 }
 
-fn take_back_handover(
-    state: &State,
-    region: &Region,
-    receipt: &Receipt,
-    epoch_counter: u64,
-    held: &Key,
-    changes: &mut Changes,
-) {
-    let is_ours = held
-        .multi_region
-        .as_ref()
-        .and_then(|m| m.handover.as_ref())
-        .is_some_and(|h| h.target == receipt.from && h.epoch.counter == epoch_counter);
-    if is_ours {
-        let mut key = held.clone();
-        resume_as_primary(&mut key, region);
-        let replicas = key.multi_region.as_mut().map(|copy| &mut copy.replicas);
-        if let Some(target) = replicas.and_then(|replicas| replicas.get_mut(&receipt.from))
-            && state.has_level(SUCCESSION_LEVEL)
-        {
-            target.declined = Some(StoredReason::from_receipt(receipt));
-        }
-        count_authz_change(held, &mut key);
-        shared_change(state, changes, key);
+fn take_back_handover(state: &State, region: &Region, receipt: &Receipt, held: &Key, changes: &mut Changes) {
+    let mut key = held.clone();
+    resume_as_primary(&mut key, region);
+    let replicas = key.multi_region.as_mut().map(|copy| &mut copy.replicas);
+    if let Some(target) = replicas.and_then(|replicas| replicas.get_mut(&receipt.from))
+        && state.has_level(SUCCESSION_LEVEL)
+    {
+        target.declined = Some(StoredReason::from_receipt(receipt));
     }
+    count_authz_change(held, &mut key);
+    shared_change(state, changes, key);
 }
 
 /// Notes the materials that the replica holds, and whether it is current. `adopted` is the record it holds now, if it
@@ -116,9 +126,10 @@ fn note_holding(
     receipt: &Receipt,
     adopted: Option<&RecordStamp>,
     is_current: bool,
-    mut key: Key,
+    held: &Key,
     changes: &mut Changes,
 ) {
+    let mut key = held.clone();
     let progressed = note_materials_held(state, receipt, changes);
     let took_it = adopted.is_some() && adopted == receipt.stamp.as_ref();
     if took_it {

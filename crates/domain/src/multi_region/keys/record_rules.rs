@@ -1,117 +1,284 @@
-//! Judging a record from another region before anything is taken from it. Used twice: by the receiving leader before
-//! it opens the materials, and again in apply, where alone it counts.
-//!
-//! A compromised region must not push keys it does not own, old epochs, or a weaker key under a known id.
+//! Classifies a key's record from another region. `examine` turns the resulting rule into a response.
 
 use super::epoch_chain::{holder_may_be_at, links};
-use super::incoming::{RecordView, refused, refused_as_unlinked};
+use super::incoming::RecordView;
 use crate::State;
 use crate::fault_injection::{Fault, is_planted, keys_per_account};
 use crate::feature_level::{DECLINES_LEVEL, FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
 use crate::model::identity::AccountStatus;
-use crate::model::key::{Key, Material};
-use crate::model::multi_region::{AcceptOutcome, MultiRegion, RecordStamp, Role, Tombstone};
-use crate::model::protocol_text::replica_rejected;
+use crate::model::key::Key;
+use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
+use crate::named_rules::named_rules;
 use crate::state::copies::{
     is_known_to_hold, knows_more, lacks_material, present_succession, takes_materials,
 };
+use crate::state::{ClaimStatus, CopyStatus};
+use crate::vocabulary::{Epoch, MaterialId, Principal};
 use std::sync::Arc;
 
-/// What an acceptable record would do here.
-pub(crate) enum Acceptable {
-    /// It is newer than what this copy holds, or the same with material that was missing.
-    Continues(Arc<Key>),
-    /// It makes the replica.
-    Creates,
-    /// It speaks of a replica that was never made: a primary that was lost asked for it, and alone knew how to make it.
-    WasNeverMade,
-    /// It asks for a replica that this region does not want, for this reason.
-    Unwanted(String),
-    /// It is of a lost primary, and older than what is here, but may have materials that were never here.
-    AddsMaterials(Arc<Key>),
+named_rules! {
+    /// How a region responds to a well-formed record of a key. The first rule whose condition holds applies.
+    pub(crate) enum RecordRule<'a> {
+        /// This region is rolled back or awaits readmission, and the record offers it the role or concerns an
+        /// existing copy. Refuse: the region cannot know yet what it did, or who was declared lost.
+        Fenced,
+        /// The record offers the role, but a tombstone here has a later epoch. Reply `Stale`. After `Gone`
+        /// the sender would resume as primary, although this region may have taken the role and passed it on.
+        OfferOutdated(&'a RecordStamp),
+        /// A single-Region key has the same id here. Refuse.
+        NotMultiRegion,
+        /// The record is for an incarnation of the replica that has a tombstone here. Reply `Gone`.
+        IncarnationDeleted,
+        /// The record is for another incarnation than the copy here, and is not newer. Reply `Stale`.
+        OtherIncarnationOutdated(RecordStamp),
+        /// The record is for another incarnation than the copy here, and is newer. Refuse.
+        OtherIncarnation,
+        /// The record is older and its epoch has ended, and this copy is the primary or is claiming. Store
+        /// only the record's materials, and reply `Stale`.
+        MergeLostMaterials(&'a Arc<Key>),
+        /// The record is older than the copy here. Reply `Stale`.
+        Outdated(RecordStamp),
+        /// No copy exists here, and the record is not newer than the tombstone. Reply `Stale`.
+        OlderThanTombstone(&'a RecordStamp),
+        /// The record's epoch, or the epoch that it offers, comes from a resolution that is unknown here.
+        /// Refuse.
+        UnknownResolution(u64),
+        /// The sender is not the record's primary, and that primary is not lost. Refuse.
+        NotFromPrimary,
+        /// A resolution has ended the record's epoch or the epoch that it offers. Refuse, unless this copy is
+        /// claiming and the sender has a copy: a claimant must learn everything that other copies know.
+        EpochEnded(u64),
+
+        // A copy exists here.
+        /// One of the next two rules would apply, but this copy is an orphan after a split brain and the
+        /// record's epoch has ended. Store only the record's materials, so that its ciphertexts can be
+        /// decrypted.
+        MergeSplitBrainMaterials(&'a Arc<Key>),
+        /// No chain of proofs leads from the epoch here to the record's. Refuse, unless this copy is restored
+        /// and the sender proves that it has a copy.
+        UnlinkedEpoch(&'a Epoch),
+        /// The record names a new primary at an epoch that this copy has promised not to accept. Refuse, with
+        /// the same exception.
+        EpochPromised,
+        /// This copy is a former primary or is restored, and has a material that the record does not list.
+        /// Refuse until the primary has received it.
+        PrimaryLacksMaterials,
+        /// The record changes the key's spec, usage or origin. Refuse.
+        ImmutableFieldChanged,
+        /// The record offers this region the primary role, and its epoch has not ended. A `HandoverRule`
+        /// decides.
+        HandoverOffered(&'a Arc<Key>, &'a Epoch),
+        /// No other rule applies to the copy here. Follow the record.
+        Follow(&'a Arc<Key>),
+
+        // No copy exists here.
+        /// The record has no creation parameters, and a failover or a restore explains why the replica is
+        /// missing. Write a tombstone and reply `Gone`, so that the replica can be requested again.
+        NeverCreated,
+        /// The record has no creation parameters, and nothing explains why the replica is missing. Refuse.
+        CreationMissing,
+        /// The replica was requested before the newest loss. Refuse until the primary has joined that
+        /// generation.
+        CreationOutdated,
+        /// The caller of ReplicateKey belongs to another account than the key. Refuse.
+        ForeignAccount(&'a Principal),
+        /// The key's account is disabled or deleted here. Refuse.
+        AccountInactive,
+        /// The account has reached its key quota. Write a tombstone and refuse, which is permanent.
+        QuotaReached,
+        /// The account has reached its key quota, below feature level 5. Refuse; the primary retries.
+        QuotaReachedRetry,
+        /// No other rule applies. Create the replica.
+        Create,
+    }
 }
 
-/// Holds an addressed, well-formed record against the state.
-pub(crate) fn examine(state: &State, view: &RecordView<'_>) -> Result<Acceptable, AcceptOutcome> {
+/// Selects the rule for a record whose addresses and form have been checked.
+pub(super) fn classify_record<'a>(state: &'a State, view: &'a RecordView<'_>) -> RecordRule<'a> {
+    let held = state.key(&view.key);
     if state.has_level(FORGOTTEN_LEVEL) {
-        check_forgotten(state, view)?;
-    }
-    match state.key(&view.key) {
-        Some(key) => examine_known(state, view, key),
-        None => examine_unknown(state, view),
-    }
-}
-
-/// A primary takes its role back when the target of a move declines it, or is gone. So neither is said by a region that may have taken
-/// the role, and have handed it on. Nor does a copy from a backup follow anybody before its region knows who was named lost since.
-fn check_forgotten(state: &State, view: &RecordView<'_>) -> Result<(), AcceptOutcome> {
-    let offered = view.offered_here(state);
-    if !state.may_ask() && (offered.is_some() || state.key(&view.key).is_some()) {
-        return Err(refused("the region is fenced, and has not been readmitted"));
-    }
-    match offered.zip(state.tombstone(&view.key)) {
-        Some((offered, ended)) if ended.stamp.epoch.counter > offered.counter => Err(AcceptOutcome::Stale {
-            stamp: ended.stamp.clone(),
-        }),
-        _ => Ok(()),
-    }
-}
-
-fn examine_known(state: &State, view: &RecordView<'_>, key: &Arc<Key>) -> Result<Acceptable, AcceptOutcome> {
-    let Some(multi_region) = &key.multi_region else {
-        return Err(refused("the key id is taken by a key that is not multi-Region"));
-    };
-    let known = multi_region.stamp();
-    if view.replica_incarnation != multi_region.incarnation {
-        return Err(other_life(state, view, known));
-    }
-    if view.record.stamp < known && !is_planted(Fault::OlderRecordsReplaceNewer) {
-        let collects = match present_succession(state, key) {
-            Some(succession) => succession.claims && succession.would_take(),
-            None => {
-                // Made when this region's former life alone knew.
-                let is_newer = knows_more(state, multi_region, &view.record.stamp);
-                let shows_copy = (view.has_copy && state.has_level(NEW_LIFE_LEVEL))
-                    || (lacks_material(state, key) && is_newer);
-                state.has_role(key) && (shows_copy || multi_region.replicas.contains_key(view.from))
-            }
-        };
-        let is_lost = state.ended_by(&view.record.stamp.epoch).is_some();
-        return match collects && is_lost && takes_materials(state, key) {
-            true => Ok(Acceptable::AddsMaterials(Arc::clone(key))),
-            false => Err(AcceptOutcome::Stale { stamp: known }),
-        };
-    }
-    check_generation(state, view, Some(key))?;
-    // What led to the present epoch since the backup may be kept nowhere any more. Whoever has the key's material may say who decides.
-    let is_confirmed = is_confirmed_by(view, key, multi_region);
-    let owner = check_owner(state, view, multi_region);
-    if let Err(refusal) = owner.or_else(|refusal| if is_confirmed { Ok(()) } else { Err(refusal) }) {
-        // From a region that went on alone: what it encrypted with is to be opened.
-        let adds = state.is_orphan(multi_region) && state.is_unfenced() && takes_materials(state, key);
-        return match adds && view.is_of_lost_region(state) && state.has_level(GIVEN_UP_LEVEL) {
-            true => Ok(Acceptable::AddsMaterials(Arc::clone(key))),
-            false => Err(refusal),
-        };
-    }
-    if takes_materials(state, key) && tells_first(state, view, multi_region) {
-        let mut held = state.materials_of(key.name, 0);
-        let is_known = |held: &Material| {
-            let mut known = view.known_materials.iter();
-            known.any(|known| known.material_id == held.material_id)
-        };
-        if held.any(|m| !is_known(m)) {
-            return Err(refused(
-                "this region has materials of the key that the primary is to get first",
-            ));
+        let offered = view.offered_here(state);
+        if !state.may_ask() && (offered.is_some() || held.is_some()) {
+            return RecordRule::Fenced;
+        }
+        if let Some((offered, tombstone)) = offered.zip(state.tombstone(&view.key))
+            && tombstone.stamp.epoch.counter > offered.counter
+        {
+            return RecordRule::OfferOutdated(&tombstone.stamp);
         }
     }
-    let unchanged =
-        (view.record.spec, view.record.usage, view.record.origin) == (key.spec, key.usage, key.origin);
-    if !unchanged {
-        return Err(refused("spec, usage and origin of a key never change"));
+    match held {
+        Some(key) => classify_for_copy(state, view, key),
+        None => classify_without_copy(state, view),
     }
-    Ok(Acceptable::Continues(Arc::clone(key)))
+}
+
+fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<Key>) -> RecordRule<'a> {
+    let Some(copy) = &key.multi_region else {
+        return RecordRule::NotMultiRegion;
+    };
+    let (record, known) = (view.record, copy.stamp());
+    if view.replica_incarnation != copy.incarnation {
+        return if has_ended(state, view) {
+            RecordRule::IncarnationDeleted
+        } else if record.stamp <= known {
+            RecordRule::OtherIncarnationOutdated(known)
+        } else {
+            RecordRule::OtherIncarnation
+        };
+    }
+    if record.stamp < known && !is_planted(Fault::OlderRecordsReplaceNewer) {
+        return match merges_lost_materials(state, view, key, copy) {
+            true => RecordRule::MergeLostMaterials(key),
+            false => RecordRule::Outdated(known),
+        };
+    }
+    if let Some(rule) = classify_generation(state, view, Some(key)) {
+        return rule;
+    }
+    // The proofs for the handovers since a backup may no longer exist, so a restored copy trusts possession.
+    if let Some(rule) = classify_owner(state, view, copy)
+        && !is_confirmed_by(view, key, copy)
+    {
+        return match merges_split_brain_materials(state, view, key, copy) {
+            true => RecordRule::MergeSplitBrainMaterials(key),
+            false => rule,
+        };
+    }
+    if takes_materials(state, key) && tells_first(state, view, copy) && has_unlisted_material(state, view) {
+        return RecordRule::PrimaryLacksMaterials;
+    }
+    if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin) {
+        return RecordRule::ImmutableFieldChanged;
+    }
+    match view.offered_here(state) {
+        // The failover order, not the offer, selects the successor of a lost region.
+        Some(epoch) if !view.is_of_lost_region(state) => RecordRule::HandoverOffered(key, epoch),
+        _ => RecordRule::Follow(key),
+    }
+}
+
+/// A key without a copy has no known owner here, so any paired region may offer a replica. That also holds
+/// after a tombstone, because the primary role may have moved since through regions that left no trace here.
+fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> RecordRule<'a> {
+    if has_ended(state, view) {
+        return RecordRule::IncarnationDeleted;
+    }
+    if let Some(tombstone) = state.tombstone(&view.key)
+        && view.record.stamp <= tombstone.stamp
+        && !is_planted(Fault::TombstonesAreIgnored)
+    {
+        return RecordRule::OlderThanTombstone(&tombstone.stamp);
+    }
+    if let Some(rule) = classify_generation(state, view, None) {
+        return rule;
+    }
+    let generation = view.record.stamp.epoch.generation();
+    let Some(creation) = view.creation else {
+        // Only a lost primary knew the parameters, or the replica was created after this region's backup.
+        let was_restored = state.has_level(NEW_LIFE_LEVEL) && state.is_readmitted();
+        return match generation > 0 || was_restored {
+            true => RecordRule::NeverCreated,
+            false => RecordRule::CreationMissing,
+        };
+    };
+    if generation < state.generation() {
+        return RecordRule::CreationOutdated;
+    }
+    if creation.principal.account() != view.key.account {
+        return RecordRule::ForeignAccount(&creation.principal);
+    }
+    let account = state.account(view.key.account);
+    if account.is_some_and(|account| account.status != AccountStatus::Active) {
+        return RecordRule::AccountInactive;
+    }
+    if state.key_count_of(view.key.account) >= keys_per_account() {
+        return match state.has_level(DECLINES_LEVEL) {
+            true => RecordRule::QuotaReached,
+            false => RecordRule::QuotaReachedRetry,
+        };
+    }
+    RecordRule::Create
+}
+
+/// The rule that rejects a record because of the council's resolutions, if any.
+fn classify_generation<'a>(
+    state: &State,
+    view: &RecordView<'_>,
+    held: Option<&Key>,
+) -> Option<RecordRule<'a>> {
+    let epoch = &view.record.stamp.epoch;
+    let next = view.record.handover.as_ref().unwrap_or(epoch);
+    let known = state.generation();
+    if let Some(unknown) = [epoch, next].iter().find(|epoch| epoch.generation() > known) {
+        return Some(RecordRule::UnknownResolution(unknown.generation()));
+    }
+    let collects = held.is_some_and(|key| collects_ended_records(state, view, key));
+    match state.ended_by(epoch).or(state.ended_by(next)) {
+        None if view.is_reported() => Some(RecordRule::NotFromPrimary),
+        Some(resolution) if !collects && !is_planted(Fault::EndedEpochsGoOn) => {
+            Some(RecordRule::EpochEnded(resolution))
+        }
+        _ => None,
+    }
+}
+
+/// The rule that rejects the record's primary, if any. The role passes from the recorded primary to another
+/// region only by a signed handover or by a resolution.
+fn classify_owner<'a>(state: &State, view: &RecordView<'_>, copy: &'a MultiRegion) -> Option<RecordRule<'a>> {
+    let next = &view.record.stamp.epoch;
+    if !links(state, state.believed_epoch(copy), next, view.proofs) {
+        return Some(RecordRule::UnlinkedEpoch(&copy.epoch));
+    }
+    let is_promised = !holder_may_be_at(&copy.epoch, next) && next.counter <= copy.epoch_promised;
+    is_promised.then_some(RecordRule::EpochPromised)
+}
+
+/// Whether this copy is claiming, and therefore accepts the sender's record from an ended epoch.
+fn collects_ended_records(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
+    let Some((own, copy)) = present_succession(state, key).zip(key.multi_region.as_ref()) else {
+        return false;
+    };
+    // This copy yielded earlier, so another may have taken the role. A region that does not know that it was
+    // lost sends no proof of possession, and would count this receipt for a change that the new primary
+    // lacks.
+    let ended_by = state.ended_by(&view.record.stamp.epoch);
+    let is_late = ended_by.is_some_and(|ended| ended <= own.yielded_before);
+    let may_hold = view.has_copy || (is_known_to_hold(copy, view.from) && !is_late);
+    state.claim_status(key) == ClaimStatus::Claiming && (may_hold || is_confirmed_by(view, key, copy))
+}
+
+/// Whether this copy stores the materials of a record that is older than its own.
+fn merges_lost_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
+    let collects = match state.claim_status(key) {
+        ClaimStatus::Claiming => true,
+        ClaimStatus::Responding | ClaimStatus::Querying => false,
+        ClaimStatus::NotStarted => {
+            // Only this region's former incarnation may have known of the sender's replica.
+            let is_newer = knows_more(state, copy, &view.record.stamp);
+            let proves_copy = (view.has_copy && state.has_level(NEW_LIFE_LEVEL))
+                || (lacks_material(state, key) && is_newer);
+            state.has_role(key) && (proves_copy || copy.replicas.contains_key(view.from))
+        }
+    };
+    collects && view.is_of_lost_region(state) && takes_materials(state, key)
+}
+
+/// Whether this copy stores the materials of a record from the other side of a split brain.
+fn merges_split_brain_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
+    state.is_orphan(copy)
+        && state.is_unfenced()
+        && takes_materials(state, key)
+        && view.is_of_lost_region(state)
+        && state.has_level(GIVEN_UP_LEVEL)
+}
+
+/// Whether this region has a material of the key that the record does not list.
+fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
+    let is_listed = |id: MaterialId| view.known_materials.iter().any(|known| known.material_id == id);
+    state
+        .materials_of(view.key, 0)
+        .any(|held| !is_listed(held.material_id))
 }
 
 /// Whether this copy follows a primary only once that has got all materials from here: an orphan that had the role itself, and one from a
@@ -121,21 +288,9 @@ fn tells_first(state: &State, view: &RecordView<'_>, copy: &MultiRegion) -> bool
     let had_role = state.is_orphan(copy) && copy.role == Role::Primary;
     // A region behind the fence will be readmitted, and can tell it then.
     let can_tell = is_member || state.check_fence().is_err();
-    let is_restored = copy.unconfirmed && state.has_lost_primary(copy) && state.has_level(FOUNDING_LEVEL);
+    let is_restored =
+        state.copy_status(copy) == CopyStatus::RestoredPrimaryLost && state.has_level(FOUNDING_LEVEL);
     (had_role && is_member) || (is_restored && can_tell && !view.is_of_lost_region(state))
-}
-
-/// The sender speaks of another life of the replica than the one that is here.
-fn other_life(state: &State, view: &RecordView<'_>, known: RecordStamp) -> AcceptOutcome {
-    if has_ended(state, view) {
-        return AcceptOutcome::Gone {
-            incarnation: view.replica_incarnation,
-        };
-    }
-    if view.record.stamp <= known {
-        return AcceptOutcome::Stale { stamp: known };
-    }
-    refused("another life of the replica is here")
 }
 
 /// Whether a copy from a backup takes the sender's word for what came after: it shows the key's material. Where there was none then, it
@@ -144,111 +299,6 @@ fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool
     let same_primary = view.is_reported() && view.record.stamp.epoch.region == copy.epoch.region;
     let goes_on = key.current_material.is_none() && same_primary;
     copy.unconfirmed && (view.has_copy || goes_on)
-}
-
-/// Takes nothing that rests on a resolution that is not known here yet, and nothing from an epoch that one has ended, unless this
-/// copy claims the primary role: until it has yielded or taken the role, it is to know as much as any.
-fn check_generation(
-    state: &State,
-    view: &RecordView<'_>,
-    held: Option<&Arc<Key>>,
-) -> Result<(), AcceptOutcome> {
-    let epoch = &view.record.stamp.epoch;
-    let next = view.record.handover.as_ref().unwrap_or(epoch);
-    let known = state.generation();
-    if let Some(unknown) = [epoch, next].iter().find(|epoch| epoch.generation() > known) {
-        return Err(refused(format!(
-            "resolution {} of the council is not known here yet",
-            unknown.generation()
-        )));
-    }
-    let held = held.and_then(|key| Some((present_succession(state, key)?, key, key.multi_region.as_ref()?)));
-    let collects = held.is_some_and(|(own, key, copy)| {
-        // Somebody may have taken the role since. A region that does not know that it was lost, and shows no copy therefore, would
-        // call done what that one lacks.
-        let is_late = state
-            .ended_by(epoch)
-            .is_some_and(|ended| ended <= own.yielded_before);
-        let may_hold = view.has_copy || (is_known_to_hold(copy, view.from) && !is_late);
-        own.claims && own.would_take() && (may_hold || is_confirmed_by(view, key, copy))
-    });
-    match state.ended_by(epoch).or(state.ended_by(next)) {
-        None if view.is_reported() => Err(refused("only the primary's region may ship its record")),
-        Some(resolution) if !collects && !is_planted(Fault::EndedEpochsGoOn) => Err(refused(format!(
-            "resolution {resolution} of the council has named the primary's region lost"
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Only the recorded primary's region decides, or one to which the role was signed away from there, or went by a resolution.
-fn check_owner(state: &State, view: &RecordView<'_>, held: &MultiRegion) -> Result<(), AcceptOutcome> {
-    let next = &view.record.stamp.epoch;
-    if !links(state, state.believed_epoch(held), next, view.proofs) {
-        return Err(refused_as_unlinked(&held.epoch, next));
-    }
-    let recorded_holder = holder_may_be_at(&held.epoch, next);
-    if !recorded_holder && next.counter <= held.epoch_promised {
-        return Err(refused(format!("epoch {} is promised", next.counter)));
-    }
-    Ok(())
-}
-
-/// A key that is not here has no owner here: any pinned region may offer a replica of it, in the name of a caller whose
-/// right to create keys this region decides: today's one rule is that callers make keys in their own account, while it is active. After a tombstone too, because the primary may have moved since through
-/// regions of which nothing is kept here; only another life with a newer record passes.
-fn examine_unknown(state: &State, view: &RecordView<'_>) -> Result<Acceptable, AcceptOutcome> {
-    if has_ended(state, view) {
-        return Err(AcceptOutcome::Gone {
-            incarnation: view.replica_incarnation,
-        });
-    }
-    if let Some(tombstone) = state.tombstone(&view.key)
-        && view.record.stamp <= tombstone.stamp
-        && !is_planted(Fault::TombstonesAreIgnored)
-    {
-        return Err(AcceptOutcome::Stale {
-            stamp: tombstone.stamp.clone(),
-        });
-    }
-    check_generation(state, view, None)?;
-    let Some(creation) = view.creation else {
-        // Or it was made after the backup from which this region was restored.
-        let is_forgotten = state.has_level(NEW_LIFE_LEVEL) && state.is_readmitted();
-        if view.record.stamp.epoch.generation() > 0 || is_forgotten {
-            return Ok(Acceptable::WasNeverMade);
-        }
-        return Err(refused(
-            "the key is not known here and the record does not say how to make it",
-        ));
-    };
-    let generation = state.generation();
-    if view.record.stamp.epoch.generation() < generation {
-        return Err(refused(format!(
-            "the replica was asked for before resolution {generation} of the council, and has to be asked for anew"
-        )));
-    }
-    if creation.principal.account() != view.key.account {
-        return Err(refused(format!(
-            "{} may not make keys in account {}",
-            creation.principal, view.key.account
-        )));
-    }
-    let account = state.account(view.key.account);
-    if account.is_some_and(|account| account.status != AccountStatus::Active) {
-        return Err(refused(format!(
-            "account {} is not active here",
-            view.key.account
-        )));
-    }
-    if state.key_count_of(view.key.account) >= keys_per_account() {
-        let reason = replica_rejected("the account has as many keys here as it may have");
-        return match state.has_level(DECLINES_LEVEL) {
-            true => Ok(Acceptable::Unwanted(reason)),
-            false => Err(refused(reason)),
-        };
-    }
-    Ok(Acceptable::Creates)
 }
 
 fn has_ended(state: &State, view: &RecordView<'_>) -> bool {

@@ -9,6 +9,7 @@ use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Replica, ReplicaCreation, ReplicaPhase, Role};
 use crate::model::rows::{Region, RowKey};
 use crate::rules::keys::{count_authz_change, start_waiting_period};
+use crate::state::LossStatus;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +55,7 @@ pub(crate) fn remove_replica(
         return;
     };
     let removed = multi_region.replicas.remove(gone);
-    let is_dismissed = state.is_away(gone) && !state.is_member(gone) && state.has_level(LOST_COPIES_LEVEL);
+    let is_dismissed = state.loss_status(gone) == LossStatus::Dismissed && state.has_level(LOST_COPIES_LEVEL);
     // Never heard of in the region's new life, it was lost with the one before.
     let is_forgotten = |replica: &Replica| {
         replica.phase == ReplicaPhase::Active && replica.acknowledged.is_none() && state.loss(gone).is_some()

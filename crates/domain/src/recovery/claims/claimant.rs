@@ -6,7 +6,7 @@ use crate::fault_injection::{Fault, is_planted};
 use crate::feature_level::{GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT};
 use crate::model::key::{Deletion, DeletionDeadline, Key};
-use crate::model::multi_region::{HandoverProof, Role};
+use crate::model::multi_region::{HandoverProof, MultiRegion, Role};
 use crate::model::recovery::Succession;
 use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::keys::materials::known_to_hold;
@@ -14,8 +14,10 @@ use crate::multi_region::keys::replica_set::standing_of;
 use crate::multi_region::keys::rotation::complete_rotation_if_held;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
+use crate::named_rules::named_rules;
 use crate::recovery::rolled_back::note_taking;
-use crate::rules::keys::{count_authz_change, start_waiting_period};
+use crate::rules::keys::{count_authz_change, replace_key, start_waiting_period};
+use crate::state::CopyStatus;
 use crate::state::copies::present_succession;
 use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Changes, State};
@@ -51,7 +53,54 @@ pub(crate) fn ask_on(state: &State, changes: &mut Changes, key: &Key) {
     }
 }
 
-/// Writes where the copy stands, or makes it the primary once everybody has yielded.
+named_rules! {
+    /// The next step of an orphan after it has sent a claim or applied a receipt.
+    pub(crate) enum ClaimantRule {
+        /// The copy has sent no claim, or an elector has not yielded yet. Store the progress.
+        AwaitYields,
+        /// Every elector has yielded, and the copy is eligible and has yielded to no existing copy. Take the
+        /// primary role.
+        TakeRole,
+        /// The copy is not eligible, but every elector and every other remaining copy has yielded. Take the
+        /// primary role, because the key would have no primary otherwise.
+        TakeRoleAsLast,
+        /// Every elector has yielded to a restored copy whose recorded primary is not lost, so no primary
+        /// knows this copy. Schedule its deletion, which the owner can cancel.
+        DiscardRestored,
+        /// Every elector has yielded, but the copy may not take the role. Store the progress. A restored copy
+        /// counts as confirmed from now on.
+        AwaitPrimary,
+    }
+}
+
+fn classify_progress(state: &State, region: &Region, held: &Key, succession: &Succession) -> ClaimantRule {
+    let has_yielded = |elector: &&RegionName| succession.yielded_by.contains_key(*elector);
+    let all_yielded = match is_planted(Fault::OneYieldIsEnough) {
+        true => electors(state).iter().any(has_yielded),
+        false => electors(state).iter().all(has_yielded),
+    };
+    if !(all_yielded && succession.claims) {
+        return ClaimantRule::AwaitYields;
+    }
+    if succession.would_take() {
+        return ClaimantRule::TakeRole;
+    }
+    if is_last(state, region, held, succession) {
+        return ClaimantRule::TakeRoleAsLast;
+    }
+    let is_unwanted = |copy: &MultiRegion| {
+        // A paired region outside the council was not queried, and may still be the primary.
+        let primary = &copy.epoch.region;
+        let is_accounted_for = state.is_member(primary) || state.peer(primary).is_none();
+        state.copy_status(copy) == CopyStatus::Restored && is_accounted_for
+    };
+    match held.multi_region.as_ref().is_some_and(is_unwanted) {
+        true => ClaimantRule::DiscardRestored,
+        false => ClaimantRule::AwaitPrimary,
+    }
+}
+
+/// Advances a claim as its [`ClaimantRule`] prescribes.
 pub(super) fn go_on(
     state: &State,
     region: &Region,
@@ -60,27 +109,20 @@ pub(super) fn go_on(
     time: Timestamp,
     changes: &mut Changes,
 ) {
-    let has_yielded = |elector: &&RegionName| succession.yielded_by.contains_key(*elector);
-    let has_all = match is_planted(Fault::OneYieldIsEnough) {
-        true => electors(state).iter().any(has_yielded),
-        false => electors(state).iter().all(has_yielded),
-    };
-    let takes = succession.would_take() || is_last(state, region, held, &succession);
-    if has_all && succession.claims && takes {
-        return take(state, region, held, &succession, time, changes);
-    }
-    let mut key = held.clone();
-    if let Some(copy) = &mut key.multi_region {
-        let decider = &copy.epoch.region;
-        let has_a_say = state.is_member(decider) || state.peer(decider).is_none();
-        if has_all && succession.claims && copy.unconfirmed && !state.has_lost_primary(copy) && has_a_say {
-            // Nobody has the key any more, nor knows what became of this copy.
-            return let_go(state, held, succession, (time, false), changes);
+    let rule = classify_progress(state, region, held, &succession);
+    rule.mark_reached();
+    match rule {
+        ClaimantRule::TakeRole | ClaimantRule::TakeRoleAsLast => {
+            take(state, region, held, &succession, time, changes)
         }
-        copy.unconfirmed &= !(has_all && succession.claims);
-        copy.succession = Some(succession);
+        ClaimantRule::DiscardRestored => let_go(state, held, succession, (time, false), changes),
+        ClaimantRule::AwaitYields | ClaimantRule::AwaitPrimary => replace_key(changes, held, |key| {
+            if let Some(copy) = &mut key.multi_region {
+                copy.unconfirmed &= matches!(rule, ClaimantRule::AwaitYields);
+                copy.succession = Some(succession);
+            }
+        }),
     }
-    changes.put(Row::Key(Arc::new(key)));
 }
 
 /// A copy from a backup that is not wanted any more: its key, or its replica here, was deleted since. It goes after a waiting

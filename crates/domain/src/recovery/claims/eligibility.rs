@@ -8,6 +8,7 @@ use crate::model::multi_region::{MultiRegion, Role};
 use crate::model::recovery::Succession;
 use crate::model::rows::Region;
 use crate::state::copies::{last_holders, present_succession};
+use crate::state::{ClaimStatus, CopyStatus, LossStatus};
 use crate::vocabulary::{Incarnation, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,7 @@ impl Succession {
 /// asks who has it, unless it is known to be lost.
 pub(crate) fn can_take(state: &State, key: &Key) -> bool {
     let copy = key.multi_region.as_ref();
-    if copy.is_some_and(|copy| copy.unconfirmed && !state.has_lost_primary(copy)) {
+    if copy.is_some_and(|copy| state.copy_status(copy) == CopyStatus::Restored) {
         return false;
     }
     let had_it = copy.is_some_and(|copy| copy.role == Role::Primary);
@@ -91,7 +92,7 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
 /// be no primary otherwise.
 pub(super) fn is_last(state: &State, region: &Region, held: &Key, succession: &Succession) -> bool {
     let copy = held.multi_region.as_ref();
-    let is_wanted = copy.is_some_and(|copy| !copy.unconfirmed || state.has_lost_primary(copy));
+    let is_wanted = copy.is_some_and(|copy| state.copy_status(copy) != CopyStatus::Restored);
     is_wanted
         && succession.is_free()
         && state.has_level(FOUNDING_LEVEL)
@@ -108,7 +109,7 @@ fn not_heard<'a>(
     let copy = held.multi_region.as_ref();
     let others = copy.map(|copy| copies_left(copy, own, succession).0);
     let others = others.into_iter().flat_map(BTreeMap::into_keys);
-    let is_dismissed = |region: &RegionName| state.is_away(region) && !state.is_member(region);
+    let is_dismissed = |region: &RegionName| state.loss_status(region) == LossStatus::Dismissed;
     others.filter(move |region| !succession.yielded_by.contains_key(region) && !is_dismissed(region))
 }
 
@@ -151,4 +152,14 @@ pub(super) fn copies_left(
         }
     }
     (lives, lost)
+}
+
+/// Whether this copy intends to take the primary role. Before it has sent a claim, that depends only on
+/// whether it is eligible.
+pub(crate) fn would_take_role(state: &State, key: &Key) -> bool {
+    match state.claim_status(key) {
+        ClaimStatus::NotStarted | ClaimStatus::Responding => can_take(state, key),
+        ClaimStatus::Claiming => true,
+        ClaimStatus::Querying => false,
+    }
 }

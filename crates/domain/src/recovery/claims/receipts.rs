@@ -5,15 +5,89 @@ use crate::feature_level::KNOWN_ENDS_LEVEL;
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::protocol_text::{RetryReason, StoredReason};
-use crate::model::recovery::Yield;
+use crate::model::recovery::{Succession, Yield};
 use crate::model::rows::{Region, RowKey};
 use crate::multi_region::keys::materials::{holds_all, note_materials_held};
 use crate::multi_region::outbox::push_back;
+use crate::named_rules::named_rules;
 use crate::state::copies::present_succession;
-use crate::vocabulary::Timestamp;
+use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 
-/// Notes what a region has said to the claim of this copy, or to the record that it was sent because it knew less.
+named_rules! {
+    /// How an orphan applies a peer's receipt for its claim, or for the record that it sent to a peer that
+    /// was behind.
+    pub(crate) enum ClaimReceiptRule<'a> {
+        /// The peer yielded to this copy under the current resolution. Store the yield and advance the claim.
+        Yielded(Yield),
+        /// The peer replied `Gone` for this copy, which is restored. Schedule its deletion. From feature
+        /// level 10 the owner cannot cancel that.
+        RestoredCopyUnwanted,
+        /// The peer replied `Gone` for this copy, so the role belongs to another one. Record a yield to the
+        /// peer, and retry after a back-off.
+        ClaimantUnknown,
+        /// The peer wants this copy's materials first. Send it the record instead of the claim.
+        MaterialsWanted(Incarnation),
+        /// A peer that was behind has processed the record. Record the materials that it holds. Stop sending
+        /// the record once it holds all of them or makes no progress.
+        RecordDelivered,
+        /// A peer that is behind refused the claim, and the record is still on its way. Change nothing.
+        RecordPending,
+        /// A peer that was behind refused the record. Stop sending it: the peer has yielded meanwhile, or
+        /// will report again what it lacks.
+        RecordRefused,
+        /// The peer refused the claim. Retry after a back-off.
+        Refused,
+        /// The peer replied `Stale`, so a region already holds the role. Retry after a back-off, until that
+        /// region's record arrives.
+        RoleAlreadyHeld(&'a RegionName),
+        /// The receipt belongs to an earlier resolution or another incarnation, or does not concern a claim.
+        /// Change nothing.
+        Ignored,
+    }
+}
+
+fn classify_claim_receipt<'a>(
+    held: &Key,
+    succession: &Succession,
+    receipt: &'a Receipt,
+) -> ClaimReceiptRule<'a> {
+    let copy = held.multi_region.as_ref();
+    let is_own = |incarnation: Incarnation| copy.is_some_and(|copy| copy.incarnation == incarnation);
+    let behind = succession.behind.get(&receipt.from);
+    let is_for_record = behind == Some(&receipt.incarnation);
+    match &receipt.outcome {
+        AcceptOutcome::Yielded {
+            resolution,
+            incarnation,
+            signature,
+        } if *resolution == succession.resolution && is_own(receipt.incarnation) => {
+            ClaimReceiptRule::Yielded(Yield {
+                incarnation: *incarnation,
+                signature: signature.clone(),
+            })
+        }
+        AcceptOutcome::Gone { incarnation } if is_own(*incarnation) && is_own(receipt.incarnation) => {
+            match copy.is_some_and(|copy| copy.unconfirmed) {
+                true => ClaimReceiptRule::RestoredCopyUnwanted,
+                false => ClaimReceiptRule::ClaimantUnknown,
+            }
+        }
+        AcceptOutcome::MaterialsWanted { incarnation } => ClaimReceiptRule::MaterialsWanted(*incarnation),
+        AcceptOutcome::Adopted { .. } | AcceptOutcome::Stale { .. } | AcceptOutcome::Gone { .. }
+            if is_for_record =>
+        {
+            ClaimReceiptRule::RecordDelivered
+        }
+        AcceptOutcome::Refused { .. } if is_for_record => ClaimReceiptRule::RecordRefused,
+        AcceptOutcome::Refused { .. } if behind.is_some() => ClaimReceiptRule::RecordPending,
+        AcceptOutcome::Refused { .. } => ClaimReceiptRule::Refused,
+        AcceptOutcome::Stale { stamp } => ClaimReceiptRule::RoleAlreadyHeld(&stamp.epoch.region),
+        _ => ClaimReceiptRule::Ignored,
+    }
+}
+
+/// Applies a receipt to the orphan `held`, as its [`ClaimReceiptRule`] prescribes.
 pub(crate) fn note_claim_answer(
     state: &State,
     region: &Region,
@@ -25,66 +99,45 @@ pub(crate) fn note_claim_answer(
     let Some(mut succession) = present_succession(state, held).cloned() else {
         return;
     };
-    let from = &receipt.from;
-    let own_life = held.multi_region.as_ref().map(|copy| copy.incarnation);
-    match &receipt.outcome {
-        AcceptOutcome::Yielded {
-            resolution,
-            incarnation,
-            signature,
-        } if *resolution == succession.resolution && own_life == Some(receipt.incarnation) => {
-            let (incarnation, signature) = (*incarnation, signature.clone());
-            let yielded = Yield {
-                incarnation,
-                signature,
-            };
-            succession.yielded_by.insert(from.clone(), yielded);
-        }
-        // It does not know of this copy, and does not yield to it: the role is another one's.
-        AcceptOutcome::Gone { incarnation }
-            if own_life == Some(*incarnation) && own_life == Some(receipt.incarnation) =>
-        {
+    let (from, record) = (&receipt.from, held.name.into());
+    let rule = classify_claim_receipt(held, &succession, receipt);
+    rule.mark_reached();
+    match rule {
+        ClaimReceiptRule::Yielded(yielded) => drop(succession.yielded_by.insert(from.clone(), yielded)),
+        ClaimReceiptRule::RestoredCopyUnwanted => {
             succession.yielded_to.insert(from.clone());
-            if held.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed) {
-                let is_final = state.has_level(KNOWN_ENDS_LEVEL);
-                return let_go(state, held, succession, (time, is_final), changes);
-            }
-            let reason = RetryReason::ClaimantUnknown.into();
-            push_back(state, from, &held.name.into(), reason, changes);
+            let is_final = state.has_level(KNOWN_ENDS_LEVEL);
+            return let_go(state, held, succession, (time, is_final), changes);
+        }
+        ClaimReceiptRule::ClaimantUnknown => {
+            succession.yielded_to.insert(from.clone());
+            push_back(state, from, &record, RetryReason::ClaimantUnknown.into(), changes);
             return go_on(state, region, held, succession, time, changes);
         }
-        AcceptOutcome::MaterialsWanted { incarnation } => {
-            succession.behind.insert(from.clone(), *incarnation);
+        ClaimReceiptRule::MaterialsWanted(incarnation) => {
+            succession.behind.insert(from.clone(), incarnation);
         }
-        AcceptOutcome::Adopted { .. } | AcceptOutcome::Stale { .. } | AcceptOutcome::Gone { .. }
-            if succession.behind.get(from) == Some(&receipt.incarnation) =>
-        {
+        ClaimReceiptRule::RecordDelivered => {
             let progressed = note_materials_held(state, receipt, changes);
             if !progressed || holds_all(state, changes, held, from) {
                 succession.behind.remove(from);
             }
         }
-        AcceptOutcome::Refused { .. } if succession.behind.contains_key(from) => {
-            // The claim was refused because that region lacks the record, which is on its way. If it refuses that, too, it has
-            // yielded meanwhile, or says again what it lacks.
-            if succession.behind.get(from) != Some(&receipt.incarnation) {
-                return;
-            }
+        ClaimReceiptRule::RecordRefused => {
             succession.behind.remove(from);
         }
-        AcceptOutcome::Refused { .. } => {
-            let reason = StoredReason::from_receipt(receipt);
-            return push_back(state, from, &held.name.into(), reason, changes);
+        ClaimReceiptRule::Refused => {
+            return push_back(state, from, &record, StoredReason::from_receipt(receipt), changes);
         }
-        AcceptOutcome::Stale { stamp } => {
-            let reason = RetryReason::RoleAlreadyHeld(&stamp.epoch.region).into();
-            return push_back(state, from, &held.name.into(), reason, changes);
+        ClaimReceiptRule::RoleAlreadyHeld(holder) => {
+            let reason = RetryReason::RoleAlreadyHeld(holder).into();
+            return push_back(state, from, &record, reason, changes);
         }
-        _ => return,
+        ClaimReceiptRule::RecordPending | ClaimReceiptRule::Ignored => return,
     }
-    let waits = succession.claims && !succession.yielded_by.contains_key(from);
-    if !waits && !succession.behind.contains_key(from) {
-        changes.remove(RowKey::Outbox(from.clone(), held.name.into()));
+    let awaits_yield = succession.claims && !succession.yielded_by.contains_key(from);
+    if !awaits_yield && !succession.behind.contains_key(from) {
+        changes.remove(RowKey::Outbox(from.clone(), record));
     }
     go_on(state, region, held, succession, time, changes);
 }

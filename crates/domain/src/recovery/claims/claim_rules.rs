@@ -1,0 +1,352 @@
+//! Classifies another region's claim. `responder` applies the resulting rule.
+
+use super::eligibility::can_take;
+use crate::State;
+use crate::council::electors::goes_before;
+use crate::fault_injection::{Fault, is_planted};
+use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, KNOWN_ENDS_LEVEL};
+use crate::model::key::{Key, KeyName};
+use crate::model::multi_region::{MultiRegion, RecordStamp};
+use crate::model::recovery::Claim;
+use crate::model::rows::Region;
+use crate::multi_region::keys::epoch_chain::links;
+use crate::named_rules::named_rules;
+use crate::state::copies::{is_known_to_hold, knows_more, lacks_material, takes_materials};
+use crate::state::{ClaimStatus, CopyStatus};
+use crate::vocabulary::{Incarnation, MaterialId, RegionName};
+
+named_rules! {
+    /// How a region responds to a claim. The first rule whose condition holds applies.
+    pub(crate) enum ClaimRule {
+        /// The claim names another resolution than the newest one here that declared a region lost. Refuse.
+        WrongResolution,
+        /// The claimant is not a member of the council. Refuse.
+        NotMember,
+        /// This region is rolled back or awaits readmission. Refuse.
+        Fenced,
+        /// The claimant's copy is restored, and a tombstone here shows that the key was deleted everywhere.
+        /// Reply `Gone`.
+        KeyDeleted,
+        /// This region has no copy. Yield without storing anything: no replica that was requested before the
+        /// resolution can be created here any more.
+        NoCopy,
+        /// A single-Region key has the same id here. Refuse.
+        NotMultiRegion,
+
+        // The claimant's copy is restored, and the copy here is not an orphan and has not missed a handover.
+        /// The claimant is restored, and this copy is a replica or is handing over, so it cannot confirm the
+        /// claimant. Reply `Stale`.
+        RestoredNotPrimary,
+        /// The claimant is restored and is not a replica of this primary. Reply `Gone`. If its record is
+        /// newer than what was known at a failover, the `Returned` rules apply instead.
+        RestoredNotWanted,
+        /// The restored replica's epoch has ended, and it has materials that this primary lacks. Reply
+        /// `MaterialsWanted`.
+        RestoredHasMaterials,
+        /// The restored replica has the recorded incarnation and has acknowledged no record. Queue the
+        /// record, which confirms it, and reply `Stale`.
+        RestoredConfirmed,
+        /// The replica in the claimant's region has acknowledged a record, so the claim is an old one. Reply
+        /// `Stale`.
+        RestoredClaimOutdated,
+        /// The recorded replica was lost with its region, and the backup holds an earlier one. Record the
+        /// restored replica in its place, ship the record, and reply `Stale`.
+        RestoredReplacesReplica,
+
+        // The copy here is not an orphan, and its record is newer than the claimant's.
+        /// The claimant is behind, and this copy is a replica of a primary that is not lost. Reply `Stale`.
+        ReturnedNotPrimary,
+        /// The claimant is behind, is not a replica of this primary, and has not proved that it has a copy.
+        /// Reply `Stale`.
+        ReturnedUnknown,
+        /// The claimant is behind, but has materials that this primary lacks. Reply `MaterialsWanted`.
+        ReturnedHasMaterials,
+        /// The claimant is behind. Record it as a replica, together with the replicas that only it knew as
+        /// the lost primary. Ship the record and reply `Stale`.
+        ReturnedRejoins,
+
+        // The claimant competes for the primary role.
+        /// The claimant only queries, and nothing here suggests that it may have to take the role. Refuse.
+        NoPrimaryYet,
+        /// The claimant has not proved that it has a copy, and this copy does not list it. Reply `Gone`.
+        CopyNotProven,
+        /// This orphan has a newer record or more materials, and the claimant only queries, so it would not
+        /// accept them. Refuse.
+        NewerHere,
+        /// This orphan has a newer record or more materials. Queue them for the claimant, and refuse.
+        SendNewerRecord,
+        /// No chain of proofs leads from the epoch here to the claimant's. Refuse. The exceptions are a copy
+        /// that cannot compete after a split brain, and a restored copy to which the claimant proved its
+        /// copy.
+        UnlinkedEpoch,
+        /// This copy is not an orphan, and the claimant's record names a third region as primary, which is
+        /// not lost. Refuse.
+        PrimaryNotLost,
+        /// The claimant only queries, and this copy intends to take the role. Refuse.
+        ResponderWillClaim,
+        /// This orphan competes for the role and precedes the claimant in the failover order. Refuse.
+        ResponderGoesFirst,
+        /// No other rule applies. Store the yield, and reply `Yielded`.
+        Yield,
+    }
+}
+
+/// Selects the rule for a claim from the region `from`.
+pub(super) fn classify_claim(
+    state: &State,
+    region: &Region,
+    from: &RegionName,
+    name: &KeyName,
+    claim: &Claim,
+) -> ClaimRule {
+    if claim.resolution != state.generation() {
+        return ClaimRule::WrongResolution;
+    }
+    if !state.is_member(from) {
+        return ClaimRule::NotMember;
+    }
+    if !state.may_ask() {
+        return ClaimRule::Fenced;
+    }
+    let Some(held) = state.key(name) else {
+        return match claim.unconfirmed && state.was_destroyed(name, &claim.stamp) {
+            true => ClaimRule::KeyDeleted,
+            false => ClaimRule::NoCopy,
+        };
+    };
+    let Some(copy) = &held.multi_region else {
+        return ClaimRule::NotMultiRegion;
+    };
+    let case = ClaimCase {
+        state,
+        region,
+        from,
+        claim,
+        held,
+        copy,
+        status: state.copy_status(copy),
+    };
+    if !case.status.is_orphan() && claim.unconfirmed && !case.missed_handover() {
+        return case.classify_restored();
+    }
+    if !case.status.is_orphan() && copy.stamp() > claim.stamp {
+        return case.classify_returned();
+    }
+    case.classify_competing()
+}
+
+/// A claim, and this region's copy of the claimed key.
+struct ClaimCase<'a> {
+    state: &'a State,
+    region: &'a Region,
+    from: &'a RegionName,
+    claim: &'a Claim,
+    held: &'a Key,
+    copy: &'a MultiRegion,
+    status: CopyStatus,
+}
+
+impl ClaimCase<'_> {
+    /// A restored region queries whether its copy is still wanted.
+    fn classify_restored(&self) -> ClaimRule {
+        let Self {
+            state, claim, copy, ..
+        } = *self;
+        // The target of a handover may have taken the role and created that replica.
+        let may_have_left = self.status == CopyStatus::HandingOver && state.has_level(FORGOTTEN_LEVEL);
+        if self.status == CopyStatus::Replica || may_have_left {
+            return ClaimRule::RestoredNotPrimary;
+        }
+        let Some(replica) = copy.replicas.get(self.from) else {
+            return match knows_more(state, copy, &claim.stamp) {
+                true => self.classify_returned(),
+                false => ClaimRule::RestoredNotWanted,
+            };
+        };
+        if self.claimed_epoch_has_ended() && self.claimant_has_new_materials() {
+            return ClaimRule::RestoredHasMaterials;
+        }
+        if replica.incarnation == claim.incarnation && replica.acknowledged.is_none() {
+            return ClaimRule::RestoredConfirmed;
+        }
+        if replica.acknowledged.is_some() && state.has_level(FOUNDING_LEVEL) {
+            return ClaimRule::RestoredClaimOutdated;
+        }
+        ClaimRule::RestoredReplacesReplica
+    }
+
+    /// The key has a primary, and the claimant does not know that yet.
+    fn classify_returned(&self) -> ClaimRule {
+        if self.status == CopyStatus::Replica {
+            return ClaimRule::ReturnedNotPrimary;
+        }
+        // Only the lost primary may have known of the claimant's replica.
+        if !self.copy.replicas.contains_key(self.from) && !self.claimant_proves_copy() {
+            return ClaimRule::ReturnedUnknown;
+        }
+        if self.claimant_has_new_materials() && !is_planted(Fault::ReturnedMaterialsAreLeft) {
+            return ClaimRule::ReturnedHasMaterials;
+        }
+        ClaimRule::ReturnedRejoins
+    }
+
+    /// The key may have no primary, and the claimant may become it.
+    fn classify_competing(&self) -> ClaimRule {
+        let Self {
+            state,
+            claim,
+            copy,
+            from,
+            ..
+        } = *self;
+        let is_orphan = self.status.is_orphan();
+        if !self.claimant_may_take_role() {
+            return ClaimRule::NoPrimaryYet;
+        }
+        if !self.claimant_proves_copy() && !is_known_to_hold(copy, from) {
+            return ClaimRule::CopyNotProven;
+        }
+        if is_orphan && self.has_newer_changes() && !is_planted(Fault::NewerChangesAreIgnored) {
+            // A refused record would be shipped again and again, in place of this copy's own claim.
+            return match !claim.takes_role && state.has_level(FORGOTTEN_LEVEL) {
+                true => ClaimRule::NewerHere,
+                false => ClaimRule::SendNewerRecord,
+            };
+        }
+        let is_linked = links(
+            state,
+            state.believed_epoch(copy),
+            &claim.stamp.epoch,
+            &claim.proofs,
+        );
+        if !is_linked && !self.accepts_unlinked_epoch() {
+            return ClaimRule::UnlinkedEpoch;
+        }
+        if !is_orphan && claim.stamp.epoch.region != *from && !self.claimed_epoch_has_ended() {
+            return ClaimRule::PrimaryNotLost;
+        }
+        if !claim.takes_role && self.would_take_role() {
+            return ClaimRule::ResponderWillClaim;
+        }
+        // Between two ineligible copies, the one with the newer record takes the role.
+        let competes = self.would_take_role() || (!claim.takes_role && !self.is_behind());
+        let defers = state.has_given_up(copy) && is_linked;
+        if is_orphan && self.goes_first() && competes && !defers {
+            return ClaimRule::ResponderGoesFirst;
+        }
+        ClaimRule::Yield
+    }
+
+    fn claimed_epoch_has_ended(&self) -> bool {
+        self.state.ended_by(&self.claim.stamp.epoch).is_some()
+    }
+
+    /// Whether the claimant's record is newer than the one here.
+    fn is_behind(&self) -> bool {
+        self.copy.stamp() < self.claim.stamp && self.state.has_level(FORGOTTEN_LEVEL)
+    }
+
+    /// Whether the role moved to a region that is now lost, and this copy never learned of that. Such a copy
+    /// is not an orphan, so it never claims the role, but it knows no primary either.
+    fn missed_handover(&self) -> bool {
+        matches!(self.status, CopyStatus::Replica | CopyStatus::HandingOver)
+            && self.is_behind()
+            && self.claimed_epoch_has_ended()
+    }
+
+    /// Whether the claimant may become primary. An ineligible copy does so if no other copy is eligible.
+    fn claimant_may_take_role(&self) -> bool {
+        let may_be_last =
+            self.status.is_orphan() && self.claimed_epoch_has_ended() && self.state.has_level(FOUNDING_LEVEL);
+        self.claim.takes_role || self.missed_handover() || may_be_last
+    }
+
+    /// Whether the claimant has proved that it has a copy. No proof can be checked where this region has no
+    /// material. A claimant with an equal or newer record is then believed, since there is nothing to
+    /// disclose.
+    fn claimant_proves_copy(&self) -> bool {
+        let Self {
+            state,
+            claim,
+            copy,
+            held,
+            ..
+        } = *self;
+        let is_newer = || copy.stamp() <= claim.stamp || knows_more(state, copy, &claim.stamp);
+        claim.possession.is_some() || (lacks_material(state, held) && is_newer())
+    }
+
+    /// Whether the claim lists a material that this copy lacks and would store.
+    fn claimant_has_new_materials(&self) -> bool {
+        let is_new = |id: &MaterialId| self.state.material(&self.held.name, id).is_none();
+        takes_materials(self.state, self.held) && self.claim.materials.iter().any(is_new)
+    }
+
+    /// Whether this copy has a newer record than the claimant, or a material that the claimant lacks. A
+    /// record from the losing side of a split brain does not count as newer.
+    fn has_newer_changes(&self) -> bool {
+        let Self {
+            state,
+            claim,
+            copy,
+            held,
+            ..
+        } = *self;
+        let mut materials = state.materials_of(held.name, 0);
+        (copy.stamp() > claim.stamp && !state.has_given_up(copy))
+            || (takes_materials(state, held)
+                && materials.any(|material| !claim.materials.contains(&material.material_id)))
+    }
+
+    /// Whether this copy intends to take the role itself.
+    fn would_take_role(&self) -> bool {
+        match self.state.claim_status(self.held) {
+            ClaimStatus::NotStarted | ClaimStatus::Responding => {
+                can_take(self.state, self.held) && !self.missed_handover()
+            }
+            ClaimStatus::Claiming => true,
+            ClaimStatus::Querying => false,
+        }
+    }
+
+    /// Whether this copy accepts a claim although no proofs lead to the claimant's epoch.
+    fn accepts_unlinked_epoch(&self) -> bool {
+        let Self {
+            state, claim, copy, ..
+        } = *self;
+        // An epoch from a split brain proves nothing, but the claimant may be the only candidate left.
+        let follows_split_brain =
+            self.status.is_orphan() && state.is_unfenced() && state.has_level(GIVEN_UP_LEVEL);
+        let is_only_candidate = follows_split_brain && (state.has_given_up(copy) || !self.would_take_role());
+        // The proofs for the handovers since the backup may no longer exist anywhere.
+        let trusts_possession =
+            copy.unconfirmed && claim.possession.is_some() && state.has_level(FOUNDING_LEVEL);
+        is_only_candidate || trusts_possession
+    }
+
+    /// Whether this region precedes the claimant in the failover order.
+    fn goes_first(&self) -> bool {
+        let newest = self.state.newest_loss();
+        newest.is_some_and(|newest| goes_before(newest, &self.region.name, self.from))
+    }
+}
+
+impl State {
+    /// Whether a key has ended everywhere: here as a primary, or where it had that role and has said so. A copy from an older backup, which
+    /// holds this record, does not bring it back.
+    fn was_destroyed(&self, key: &KeyName, held: &RecordStamp) -> bool {
+        let Some((ended, own)) = self.tombstone(key).zip(self.region()) else {
+            return false;
+        };
+        let was_primary = ended.stamp.epoch.region == own.name;
+        if !self.has_level(KNOWN_ENDS_LEVEL) {
+            return was_primary && self.has_level(FOUNDING_LEVEL);
+        }
+        // A copy from a backup that was let go still names this region, while the key may live on.
+        let loss = self
+            .ended_by(&ended.stamp.epoch)
+            .and_then(|number| self.resolution(number));
+        let had_role = was_primary && loss.is_none_or(|loss| ended.deleted_at < loss.motion.time);
+        had_role || (ended.incarnation == Incarnation::ALL && *held <= ended.stamp)
+    }
+}

@@ -1,0 +1,52 @@
+//! The only call from ordinary replication into recovery.
+
+use super::rolled_back::keep_aside;
+use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL};
+use crate::model::key::Key;
+use crate::model::rows::RowKey;
+use crate::multi_region::keys::incoming::RecordView;
+use crate::recovery::claims::claimant::ask_on;
+use crate::{Changes, State};
+
+/// Updates the recovery state of a copy that has just followed a record. `key` is the updated copy; `state`
+/// still holds the previous one.
+///
+/// Saves a former primary's rolled-back changes, confirms a restored copy, and continues or ends an orphan's
+/// claim. Changes nothing for a copy that was never orphaned or restored.
+///
+/// Returns whether the copy must report its imported materials again. The primary ignores the reports of a
+/// region's former incarnation, and a pending report was removed from the outbox together with the claim.
+pub(crate) fn on_record_followed(
+    state: &State,
+    changes: &mut Changes,
+    key: &mut Key,
+    view: &RecordView<'_>,
+) -> bool {
+    if let Some(previous) = state.key(&key.name) {
+        keep_aside(state, changes, previous, view.record);
+    }
+    let Some(copy) = &mut key.multi_region else {
+        return false;
+    };
+    copy.taken_alone = None;
+    let is_confirmed = copy.unconfirmed && confirms(state, view);
+    copy.unconfirmed &= !is_confirmed;
+    let mut has_found_primary = false;
+    if state.is_orphan(copy) {
+        ask_on(state, changes, key);
+    } else if copy.succession.take().is_some() {
+        has_found_primary = true;
+        for peer in state.peers() {
+            changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
+        }
+    }
+    (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_LEVEL)
+}
+
+/// Whether a record is the word of whoever decides for the key. What another copy of an orphan knows is not, nor what a primary says
+/// that has offered its role to a third region: that one may have taken it, and have seen this replica end.
+fn confirms(state: &State, view: &RecordView<'_>) -> bool {
+    let is_of_orphan = view.is_of_lost_region(state) && state.has_level(FOUNDING_LEVEL);
+    let may_have_left = view.record.handover.is_some() && view.offered_here(state).is_none();
+    !(is_of_orphan || (may_have_left && state.has_level(FORGOTTEN_LEVEL)))
+}

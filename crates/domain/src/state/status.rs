@@ -1,0 +1,152 @@
+//! The status of a region, a copy and a claim. Each is derived from stored fields and is not stored itself.
+
+use super::State;
+use super::copies::present_succession;
+use crate::model::key::Key;
+use crate::model::multi_region::{MultiRegion, Role};
+use crate::vocabulary::RegionName;
+
+/// The status of this region, as its own state shows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RegionStatus {
+    /// Not fenced. The region serves requests.
+    Serving,
+    /// Fenced, and a peer has seen a newer state of this region. It must be restored as a new incarnation.
+    RolledBack,
+    /// Fenced after a restore. The council has not yet readmitted this incarnation.
+    AwaitingReadmission,
+    /// Fenced and readmitted. The region queries its peers for the changes that it missed.
+    CatchingUp,
+    /// Like `CatchingUp`, but this incarnation re-formed the council. It already ships its own records,
+    /// because the restored regions would otherwise wait for each other.
+    CatchingUpAsFounder,
+}
+
+/// Whether the council has declared a region lost, as far as this region knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LossStatus {
+    /// No resolution has declared the region lost.
+    NeverLost,
+    /// Lost and not yet returned, but still a member. Rotations do not wait for its replicas.
+    Lost,
+    /// Lost, and then dismissed from the council. Its replicas are removed.
+    Dismissed,
+    /// Declared lost in the past, and present again. A region never records itself as absent.
+    Returned,
+}
+
+/// The status of this region's copy of a multi-Region key. The last three variants are orphans.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CopyStatus {
+    /// The copy holds the primary role.
+    Primary,
+    /// The copy has offered the primary role to a replica, which may already have taken it.
+    HandingOver,
+    /// The copy follows a primary that is not lost. It may still be in the key state Creating.
+    Replica,
+    /// A resolution has ended the copy's epoch, or the epoch that it offered in a handover.
+    PrimaryLost,
+    /// The copy came from a backup and is not yet confirmed. Its recorded primary is not lost.
+    Restored,
+    /// The copy came from a backup and is not yet confirmed, and its recorded primary is lost.
+    RestoredPrimaryLost,
+}
+
+/// What a copy has done under the newest resolution that declared a region lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClaimStatus {
+    /// The copy has neither sent a claim nor recorded a response to one.
+    NotStarted,
+    /// The copy has responded to another region's claim, but has not sent its own.
+    Responding,
+    /// The copy has sent a claim, and takes the primary role once every elector has yielded.
+    Claiming,
+    /// The copy has sent a claim, but has yielded to another copy or is not eligible. The claim serves to
+    /// find the new primary.
+    Querying,
+}
+
+impl CopyStatus {
+    /// Whether the copy has no primary that it can follow.
+    pub const fn is_orphan(self) -> bool {
+        matches!(
+            self,
+            Self::PrimaryLost | Self::Restored | Self::RestoredPrimaryLost
+        )
+    }
+}
+
+impl State {
+    /// The status of this region. `None` before bootstrap.
+    pub fn region_status(&self) -> Option<RegionStatus> {
+        let region = self.region()?;
+        Some(if !region.fenced {
+            RegionStatus::Serving
+        } else if !region.doubted_by.is_empty() {
+            RegionStatus::RolledBack
+        } else if !self.is_readmitted() {
+            RegionStatus::AwaitingReadmission
+        } else if self.has_founded_council() {
+            RegionStatus::CatchingUpAsFounder
+        } else {
+            RegionStatus::CatchingUp
+        })
+    }
+
+    /// Whether the council has declared `region` lost, and what has happened since.
+    pub fn loss_status(&self, region: &RegionName) -> LossStatus {
+        match self.loss(region) {
+            None => LossStatus::NeverLost,
+            Some(loss) if !loss.away => LossStatus::Returned,
+            Some(_) if self.is_member(region) => LossStatus::Lost,
+            Some(_) => LossStatus::Dismissed,
+        }
+    }
+
+    /// The status of a copy in this region. It does not depend on whether the region is fenced.
+    pub fn copy_status(&self, copy: &MultiRegion) -> CopyStatus {
+        match (copy.unconfirmed, self.has_lost_primary(copy), copy.role) {
+            (true, true, _) => CopyStatus::RestoredPrimaryLost,
+            (true, false, _) => CopyStatus::Restored,
+            (false, true, _) => CopyStatus::PrimaryLost,
+            (false, false, Role::Replica) => CopyStatus::Replica,
+            (false, false, Role::Primary) if copy.handover.is_some() => CopyStatus::HandingOver,
+            (false, false, Role::Primary) => CopyStatus::Primary,
+        }
+    }
+
+    /// The status of this region's claim for the primary role of `key`.
+    pub fn claim_status(&self, key: &Key) -> ClaimStatus {
+        match present_succession(self, key) {
+            None => ClaimStatus::NotStarted,
+            Some(succession) if !succession.claims => ClaimStatus::Responding,
+            Some(succession) if succession.would_take() => ClaimStatus::Claiming,
+            Some(_) => ClaimStatus::Querying,
+        }
+    }
+
+    /// Whether nobody decides for the key of this copy, as far as this region knows: its primary's region is lost, or one to
+    /// which the role was on its way; or nobody has said so since the copy came from a backup.
+    pub fn is_orphan(&self, copy: &MultiRegion) -> bool {
+        self.copy_status(copy).is_orphan()
+    }
+
+    /// Whether it is this region's copy that decides, even if the region is fenced and does not do so now.
+    pub(crate) fn has_role(&self, key: &Key) -> bool {
+        let copy = key.multi_region.as_ref();
+        copy.is_none_or(|copy| self.copy_status(copy) == CopyStatus::Primary)
+    }
+
+    /// Whether this region's copy of a key may change now what its copies have in common.
+    pub fn decides(&self, key: &Key) -> bool {
+        self.region_status() == Some(RegionStatus::Serving) && self.has_role(key)
+    }
+
+    /// Whether this region may ask others what it has missed, and tell them what it has: one that is fenced only once it is readmitted.
+    pub(crate) fn may_ask(&self) -> bool {
+        matches!(
+            self.region_status(),
+            Some(RegionStatus::Serving | RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder)
+        )
+    }
+}
