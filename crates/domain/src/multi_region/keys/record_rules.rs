@@ -1,0 +1,307 @@
+//! Classifies a key's record from another region. `examine` turns the resulting rule into a response.
+
+use super::epoch_chain::{holder_may_be_at, links};
+use super::incoming::RecordView;
+use crate::State;
+use crate::fault_injection::{Fault, is_planted, keys_per_account};
+use crate::feature_level::{DECLINES_LEVEL, FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
+use crate::model::identity::AccountStatus;
+use crate::model::key::Key;
+use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
+use crate::named_rules::named_rules;
+use crate::state::copies::{
+    is_known_to_hold, knows_more, lacks_material, present_succession, takes_materials,
+};
+use crate::state::{ClaimStatus, CopyStatus};
+use crate::vocabulary::{Epoch, MaterialId, Principal};
+use std::sync::Arc;
+
+named_rules! {
+    /// How a region responds to a well-formed record of a key. The first rule whose condition holds applies.
+    pub(crate) enum RecordRule<'a> {
+        /// This region is rolled back or awaits readmission, and the record offers it the role or concerns an
+        /// existing copy. Refuse: the region cannot know yet what it did, or who was declared lost.
+        Fenced,
+        /// The record offers the role, but a tombstone here has a later epoch. Reply `Stale`. After `Gone`
+        /// the sender would resume as primary, although this region may have taken the role and passed it on.
+        OfferOutdated(&'a RecordStamp),
+        /// A single-Region key has the same id here. Refuse.
+        NotMultiRegion,
+        /// The record is for an incarnation of the replica that has a tombstone here. Reply `Gone`.
+        IncarnationDeleted,
+        /// The record is for another incarnation than the copy here, and is not newer. Reply `Stale`.
+        OtherIncarnationOutdated(RecordStamp),
+        /// The record is for another incarnation than the copy here, and is newer. Refuse.
+        OtherIncarnation,
+        /// The record is older and its epoch has ended, and this copy is the primary or is claiming. Store
+        /// only the record's materials, and reply `Stale`.
+        MergeLostMaterials(&'a Arc<Key>),
+        /// The record is older than the copy here. Reply `Stale`.
+        Outdated(RecordStamp),
+        /// No copy exists here, and the record is not newer than the tombstone. Reply `Stale`.
+        OlderThanTombstone(&'a RecordStamp),
+        /// The record's epoch, or the epoch that it offers, comes from a resolution that is unknown here.
+        /// Refuse.
+        UnknownResolution(u64),
+        /// The sender is not the record's primary, and that primary is not lost. Refuse.
+        NotFromPrimary,
+        /// A resolution has ended the record's epoch or the epoch that it offers. Refuse, unless this copy is
+        /// claiming and the sender has a copy: a claimant must learn everything that other copies know.
+        EpochEnded(u64),
+
+        // A copy exists here.
+        /// One of the next two rules would apply, but this copy is an orphan after a split brain and the
+        /// record's epoch has ended. Store only the record's materials, so that its ciphertexts can be
+        /// decrypted.
+        MergeSplitBrainMaterials(&'a Arc<Key>),
+        /// No chain of proofs leads from the epoch here to the record's. Refuse, unless this copy is restored
+        /// and the sender proves that it has a copy.
+        UnlinkedEpoch(&'a Epoch),
+        /// The record names a new primary at an epoch that this copy has promised not to accept. Refuse, with
+        /// the same exception.
+        EpochPromised,
+        /// This copy is a former primary or is restored, and has a material that the record does not list.
+        /// Refuse until the primary has received it.
+        PrimaryLacksMaterials,
+        /// The record changes the key's spec, usage or origin. Refuse.
+        ImmutableFieldChanged,
+        /// The record offers this region the primary role, and its epoch has not ended. A `HandoverRule`
+        /// decides.
+        HandoverOffered(&'a Arc<Key>, &'a Epoch),
+        /// No other rule applies to the copy here. Follow the record.
+        Follow(&'a Arc<Key>),
+
+        // No copy exists here.
+        /// The record has no creation parameters, and a failover or a restore explains why the replica is
+        /// missing. Write a tombstone and reply `Gone`, so that the replica can be requested again.
+        NeverCreated,
+        /// The record has no creation parameters, and nothing explains why the replica is missing. Refuse.
+        CreationMissing,
+        /// The replica was requested before the newest loss. Refuse until the primary has joined that
+        /// generation.
+        CreationOutdated,
+        /// The caller of ReplicateKey belongs to another account than the key. Refuse.
+        ForeignAccount(&'a Principal),
+        /// The key's account is disabled or deleted here. Refuse.
+        AccountInactive,
+        /// The account has reached its key quota. Write a tombstone and refuse, which is permanent.
+        QuotaReached,
+        /// The account has reached its key quota, below feature level 5. Refuse; the primary retries.
+        QuotaReachedRetry,
+        /// No other rule applies. Create the replica.
+        Create,
+    }
+}
+
+/// Selects the rule for a record whose addresses and form have been checked.
+pub(super) fn classify_record<'a>(state: &'a State, view: &'a RecordView<'_>) -> RecordRule<'a> {
+    let held = state.key(&view.key);
+    if state.has_level(FORGOTTEN_LEVEL) {
+        let offered = view.offered_here(state);
+        if !state.may_ask() && (offered.is_some() || held.is_some()) {
+            return RecordRule::Fenced;
+        }
+        if let Some((offered, tombstone)) = offered.zip(state.tombstone(&view.key))
+            && tombstone.stamp.epoch.counter > offered.counter
+        {
+            return RecordRule::OfferOutdated(&tombstone.stamp);
+        }
+    }
+    match held {
+        Some(key) => classify_for_copy(state, view, key),
+        None => classify_without_copy(state, view),
+    }
+}
+
+fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<Key>) -> RecordRule<'a> {
+    let Some(copy) = &key.multi_region else {
+        return RecordRule::NotMultiRegion;
+    };
+    let (record, known) = (view.record, copy.stamp());
+    if view.replica_incarnation != copy.incarnation {
+        return if has_ended(state, view) {
+            RecordRule::IncarnationDeleted
+        } else if record.stamp <= known {
+            RecordRule::OtherIncarnationOutdated(known)
+        } else {
+            RecordRule::OtherIncarnation
+        };
+    }
+    if record.stamp < known && !is_planted(Fault::OlderRecordsReplaceNewer) {
+        return match merges_lost_materials(state, view, key, copy) {
+            true => RecordRule::MergeLostMaterials(key),
+            false => RecordRule::Outdated(known),
+        };
+    }
+    if let Some(rule) = classify_generation(state, view, Some(key)) {
+        return rule;
+    }
+    // The proofs for the handovers since a backup may no longer exist, so a restored copy trusts possession.
+    if let Some(rule) = classify_owner(state, view, copy)
+        && !is_confirmed_by(view, key, copy)
+    {
+        return match merges_split_brain_materials(state, view, key, copy) {
+            true => RecordRule::MergeSplitBrainMaterials(key),
+            false => rule,
+        };
+    }
+    if takes_materials(state, key) && tells_first(state, view, copy) && has_unlisted_material(state, view) {
+        return RecordRule::PrimaryLacksMaterials;
+    }
+    if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin) {
+        return RecordRule::ImmutableFieldChanged;
+    }
+    match view.offered_here(state) {
+        // The failover order, not the offer, selects the successor of a lost region.
+        Some(epoch) if !view.is_of_lost_region(state) => RecordRule::HandoverOffered(key, epoch),
+        _ => RecordRule::Follow(key),
+    }
+}
+
+/// A key without a copy has no known owner here, so any paired region may offer a replica. That also holds
+/// after a tombstone, because the primary role may have moved since through regions that left no trace here.
+fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> RecordRule<'a> {
+    if has_ended(state, view) {
+        return RecordRule::IncarnationDeleted;
+    }
+    if let Some(tombstone) = state.tombstone(&view.key)
+        && view.record.stamp <= tombstone.stamp
+        && !is_planted(Fault::TombstonesAreIgnored)
+    {
+        return RecordRule::OlderThanTombstone(&tombstone.stamp);
+    }
+    if let Some(rule) = classify_generation(state, view, None) {
+        return rule;
+    }
+    let generation = view.record.stamp.epoch.generation();
+    let Some(creation) = view.creation else {
+        // Only a lost primary knew the parameters, or the replica was created after this region's backup.
+        let was_restored = state.has_level(NEW_LIFE_LEVEL) && state.is_readmitted();
+        return match generation > 0 || was_restored {
+            true => RecordRule::NeverCreated,
+            false => RecordRule::CreationMissing,
+        };
+    };
+    if generation < state.generation() {
+        return RecordRule::CreationOutdated;
+    }
+    if creation.principal.account() != view.key.account {
+        return RecordRule::ForeignAccount(&creation.principal);
+    }
+    let account = state.account(view.key.account);
+    if account.is_some_and(|account| account.status != AccountStatus::Active) {
+        return RecordRule::AccountInactive;
+    }
+    if state.key_count_of(view.key.account) >= keys_per_account() {
+        return match state.has_level(DECLINES_LEVEL) {
+            true => RecordRule::QuotaReached,
+            false => RecordRule::QuotaReachedRetry,
+        };
+    }
+    RecordRule::Create
+}
+
+/// The rule that rejects a record because of the council's resolutions, if any.
+fn classify_generation<'a>(
+    state: &State,
+    view: &RecordView<'_>,
+    held: Option<&Key>,
+) -> Option<RecordRule<'a>> {
+    let epoch = &view.record.stamp.epoch;
+    let next = view.record.handover.as_ref().unwrap_or(epoch);
+    let known = state.generation();
+    if let Some(unknown) = [epoch, next].iter().find(|epoch| epoch.generation() > known) {
+        return Some(RecordRule::UnknownResolution(unknown.generation()));
+    }
+    let collects = held.is_some_and(|key| collects_ended_records(state, view, key));
+    match state.ended_by(epoch).or(state.ended_by(next)) {
+        None if view.is_reported() => Some(RecordRule::NotFromPrimary),
+        Some(resolution) if !collects && !is_planted(Fault::EndedEpochsGoOn) => {
+            Some(RecordRule::EpochEnded(resolution))
+        }
+        _ => None,
+    }
+}
+
+/// The rule that rejects the record's primary, if any. The role passes from the recorded primary to another
+/// region only by a signed handover or by a resolution.
+fn classify_owner<'a>(state: &State, view: &RecordView<'_>, copy: &'a MultiRegion) -> Option<RecordRule<'a>> {
+    let next = &view.record.stamp.epoch;
+    if !links(state, state.believed_epoch(copy), next, view.proofs) {
+        return Some(RecordRule::UnlinkedEpoch(&copy.epoch));
+    }
+    let is_promised = !holder_may_be_at(&copy.epoch, next) && next.counter <= copy.epoch_promised;
+    is_promised.then_some(RecordRule::EpochPromised)
+}
+
+/// Whether this copy is claiming, and therefore accepts the sender's record from an ended epoch.
+fn collects_ended_records(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
+    let Some((own, copy)) = present_succession(state, key).zip(key.multi_region.as_ref()) else {
+        return false;
+    };
+    // This copy yielded earlier, so another may have taken the role. A region that does not know that it was
+    // lost sends no proof of possession, and would count this receipt for a change that the new primary
+    // lacks.
+    let ended_by = state.ended_by(&view.record.stamp.epoch);
+    let is_late = ended_by.is_some_and(|ended| ended <= own.yielded_before);
+    let may_hold = view.has_copy || (is_known_to_hold(copy, view.from) && !is_late);
+    state.claim_status(key) == ClaimStatus::Claiming && (may_hold || is_confirmed_by(view, key, copy))
+}
+
+/// Whether this copy stores the materials of a record that is older than its own.
+fn merges_lost_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
+    let collects = match state.claim_status(key) {
+        ClaimStatus::Claiming => true,
+        ClaimStatus::Responding | ClaimStatus::Querying => false,
+        ClaimStatus::NotStarted => {
+            // Only this region's former incarnation may have known of the sender's replica.
+            let is_newer = knows_more(state, copy, &view.record.stamp);
+            let proves_copy = (view.has_copy && state.has_level(NEW_LIFE_LEVEL))
+                || (lacks_material(state, key) && is_newer);
+            state.has_role(key) && (proves_copy || copy.replicas.contains_key(view.from))
+        }
+    };
+    collects && view.is_of_lost_region(state) && takes_materials(state, key)
+}
+
+/// Whether this copy stores the materials of a record from the other side of a split brain.
+fn merges_split_brain_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
+    state.is_orphan(copy)
+        && state.is_unfenced()
+        && takes_materials(state, key)
+        && view.is_of_lost_region(state)
+        && state.has_level(GIVEN_UP_LEVEL)
+}
+
+/// Whether this region has a material of the key that the record does not list.
+fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
+    let is_listed = |id: MaterialId| view.known_materials.iter().any(|known| known.material_id == id);
+    state
+        .materials_of(view.key, 0)
+        .any(|held| !is_listed(held.material_id))
+}
+
+/// Whether this copy follows a primary only once that has got all materials from here: an orphan that had the role itself, and one from a
+/// backup, since that of the primary may have been older.
+fn tells_first(state: &State, view: &RecordView<'_>, copy: &MultiRegion) -> bool {
+    let is_member = state.is_council_member();
+    let had_role = state.is_orphan(copy) && copy.role == Role::Primary;
+    // A region behind the fence will be readmitted, and can tell it then.
+    let can_tell = is_member || state.check_fence().is_err();
+    let is_restored =
+        state.copy_status(copy) == CopyStatus::RestoredPrimaryLost && state.has_level(FOUNDING_LEVEL);
+    (had_role && is_member) || (is_restored && can_tell && !view.is_of_lost_region(state))
+}
+
+/// Whether a copy from a backup takes the sender's word for what came after: it shows the key's material. Where there was none then, it
+/// can only speak of later changes by the same primary.
+fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
+    let same_primary = view.is_reported() && view.record.stamp.epoch.region == copy.epoch.region;
+    let goes_on = key.current_material.is_none() && same_primary;
+    copy.unconfirmed && (view.has_copy || goes_on)
+}
+
+fn has_ended(state: &State, view: &RecordView<'_>) -> bool {
+    let ended = |tombstone: &Arc<Tombstone>| tombstone.incarnation == view.replica_incarnation;
+    state.tombstone(&view.key).is_some_and(ended) && !is_planted(Fault::TombstonesAreIgnored)
+}

@@ -1,0 +1,265 @@
+//! A replica that was given up: its key goes on as if it were not there, also when the key is deleted. Should that copy be there after
+//! all, it is told, and ends after a waiting period in which an operator may object.
+
+use crate::feature_level::FORGOTTEN_LEVEL;
+use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
+use crate::model::key::{Deletion, Key, KeyName};
+use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, Role, ShipmentBody, Tombstone};
+use crate::model::protocol_text::{RetryReason, StoredReason};
+use crate::model::recovery::Abandonment;
+use crate::model::rows::{Region, Row, RowKey};
+use crate::multi_region::keys::epoch_chain::links;
+use crate::multi_region::keys::incoming::refused;
+use crate::multi_region::keys::replica_set::{leave_primary_role, remove_replica, standing_of};
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::multi_region::outbox::{mark_dirty, push_back};
+use crate::named_rules::named_rules;
+use crate::rules::keys::count_authz_change;
+use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
+use crate::{Changes, State};
+use std::sync::Arc;
+
+/// Takes a replica out of the set of a key for which this region decides, and remembers to tell it.
+pub(crate) fn abandon_replica(
+    state: &State,
+    changes: &mut Changes,
+    region: &Region,
+    held: &Key,
+    gone: &RegionName,
+    time: Timestamp,
+) {
+    let mut key = held.clone();
+    let Some(copy) = &mut key.multi_region else {
+        return;
+    };
+    let Some(replica) = copy.replicas.get(gone) else {
+        return;
+    };
+    // As long as an earlier one there has not been told, this one was never made.
+    copy.abandoned.entry(gone.clone()).or_insert(replica.incarnation);
+    // It can be made again.
+    if copy.lost_copies.len() < REPLICAS_PER_KEY_MAX {
+        copy.lost_copies.insert(gone.clone());
+    }
+    remove_replica(state, changes, region, &key, gone, time);
+    mark_dirty(state, changes, gone, key.name.into());
+}
+
+/// What a region is told that had a replica which was given up.
+pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName) -> Option<ShipmentBody<S>> {
+    let copy = state.key(key).map(|key| key.multi_region.as_ref());
+    let (incarnation, stamp, proofs) = match copy {
+        Some(copy) => {
+            let copy = copy.filter(|copy| copy.role == Role::Primary)?;
+            (copy.abandoned.get(peer)?, copy.stamp(), &copy.proofs)
+        }
+        None => {
+            let tombstone = state.tombstone(key)?;
+            let life = tombstone.abandoned.get(peer)?;
+            (life, tombstone.stamp.clone(), &tombstone.proofs)
+        }
+    };
+    Some(ShipmentBody::Abandoned(Box::new(Abandonment {
+        incarnation: *incarnation,
+        stamp,
+        proofs: proofs.clone(),
+    })))
+}
+
+named_rules! {
+    /// How a region responds to a notice that its replica was abandoned, or that the key was deleted.
+    pub(crate) enum NoticeRule<'a> {
+        /// This region has no copy. Write a tombstone unless a newer one exists, and reply `Gone`.
+        NoCopy,
+        /// The notice names another incarnation than the copy here. Reply `Gone`, and keep the copy.
+        OtherIncarnation,
+        /// The copy's record is newer than the notice. Reply `Stale`.
+        Outdated(RecordStamp),
+        /// The sender does not hold the notice's epoch, that epoch's resolution is unknown here, or no proofs
+        /// lead to it. Refuse.
+        SenderNotPrimary,
+        /// This copy offered the primary role, and the notice shows that the offer was taken. Become a
+        /// replica, schedule the copy's deletion, and reply `Gone`.
+        HandoverWasTaken(&'a Key, &'a Epoch),
+        /// This copy is the primary, and no resolution has ended its epoch. Refuse.
+        PrimaryHere,
+        /// No other rule applies. Schedule the copy's deletion, keeping any existing schedule, and reply
+        /// `Gone`.
+        ScheduleDeletion(&'a Key),
+    }
+}
+
+fn classify_notice<'a>(
+    state: &'a State,
+    from: &RegionName,
+    key: &KeyName,
+    notice: &Abandonment,
+) -> NoticeRule<'a> {
+    let held = state
+        .key(key)
+        .and_then(|key| Some((key, key.multi_region.as_ref()?)));
+    let Some((held, copy)) = held else {
+        return NoticeRule::NoCopy;
+    };
+    if notice.incarnation != copy.incarnation && notice.incarnation != Incarnation::UNKNOWN {
+        return NoticeRule::OtherIncarnation;
+    }
+    if notice.stamp < copy.stamp() {
+        return NoticeRule::Outdated(copy.stamp());
+    }
+    let next = &notice.stamp.epoch;
+    let is_known = next.generation() <= state.generation();
+    if next.region != *from || !is_known || !links(state, state.believed_epoch(copy), next, &notice.proofs) {
+        return NoticeRule::SenderNotPrimary;
+    }
+    if copy.role == Role::Primary && state.ended_by(&copy.epoch).is_none() {
+        return match copy.handover.as_ref().map(|handover| &handover.epoch) {
+            Some(offered) if offered <= next && state.has_level(FORGOTTEN_LEVEL) => {
+                NoticeRule::HandoverWasTaken(held, offered)
+            }
+            _ => NoticeRule::PrimaryHere,
+        };
+    }
+    NoticeRule::ScheduleDeletion(held)
+}
+
+/// Responds to a notice from the region `from`, as its [`NoticeRule`] prescribes.
+pub(crate) fn accept_abandonment(
+    state: &State,
+    from: &RegionName,
+    key: &KeyName,
+    notice: &Abandonment,
+    time: Timestamp,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let rule = classify_notice(state, from, key, notice);
+    rule.mark_reached();
+    match rule {
+        NoticeRule::Outdated(stamp) => return AcceptOutcome::Stale { stamp },
+        NoticeRule::SenderNotPrimary => {
+            return refused(format!("{from} is not known here to decide for the key"));
+        }
+        NoticeRule::PrimaryHere => return refused("this copy is the primary"),
+        NoticeRule::NoCopy => bury(state, key, notice, changes),
+        NoticeRule::OtherIncarnation => {}
+        NoticeRule::HandoverWasTaken(held, offered) => {
+            let mut key = held.clone();
+            finish_move(changes, &mut key, offered, time);
+            schedule_deletion(changes, held, key, time);
+        }
+        NoticeRule::ScheduleDeletion(held) => schedule_deletion(changes, held, held.clone(), time),
+    }
+    AcceptOutcome::Gone {
+        incarnation: notice.incarnation,
+    }
+}
+
+/// Writes `key`, the updated form of `held`, with its deletion scheduled.
+fn schedule_deletion(changes: &mut Changes, held: &Key, mut key: Key, time: Timestamp) {
+    if held.deletion.is_none() {
+        key.deletion = Some(Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time));
+    }
+    if key != *held {
+        count_authz_change(held, &mut key);
+        changes.put(Row::Key(Arc::new(key)));
+    }
+}
+
+/// The role that this copy offered was taken. No record will say so, since it was given up before one arrived.
+fn finish_move(changes: &mut Changes, key: &mut Key, offered: &Epoch, time: Timestamp) {
+    let before = key.multi_region.clone();
+    leave_primary_role(changes, key, time);
+    let Some((copy, before)) = key.multi_region.as_mut().zip(before) else {
+        return;
+    };
+    let others = before
+        .replicas
+        .iter()
+        .filter(|(region, _)| **region != offered.region);
+    let others = others.map(|(region, replica)| (region, replica.incarnation));
+    let lives = others.chain([(&before.epoch.region, before.incarnation)]);
+    copy.replicas = standing_of(lives, &before.excluded());
+    copy.epoch = offered.clone();
+    copy.epoch_promised = copy.epoch_promised.max(offered.counter);
+    copy.proofs = before.proofs;
+}
+
+/// That life does not begin any more, either: the record that makes it may still be on its way.
+fn bury(state: &State, key: &KeyName, told: &Abandonment, changes: &mut Changes) {
+    let before = state.tombstone(key);
+    if before.is_none_or(|before| before.stamp < told.stamp) {
+        changes.put(Row::Tombstone(Arc::new(Tombstone {
+            key: *key,
+            incarnation: told.incarnation,
+            stamp: told.stamp.clone(),
+            tell: None,
+            deleted_at: state.log_time(),
+            abandoned: before.map(|before| before.abandoned.clone()).unwrap_or_default(),
+            proofs: before.map(|before| before.proofs.clone()).unwrap_or_default(),
+        })));
+    }
+}
+
+named_rules! {
+    /// How a region applies the receipt for a pending notice.
+    pub(crate) enum NoticeReceiptRule {
+        /// The peer replied `Gone`. Remove the notice.
+        Acknowledged,
+        /// The peer refused a notice that the key was deleted. Remove the notice: a region whose version does
+        /// not support it has no copy that would survive.
+        DeletionNoticeRefused,
+        /// The peer refused a notice of abandonment. Retry after a back-off.
+        Refused,
+        /// The peer gave another reply, such as `Stale`. Retry after a back-off.
+        NotAccepted,
+    }
+}
+
+fn classify_notice_receipt(receipt: &Receipt) -> NoticeReceiptRule {
+    match &receipt.outcome {
+        AcceptOutcome::Gone { .. } => NoticeReceiptRule::Acknowledged,
+        AcceptOutcome::Refused { .. } if receipt.incarnation == Incarnation::ALL => {
+            NoticeReceiptRule::DeletionNoticeRefused
+        }
+        AcceptOutcome::Refused { .. } => NoticeReceiptRule::Refused,
+        _ => NoticeReceiptRule::NotAccepted,
+    }
+}
+
+/// Applies the receipt for a pending notice, as its [`NoticeReceiptRule`] prescribes.
+pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
+    let rule = classify_notice_receipt(receipt);
+    rule.mark_reached();
+    let reason = match rule {
+        NoticeReceiptRule::Acknowledged | NoticeReceiptRule::DeletionNoticeRefused => {
+            return remove_notice(state, &receipt.key, &receipt.from, changes);
+        }
+        NoticeReceiptRule::Refused => StoredReason::from_receipt(receipt),
+        NoticeReceiptRule::NotAccepted => RetryReason::AbandonmentNotAccepted.into(),
+    };
+    push_back(state, &receipt.from, &receipt.key.into(), reason, changes);
+}
+
+fn remove_notice(state: &State, name: &KeyName, from: &RegionName, changes: &mut Changes) {
+    let mut is_replica = false;
+    if let Some(key) = state.key(name) {
+        let mut key = key.as_ref().clone();
+        if let Some(copy) = &mut key.multi_region {
+            copy.abandoned.remove(from);
+            // One that was asked for anew is told next.
+            is_replica = copy.replicas.contains_key(from);
+        }
+        // That region takes nothing more that is as old as the end of the former replica.
+        match is_replica {
+            true => drop(shared_change(state, changes, key)),
+            false => changes.put(Row::Key(Arc::new(key))),
+        }
+    } else if let Some(tombstone) = state.tombstone(name) {
+        let mut tombstone = tombstone.as_ref().clone();
+        tombstone.abandoned.remove(from);
+        changes.put(Row::Tombstone(Arc::new(tombstone)));
+    }
+    if !is_replica {
+        changes.remove(RowKey::Outbox(from.clone(), (*name).into()));
+    }
+}

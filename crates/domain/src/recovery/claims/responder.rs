@@ -1,0 +1,195 @@
+//! Responds to another region's claim.
+
+use super::claim_rules::{ClaimRule, classify_claim};
+use crate::fault_injection::{Fault, is_planted};
+use crate::feature_level::ASIDE_LEVEL;
+use crate::limits::REPLICAS_PER_KEY_MAX;
+use crate::model::key::{Key, KeyName};
+use crate::model::multi_region::{AcceptOutcome, MultiRegion, Replica, ReplicaPhase};
+use crate::model::recovery::{Claim, Succession};
+use crate::model::rows::{Region, Row};
+use crate::multi_region::keys::incoming::{refused, refused_as_unlinked};
+use crate::multi_region::keys::materials::forget_holdings;
+use crate::multi_region::keys::replica_set::standing_of;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::multi_region::outbox::mark_dirty;
+use crate::state::copies::present_succession;
+use crate::vocabulary::{Incarnation, RegionName};
+use crate::{Changes, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl Claim {
+    /// Refuses a claim that names another resolution than the newest one here that declared a region lost.
+    pub(crate) fn check_resolution(&self, state: &State) -> Result<(), AcceptOutcome> {
+        match self.resolution == state.generation() {
+            true => Ok(()),
+            false => Err(wrong_resolution(state, self)),
+        }
+    }
+}
+
+fn wrong_resolution(state: &State, claim: &Claim) -> AcceptOutcome {
+    refused(format!(
+        "resolution {} is the newest here that names lost regions, not {}",
+        state.generation(),
+        claim.resolution
+    ))
+}
+
+/// Responds to a claim from the region `from`, as its [`ClaimRule`] prescribes.
+pub(crate) fn answer_claim(
+    state: &State,
+    region: &Region,
+    from: &RegionName,
+    name: &KeyName,
+    claim: &Claim,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let rule = classify_claim(state, region, from, name, claim);
+    rule.mark_reached();
+    let own = &region.name;
+    let yielded = |incarnation| AcceptOutcome::Yielded {
+        resolution: state.generation(),
+        incarnation,
+        signature: Arc::from([]),
+    };
+    let held = state
+        .key(name)
+        .and_then(|key| Some((key, key.multi_region.as_ref()?)));
+    match (rule, held) {
+        (ClaimRule::WrongResolution, _) => wrong_resolution(state, claim),
+        (ClaimRule::NotMember, _) => refused(format!("{from} is no member of the council")),
+        (ClaimRule::Fenced, _) => refused(format!("{own} is fenced, and has no say")),
+        (ClaimRule::NoCopy, _) => yielded(Incarnation::UNKNOWN),
+        (ClaimRule::KeyDeleted | ClaimRule::RestoredNotWanted | ClaimRule::CopyNotProven, _) => {
+            AcceptOutcome::Gone {
+                incarnation: claim.incarnation,
+            }
+        }
+        // The classifier returns the rules below this one only if a copy exists.
+        (ClaimRule::NotMultiRegion, _) | (_, None) => {
+            refused("the key id is taken by a key that is not multi-Region")
+        }
+        (
+            ClaimRule::RestoredNotPrimary
+            | ClaimRule::RestoredClaimOutdated
+            | ClaimRule::ReturnedNotPrimary
+            | ClaimRule::ReturnedUnknown,
+            Some((_, copy)),
+        ) => AcceptOutcome::Stale { stamp: copy.stamp() },
+        (ClaimRule::RestoredHasMaterials | ClaimRule::ReturnedHasMaterials, Some((_, copy))) => {
+            AcceptOutcome::MaterialsWanted {
+                incarnation: copy.incarnation,
+            }
+        }
+        (ClaimRule::RestoredConfirmed, Some((_, copy))) => {
+            mark_dirty(state, changes, from, (*name).into());
+            AcceptOutcome::Stale { stamp: copy.stamp() }
+        }
+        (ClaimRule::RestoredReplacesReplica, Some((held, copy))) => {
+            replace_replica(state, held, from, claim, changes);
+            AcceptOutcome::Stale { stamp: copy.stamp() }
+        }
+        (ClaimRule::ReturnedRejoins, Some((held, copy))) => {
+            rejoin_replica(state, held, copy, from, claim, changes);
+            AcceptOutcome::Stale { stamp: copy.stamp() }
+        }
+        (ClaimRule::NoPrimaryYet | ClaimRule::ResponderWillClaim, _) => {
+            refused("nobody has taken the primary role yet")
+        }
+        (ClaimRule::NewerHere, _) => refused(format!("{own} has newer changes of the key")),
+        (ClaimRule::SendNewerRecord, Some((held, _))) => {
+            mark_dirty(state, changes, from, (*name).into());
+            write_succession(state, held, changes, |succession| {
+                succession.behind.insert(from.clone(), claim.incarnation);
+            });
+            refused(format!("{own} has newer changes of the key, and sends them"))
+        }
+        (ClaimRule::UnlinkedEpoch, Some((_, copy))) => refused_as_unlinked(&copy.epoch, &claim.stamp.epoch),
+        (ClaimRule::PrimaryNotLost, _) => {
+            let holder = &claim.stamp.epoch.region;
+            refused(format!("{holder} holds the primary role, and is not lost"))
+        }
+        (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} goes before {from}")),
+        (ClaimRule::Yield, Some((held, copy))) => {
+            if !is_planted(Fault::YieldsAreForgotten) {
+                write_succession(state, held, changes, |succession| {
+                    succession.yielded_to.insert(from.clone());
+                });
+            }
+            yielded(copy.incarnation)
+        }
+    }
+}
+
+/// Records a returned claimant as a replica of the primary `held`, and queues the record for it.
+fn rejoin_replica(
+    state: &State,
+    held: &Key,
+    copy: &MultiRegion,
+    from: &RegionName,
+    claim: &Claim,
+    changes: &mut Changes,
+) {
+    let mut key = held.clone();
+    if let Some(copy) = &mut key.multi_region {
+        // Those that a lost primary has asked for when nobody else heard it.
+        let epoch = &claim.stamp.epoch;
+        let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
+        let told = claim.replicas.iter().filter(|_| was_primary);
+        // A restored region could not say that such a life has ended since. What it has, it asks about itself.
+        let told = told.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
+        let mut lives: BTreeMap<RegionName, Incarnation> =
+            told.map(|(name, life)| (name.clone(), *life)).collect();
+        lives.insert(from.clone(), claim.incarnation);
+        lives.retain(|region, _| {
+            let held = copy.replicas.get(region);
+            // Asked for anew by somebody who did not know of the copy that is there.
+            let is_unmade = |replica: &Replica| {
+                region == from && replica.phase == ReplicaPhase::Creating && state.has_level(ASIDE_LEVEL)
+            };
+            let is_new =
+                held.is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_unmade(replica));
+            is_new && state.peer(region).is_some()
+        });
+        let new = lives.iter().map(|(name, life)| (name, *life));
+        for (region, replica) in standing_of(new, &BTreeSet::new()) {
+            if copy.replicas.len() < REPLICAS_PER_KEY_MAX || copy.replicas.contains_key(&region) {
+                copy.replicas.insert(region, replica);
+            }
+        }
+    }
+    if key != *held {
+        shared_change(state, changes, key);
+    } else if copy
+        .replicas
+        .get(from)
+        .is_some_and(|replica| replica.incarnation == claim.incarnation)
+    {
+        mark_dirty(state, changes, from, held.name.into());
+    }
+}
+
+/// Records a restored copy as the replica in its region, in place of a later one that was lost.
+fn replace_replica(state: &State, held: &Key, from: &RegionName, claim: &Claim, changes: &mut Changes) {
+    let mut key = held.clone();
+    if let Some(copy) = &mut key.multi_region {
+        let excluded = copy.excluded();
+        copy.replicas
+            .extend(standing_of([(from, claim.incarnation)], &excluded));
+    }
+    forget_holdings(state, changes, held, from);
+    shared_change(state, changes, key);
+}
+
+fn write_succession(state: &State, held: &Key, changes: &mut Changes, change: impl FnOnce(&mut Succession)) {
+    let mut key = held.clone();
+    let begun = present_succession(state, held).cloned();
+    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
+    change(&mut succession);
+    if let Some(copy) = &mut key.multi_region {
+        copy.succession = Some(succession);
+    }
+    changes.put(Row::Key(Arc::new(key)));
+}

@@ -1,0 +1,221 @@
+//! What becomes of keys whose primary's region is lost.
+//!
+//! A resolution of the council names the regions that are lost, and an order of succession. It ends every epoch of theirs that is
+//! of an earlier generation: whoever holds the resolution takes nothing more from such an epoch, so that what is known of it among
+//! the other regions cannot grow. A copy that is left behind, an orphan, may then claim the primary role. It gets it when every
+//! member that is not lost has yielded: each has said, and has written down before, that it knows nothing newer of this key and
+//! will not take the role itself under this resolution. So at most one takes it, at the first epoch of the resolution's
+//! generation, whatever the order was; the order only says who goes first.
+//!
+//! A lost region that returns adopts the resolution, too, and finds orphans of its own. It claims them like the others, after
+//! them: where another copy has taken the role, that one answers, and ships its record.
+
+use crate::council::electors::goes_before;
+use crate::model::key::{Key, KeyName};
+use crate::model::multi_region::{MultiRegion, RecordId};
+use crate::model::rows::{Refusal, Region};
+use crate::multi_region::keys::materials::forget_holdings;
+use crate::multi_region::keys::replica_set::remove_replica;
+use crate::multi_region::keys::rotation::{complete_rotation_if_held, is_held_where_needed};
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::named_rules::named_rules;
+use crate::recovery::claims::claimant::claim;
+use crate::recovery::claims::eligibility::{can_take, may_claim, would_take_role};
+use crate::state::LossStatus;
+use crate::state::copies::last_holders;
+use crate::vocabulary::{RegionName, Timestamp, first_counter};
+use crate::{Changes, State};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// How often the heir may refuse an account or access key of this region before nobody waits for that any more.
+const REFUSALS_WAITED_FOR: u32 = 8;
+
+/// The same where the heir holds the row as a lost home's, and would take it a second time: some two hours.
+const LEARNING_WAITED_FOR: u32 = 32;
+
+impl State {
+    /// Whether this region has nothing to do any more under the newest resolution on a loss: it looks for no primary role, and has
+    /// told the heir of all that has its home here, above all of what it has taken over under an earlier one.
+    pub fn has_settled(&self) -> bool {
+        let due = self
+            .heir()
+            .into_iter()
+            .flat_map(|heir| self.outbox_of(heir, None));
+        // One that has been refused for minutes is no matter of this loss.
+        let is_waited_for = |refusal: &Refusal| match refusal.reason.is_report_pending() {
+            true => refusal.count < LEARNING_WAITED_FOR,
+            false => refusal.count < REFUSALS_WAITED_FOR,
+        };
+        let due = due.filter(|row| row.refusal.as_ref().is_none_or(is_waited_for));
+        let mut due = due.filter_map(|row| match row.record {
+            RecordId::Identity(id) => self.home_row(id),
+            RecordId::Key(_) => None,
+        });
+        !self.seeks_primary_roles() && due.all(|row| self.has_lost_home(row.home(), row.revision()))
+    }
+
+    /// Orphans here, in the order of ids.
+    pub fn orphans(&self) -> impl Iterator<Item = &Arc<Key>> {
+        let held = self.losses().flat_map(|loss| {
+            let ended = first_counter(loss.resolutions.last().copied().unwrap_or(0));
+            let first = (loss.region.clone(), 0, KeyName::FIRST);
+            let last = (loss.region.clone(), ended, KeyName::FIRST);
+            self.derived.keys_by_holder.range(first..last)
+        });
+        let held = held.map(|(_, _, name)| name);
+        let names: BTreeSet<&KeyName> = held.chain(&self.derived.unconfirmed).collect();
+        let keys = names.into_iter().filter_map(|name| self.key(name));
+        keys.filter(|key| key.multi_region.as_ref().is_some_and(|copy| self.is_orphan(copy)))
+    }
+
+    /// Orphans here for which this region has not asked yet.
+    pub fn to_be_claimed(&self) -> impl Iterator<Item = &Arc<Key>> {
+        self.orphans().filter(|key| may_claim(self, key))
+    }
+
+    /// Copies here that have no primary, or would have none without these regions, behind a key in the order of ids; and whether
+    /// the state of each allows it the role.
+    pub fn orphans_without(
+        &self,
+        lost: &[RegionName],
+        after: Option<KeyName>,
+    ) -> impl Iterator<Item = (KeyName, bool)> {
+        let holders: BTreeSet<&RegionName> = self.losses().map(|loss| &loss.region).chain(lost).collect();
+        let would_be = |copy: &MultiRegion| {
+            self.is_orphan(copy) || last_holders(copy).any(|region| lost.contains(region))
+        };
+        let mut copies = BTreeSet::new();
+        for region in holders {
+            let first = (region.clone(), 0, KeyName::FIRST);
+            let held = self.derived.keys_by_holder.range(first..);
+            for (_, _, name) in held.take_while(|(holder, ..)| holder == region) {
+                let key = self.key(name).filter(|_| after.is_none_or(|after| *name > after));
+                // One that was destroyed once waits for nobody.
+                let key = key.filter(|key| !key.was_destroyed());
+                let copy = key.and_then(|key| Some((key, key.multi_region.as_ref()?)));
+                if let Some((key, _)) = copy.filter(|(_, copy)| would_be(copy)) {
+                    copies.insert((*name, can_take(self, key)));
+                }
+            }
+        }
+        copies.into_iter()
+    }
+
+    /// Keys here, decided by this region, that the loss of another one holds up. Looks at all keys.
+    pub fn held_up_by_loss(&self) -> impl Iterator<Item = &Arc<Key>> {
+        self.keys().filter(|key| is_held_up(self, key))
+    }
+
+    /// Whether this region has any orphan whose primary it may still become.
+    pub fn seeks_primary_roles(&self) -> bool {
+        self.orphans().any(|key| would_take_role(self, key))
+    }
+
+    /// The members of the council that go before this region in the order of succession and are not lost.
+    pub fn go_before(&self) -> Vec<&RegionName> {
+        let Some((region, newest)) = self.region().zip(self.newest_loss()) else {
+            return Vec::new();
+        };
+        let members = self.council().iter().map(|member| &member.region);
+        members
+            .filter(|member| !newest.motion.leaves_out(member) && goes_before(newest, member, &region.name))
+            .collect()
+    }
+}
+
+/// Whether this region decides for the key, and either a rotation waits for lost regions only, or a replica that has not been made
+/// was asked for before the newest loss, or a lost region may have taken the role, too.
+fn is_held_up(state: &State, key: &Key) -> bool {
+    let Some(copy) = key.multi_region.as_ref().filter(|_| state.decides(key)) else {
+        return false;
+    };
+    let pending = key.rotation.pending.as_ref();
+    let prepared = pending.and_then(|pending| state.material(&key.name, &pending.material_id));
+    let rotates = prepared.is_some_and(|material| is_held_where_needed(state, copy, material));
+    let is_old = copy.epoch.generation() < state.generation();
+    if is_old && state.is_unfenced() {
+        return true;
+    }
+    if dismissed_replica(state, copy).is_some() {
+        return true;
+    }
+    rotates || (is_old && copy.replicas.values().any(|replica| replica.creation.is_some()))
+}
+
+/// A replica in a region that was lost and then dismissed from the council: it is not waited for any more.
+fn dismissed_replica<'a>(state: &State, copy: &'a MultiRegion) -> Option<&'a RegionName> {
+    let mut replicas = copy.replicas.keys();
+    replicas.find(|region| state.loss_status(region) == LossStatus::Dismissed)
+}
+
+named_rules! {
+    /// What `SettleLoss` does with one key.
+    pub(crate) enum FailoverRule<'a> {
+        /// The copy is an orphan, and its claim has not started or can advance. Send the claim.
+        Claim,
+        /// This region is the primary, and a replica's region was dismissed while lost. Remove that replica.
+        RemoveDismissedReplica(&'a RegionName),
+        /// This region is the primary, and the loss blocks a rotation or a requested replica, or the loss was
+        /// declared without a majority. Complete the rotation if possible, and move to the new generation.
+        ResumePrimary,
+        /// The key needs nothing. Change nothing.
+        Unaffected,
+    }
+}
+
+fn classify_key<'a>(state: &State, key: &'a Key) -> FailoverRule<'a> {
+    let Some(copy) = &key.multi_region else {
+        return FailoverRule::Unaffected;
+    };
+    if state.is_orphan(copy) {
+        return match may_claim(state, key) {
+            true => FailoverRule::Claim,
+            false => FailoverRule::Unaffected,
+        };
+    }
+    match dismissed_replica(state, copy) {
+        Some(dismissed) if state.decides(key) => FailoverRule::RemoveDismissedReplica(dismissed),
+        _ if is_held_up(state, key) => FailoverRule::ResumePrimary,
+        _ => FailoverRule::Unaffected,
+    }
+}
+
+/// Applies the newest loss to one key, as its [`FailoverRule`] prescribes.
+pub(crate) fn fail_over_key(
+    state: &State,
+    region: &Region,
+    key: &Key,
+    time: Timestamp,
+    changes: &mut Changes,
+) {
+    let rule = classify_key(state, key);
+    rule.mark_reached();
+    match rule {
+        FailoverRule::Claim => claim(state, region, key, time, changes),
+        FailoverRule::RemoveDismissedReplica(dismissed) => {
+            remove_replica(state, changes, region, key, dismissed, time)
+        }
+        FailoverRule::ResumePrimary => resume_after_loss(state, key, time, changes),
+        FailoverRule::Unaffected => {}
+    }
+}
+
+fn resume_after_loss(state: &State, held: &Key, time: Timestamp, changes: &mut Changes) {
+    // A region that was declared lost without a majority may have dropped materials that it had acknowledged.
+    let newest = state.newest_loss().filter(|newest| newest.motion.is_unfenced());
+    let copy = held.multi_region.as_ref();
+    if let Some(newest) = newest
+        && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())
+    {
+        for lost in &newest.motion.lost {
+            forget_holdings(state, changes, held, lost);
+        }
+    }
+    let mut key = held.clone();
+    complete_rotation_if_held(state, changes, &mut key, time);
+    if let Some(copy) = &mut key.multi_region {
+        copy.join_generation(state.generation());
+    }
+    shared_change(state, changes, key);
+}
