@@ -7,3 +7,4 @@ pub(crate) mod failover;
 pub(crate) mod failover_runbook;
 pub(crate) mod interrupted_operations;
 pub(crate) mod preparation;
+pub(crate) mod runbooks;

@@ -19,7 +19,7 @@ fn acknowledge(cluster: &Cluster, node: &str) -> anyhow::Result<String> {
     cluster.kmsctl(&["audit", "acknowledge-loss", node, "--reason", "INC-7"])
 }
 
-/// Exports the trails, and verifies the file under the present key of the region.
+/// Exports the trails, and verifies the file with the region's current public key.
 fn verify_export(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow::Result<()> {
     let out = cluster.folder().join(name).display().to_string();
     let report = kmsctl_json(
@@ -53,7 +53,7 @@ async fn history_survives_removal_and_restore() -> anyhow::Result<()> {
         Ok(keys.iter().map(count).collect())
     };
 
-    // Node 1 answers the command itself, and node 2 keeps its trail.
+    // Node 1 handles its own removal, and node 2 keeps its trail.
     remove_node(&cluster, &nodes[0]).await?;
     cluster.kill(&nodes[0])?;
     cluster.forget_node(&nodes[0])?;

@@ -1,4 +1,4 @@
-//! Neither damage to the files of a running node nor a flood of calls loses records unnoticed.
+//! Records are never lost undetected, whether a running node's files are damaged or requests flood the trail.
 
 use super::{REGION, SOON, export, findings, only_segment, search};
 use crate::operating::logging::gauge;
@@ -41,7 +41,7 @@ async fn files_damaged_under_a_running_node_are_reported() -> anyhow::Result<()>
             .max()
             .unwrap();
         damage(&active)?;
-        // The first damage is found without any call.
+        // An idle node detects the damage too.
         if count == 1 {
             until("a new segment", SOON, || async { only_segment(&folder) }).await?;
         }
@@ -131,7 +131,7 @@ async fn a_flood_of_calls_evicts_no_change() -> anyhow::Result<()> {
     let exported = export(&cluster, "flooded.jsonl", &[])?;
     assert!(exported.iter().any(|event| event.event_name == "CreateKey"));
 
-    // The main trail vouches for the chain of changes.
+    // The main trail refers to the chain of changes, so deleting that chain is detected.
     cluster.stop(&node)?;
     fs::remove_dir_all(cluster.node(&node).data().join("audit/changes"))?;
     cluster.start(&node)?;

@@ -1,12 +1,13 @@
-//! A region is backed up while it works, loses all its disks, and begins anew from the backup. Until it has heard what it missed it uses
-//! no key; what others know of the time since then holds.
+//! Backup and restore. A restored region is fenced until it has caught up, and then has the changes that its
+//! peers know of.
 
+mod creation;
 mod drill;
 mod fence;
-mod making;
 mod old_disks;
 mod released;
-mod revocations;
+pub(crate) mod revocations;
+mod runbook;
 mod without_majority;
 
 use crate::clients::rust_sdk::client;
@@ -35,15 +36,15 @@ use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-const PAGE: &str = include_str!("../../../docs/operations/backups.md");
+const RUNBOOK: &str = include_str!("../../../docs/runbooks/lost-disks.md");
 
 const LOST: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
 
-/// An account that has its home in the region that is lost.
+/// An account whose home is the lost region.
 const TENANT: &str = "444455556666";
 
-/// Eight days.
+/// Eight days, which is longer than the shortest waiting period of a deletion.
 const PAST_DELETION_MS: u64 = 8 * 24 * HOUR_MS;
 
 const HOUR_MS: u64 = 3_600 * 1_000;
@@ -55,8 +56,8 @@ fn json(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<V
 
 fn back_up(cluster: &Cluster, region: &str, name: &str) -> anyhow::Result<(String, Value)> {
     let file = cluster.folder().join(name).display().to_string();
-    let made = json(cluster, region, &["backup", "create", "--out", &file])?;
-    Ok((file, made["Backup"].clone()))
+    let created = json(cluster, region, &["backup", "create", "--out", &file])?;
+    Ok((file, created["Backup"].clone()))
 }
 
 pub(crate) fn kmsd(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
@@ -79,29 +80,55 @@ fn kmsd_with(
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// The region begins anew on one node with a new id, from what `source` names; its former nodes are gone.
+/// Replaces the region's nodes by one new node, and restores it. `source` is the flag and path for `kmsd
+/// restore`.
 async fn restore(cluster: &mut Cluster, region: &str, source: [&str; 2]) -> anyhow::Result<NodeName> {
     let first = plan_first(cluster, region)?;
     restore_on(cluster, region, &first, source).await?;
     Ok(first)
 }
 
-/// The configuration of the first node of a region that begins anew.
+pub(crate) fn raft_address(cluster: &Cluster, node: &NodeName) -> String {
+    format!("127.0.0.1:{}", cluster.port(node, Endpoint::Raft))
+}
+
+/// Returns the restore runbook with the configuration and address of `first` in place of the examples.
+fn runbook_for(cluster: &Cluster, first: &NodeName) -> String {
+    let config = cluster.node(first).config().display().to_string();
+    RUNBOOK
+        .replace("/etc/concord/kmsd.toml", &config)
+        .replace("us-1.example.com:7103", &raft_address(cluster, first))
+}
+
+async fn wait_until_unfenced(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
+    until(
+        &format!("the fence of {region} to be lifted"),
+        SETTLED,
+        || async {
+            let fence = json(cluster, region, &["region", "unfence", "--dry-run"])?;
+            anyhow::ensure!(fence["Fenced"] == false, "{fence}");
+            Ok(())
+        },
+    )
+    .await
+}
+
+/// Writes the files for the first node of a restored region, and drops the old nodes from the cluster's plan.
 pub(crate) fn plan_first(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
     let old = cluster.nodes_of(region);
     let first = cluster.plan_node(region)?;
-    // What others are told to call is what is there now.
+    // Advertise only the new node to the peers.
     let config = cluster.node(&first).config();
     let text = std::fs::read_to_string(&config)?;
     let own = format!(
         "\"https://127.0.0.1:{}\"",
-        cluster.port(&first, kms_tests::cluster::Endpoint::Replication)
+        cluster.port(&first, Endpoint::Replication)
     );
     let is_list = |line: &&str| line.starts_with("region_endpoints");
     let line = text
         .lines()
         .find(is_list)
-        .context("a node says where its region is")?;
+        .context("the configuration has no region_endpoints")?;
     std::fs::write(
         &config,
         text.replace(line, &format!("region_endpoints = [{own}]")),
@@ -112,7 +139,7 @@ pub(crate) fn plan_first(cluster: &mut Cluster, region: &str) -> anyhow::Result<
     Ok(first)
 }
 
-/// Lays down the region's state there, and starts the node.
+/// Runs `kmsd restore` on `first`, checks that a second restore is rejected, and starts the node.
 pub(crate) async fn restore_on(
     cluster: &Cluster,
     region: &str,
@@ -120,9 +147,8 @@ pub(crate) async fn restore_on(
     source: [&str; 2],
 ) -> anyhow::Result<()> {
     let config = cluster.node(first).config().display().to_string();
-    let address = cluster.address(first, Endpoint::Raft);
-    let address = address.trim_start_matches("https://");
-    let told = kmsd_with(
+    let address = raft_address(cluster, first);
+    let output = kmsd_with(
         cluster,
         cluster.environment(first),
         &[
@@ -130,26 +156,27 @@ pub(crate) async fn restore_on(
             "--config",
             &config,
             "--raft-address",
-            address,
+            &address,
             source[0],
             source[1],
         ],
     )?;
-    assert!(told.contains("It is fenced"), "{told}");
+    assert!(output.contains("It is fenced"), "{output}");
     let again = kmsd(cluster, &["restore", "--config", &config, source[0], source[1]]).unwrap_err();
     assert!(again.to_string().contains("is not empty"), "{again}");
     cluster.start(first)?;
     cluster.region_ready(region).await
 }
 
-/// What a fenced region says to those who want to use a key.
-async fn is_refused(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<()> {
+/// Checks that the region rejects Encrypt and changes because it is fenced, and that its metric shows the
+/// fence.
+async fn check_fenced(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<()> {
     let refused = encrypt(&mut any_kms(cluster, region)?, key, b"x")
         .await
         .unwrap_err();
     let status = refused
         .downcast_ref::<tonic::Status>()
-        .context("the service answers")?;
+        .context("expected a gRPC status")?;
     assert_eq!(exception(status), "KeyUnavailableException");
     assert!(
         status
@@ -166,10 +193,14 @@ async fn is_refused(cluster: &Cluster, region: &str, key: &str) -> anyhow::Resul
     Ok(())
 }
 
-/// The same to callers with an AWS client: by the exception that AWS has for it, with the reason.
-async fn is_refused_over_http(kms: &aws_sdk_kms::Client, key: &str, ciphertext: &[u8]) -> anyhow::Result<()> {
+/// Checks that an AWS client gets KeyUnavailableException, with the fence as the reason.
+async fn check_fenced_over_http(
+    kms: &aws_sdk_kms::Client,
+    key: &str,
+    ciphertext: &[u8],
+) -> anyhow::Result<()> {
     let (text, ciphertext) = (Blob::new("x"), Blob::new(ciphertext));
-    let (encrypted, decrypted, random, rotated, made) = tokio::join!(
+    let (encrypted, decrypted, random, rotated, created) = tokio::join!(
         kms.encrypt().key_id(key).plaintext(text).send(),
         kms.decrypt().ciphertext_blob(ciphertext).send(),
         kms.generate_random().number_of_bytes(32).send(),
@@ -182,10 +213,10 @@ async fn is_refused_over_http(kms: &aws_sdk_kms::Client, key: &str, ciphertext: 
         decrypted.err().map(|error| meta(&error)),
         random.err().map(|error| meta(&error)),
         rotated.err().map(|error| meta(&error)),
-        made.err().map(|error| meta(&error)),
+        created.err().map(|error| meta(&error)),
     ];
     for refused in refusals {
-        let refused = refused.context("a fenced region serves")?;
+        let refused = refused.context("a fenced region served the request")?;
         assert_eq!(refused.code(), Some("KeyUnavailableException"), "{refused:?}");
         let reason = refused.message().unwrap_or_default();
         assert!(
@@ -197,7 +228,7 @@ async fn is_refused_over_http(kms: &aws_sdk_kms::Client, key: &str, ciphertext: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> anyhow::Result<()> {
+async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("backup", &[LOST], 3).await?;
     let credentials = cluster.make_administrator(ACCOUNT).await?;
     let mut kms = any_kms(&cluster, LOST)?;
@@ -214,14 +245,14 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
     kms.schedule_key_deletion(within(request, CALL)).await?;
     cluster.kmsctl(&["--context", LOST, "keys", "disable", &disabled])?;
 
-    // Each is the state of all nodes at its index, whoever is asked while others change it.
+    // A backup has the same state hash as the nodes at its log index.
     let before = cluster.same_state_hash(LOST, SETTLED).await?;
-    let (file, made) = back_up(&cluster, LOST, "first.backup")?;
-    if made["LogIndex"] == before.0 {
-        assert_eq!(made["StateHash"], before.1.as_str());
+    let (file, created) = back_up(&cluster, LOST, "first.backup")?;
+    if created["LogIndex"] == before.0 {
+        assert_eq!(created["StateHash"], before.1.as_str());
     }
     assert_eq!(
-        (&made["Region"], &made["Keys"]),
+        (&created["Region"], &created["Keys"]),
         (&Value::from(LOST), &Value::from(3))
     );
     let taken = cluster.kmsctl(&["--context", LOST, "backup", "create", "--out", &file]);
@@ -229,8 +260,8 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
     let node = cluster.nodes_of(LOST)[0].clone();
     let config = cluster.node(&node).config().display().to_string();
     let opened = kmsd(&cluster, &["verify-backup", "--config", &config, &file])?;
-    assert!(opened.contains("all 3 keys"), "{opened}");
-    // One flipped bit has a place.
+    assert!(opened.contains("decrypted 3 keys"), "{opened}");
+    // Verification names the frame that contains a flipped bit.
     let mut bytes = std::fs::read(&file)?;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -246,9 +277,9 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
     );
 
     let late = create_key(&mut kms, false).await?;
-    // Nobody may lose a key because time has passed since the backup: waiting periods begin anew.
+    // The restore restarts waiting periods, so that the time since the backup cannot delete a key.
     cluster.kill_all(&cluster.nodes_of(LOST))?;
-    let began = Instant::now();
+    let started = Instant::now();
     let wrong = kmsd(&cluster, &["restore", "--config", &config, "--from", &file]).unwrap_err();
     assert!(
         wrong.to_string().contains("set node_id to 4 or higher"),
@@ -257,12 +288,12 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
     let first = restore(&mut cluster, LOST, ["--from", &file]).await?;
     // The AWS client signs with the real time, so it must call before the node's clock moves.
     let aws = client(&cluster, LOST, &credentials)?;
-    Box::pin(is_refused_over_http(&aws, &key, &kept)).await?;
+    Box::pin(check_fenced_over_http(&aws, &key, &kept)).await?;
     std::fs::write(
         cluster.node(&first).data().join("fault-clock-offset-ms"),
         PAST_DELETION_MS.to_string(),
     )?;
-    is_refused(&cluster, LOST, &key).await?;
+    check_fenced(&cluster, LOST, &key).await?;
     let shown = json(&cluster, LOST, &["region", "unfence", "--dry-run"])?;
     assert!(
         shown["WaitsFor"]
@@ -273,7 +304,7 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
     json(&cluster, LOST, &["region", "unfence", "--yes"])?;
     let mut kms = any_kms(&cluster, LOST)?;
     assert_eq!(decrypt(&mut kms, &kept).await?, b"kept");
-    figure("a region of one restored", &format!("{:?}", began.elapsed()));
+    figure("a region of one restored", &format!("{:?}", started.elapsed()));
     for (key, state) in [(&deleted, "PendingDeletion"), (&disabled, "Disabled")] {
         assert_eq!(describe(&mut kms, key).await?.key_state, state);
     }
@@ -282,7 +313,7 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
         "the backup did not have it"
     );
 
-    // It grows again, and the former nodes are told that they are none of it.
+    // The restored region accepts new nodes, and its membership has none of the old ones.
     let second = start_newcomer(&mut cluster, LOST).await?;
     add_node(&cluster, &second).await?;
     assert_eq!(cluster.status(&second).await?.members.len(), 2);
@@ -291,7 +322,7 @@ async fn a_region_begins_anew_from_a_backup_that_was_made_while_it_worked() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_begins_anew_from_the_one_disk_that_is_left() -> anyhow::Result<()> {
+async fn region_is_restored_from_one_surviving_disk() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("survivor", &[LOST], 3).await?;
     let mut kms = any_kms(&cluster, LOST)?;
     let key = create_key(&mut kms, false).await?;
@@ -313,15 +344,20 @@ async fn a_region_begins_anew_from_the_one_disk_that_is_left() -> anyhow::Result
     for gone in &nodes[..2] {
         std::fs::remove_dir_all(cluster.node(gone).data())?;
     }
-    restore(&mut cluster, LOST, ["--from-survivor", &left]).await?;
-    is_refused(&cluster, LOST, &key).await?;
-    json(&cluster, LOST, &["region", "unfence", "--yes"])?;
+    let first = plan_first(&mut cluster, LOST)?;
+    let page = runbook_for(&cluster, &first).replace("/var/lib/concord.old", &left);
+    run(&cluster, &page, "### From a surviving disk").await?;
+    cluster.start(&first)?;
+    cluster.region_ready(LOST).await?;
+    check_fenced(&cluster, LOST, &key).await?;
+    run(&cluster, &page, "### A single region").await?;
     assert_eq!(decrypt(&mut any_kms(&cluster, LOST)?, &kept).await?, b"kept");
     cluster.passed();
     Ok(())
 }
 
-/// Has a node keep backups in a folder.
+/// Adds a `[backup]` section with `settings` to the node's configuration, and restarts the node. Returns the
+/// backup folder.
 pub(crate) fn keep_backups(cluster: &Cluster, node: &NodeName, settings: &str) -> anyhow::Result<PathBuf> {
     let (config, folder) = (cluster.node(node).config(), cluster.folder().join("backups"));
     let text = std::fs::read_to_string(&config)?;
@@ -352,7 +388,7 @@ async fn rotate(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<()
         .rotate_key_on_demand(within(request, CALL))
         .await?;
     until("the rotation to complete", SETTLED, || async {
-        anyhow::ensure!(rotations()? > before, "it has not");
+        anyhow::ensure!(rotations()? > before, "still pending");
         Ok(())
     })
     .await

@@ -1,88 +1,132 @@
-//! docs/runbooks/lost-region.md is read when there is no time to think: its commands work as they are printed, in its order.
+//! The runbooks for a lost region work as printed: failover, failback, abandonment, recreation and split brain.
 
+use crate::recovery::failover::{add_operator, primary};
 use crate::support::documented_commands::run;
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
-use anyhow::Context;
 use kms_proto::kms::v1::EnableKeyRequest;
+use kms_tests::cluster::Cluster;
 use kms_tests::ledger::{decrypt, within};
+use kms_tests::region_links::RegionLinks;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 
 const LOST: &str = "us-east-1";
-const OTHERS: [&str; 2] = ["eu-west-1", "ap-southeast-1"];
+const SUCCESSOR: &str = "eu-west-1";
+const THIRD: &str = "ap-southeast-1";
 
-const PAGE: &str = include_str!("../../../docs/runbooks/lost-region.md");
+const FAILOVER: &str = include_str!("../../../docs/runbooks/lost-region.md");
+const FAILBACK: &str = include_str!("../../../docs/runbooks/failback.md");
+const ABANDON: &str = include_str!("../../../docs/runbooks/abandon-region.md");
+const RECREATE: &str = include_str!("../../../docs/runbooks/recreate-region.md");
+const BREAK_GLASS: &str = include_str!("../../../docs/runbooks/break-glass.md");
+const SPLIT_BRAIN: &str = include_str!("../../../docs/runbooks/split-brain.md");
+
+/// Waits until `region` reports that the primary of `key` is in `expected`.
+async fn wait_for_primary(cluster: &Cluster, region: &str, key: &str, expected: &str) -> anyhow::Result<()> {
+    until(&format!("the primary to be in {expected}"), SETTLED, || async {
+        let actual = primary(cluster, region, key).await?;
+        anyhow::ensure!(actual == expected, "it is in {actual}");
+        Ok(())
+    })
+    .await
+}
+
+/// Bootstraps the lost region again, with an empty disk and a new root key.
+async fn bootstrap_empty_region(cluster: &Cluster) -> anyhow::Result<()> {
+    std::fs::remove_dir_all(cluster.node(&cluster.nodes_of(LOST)[0]).data())?;
+    let root_key = cluster.folder().join(LOST).join("root.key");
+    std::fs::remove_file(&root_key)?;
+    let status = std::process::Command::new(&cluster.binaries().kmsd)
+        .args(["seal", "init", "--development", "--out"])
+        .arg(root_key)
+        .status()?;
+    anyhow::ensure!(status.success(), "kmsd seal init failed");
+    cluster.bring_up_region(LOST).await
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_commands_for_a_lost_region_work_as_they_are_printed() -> anyhow::Result<()> {
+async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
-    for region in OTHERS {
+    for region in [SUCCESSOR, THIRD] {
         replicate(&cluster, LOST, region, &key).await?;
         enabled(&cluster, region, &key).await?;
     }
     let ciphertext = encrypt(&mut any_kms(&cluster, LOST)?, &key, b"before").await?;
-    let is_primary = |region: &'static str| {
-        let (cluster, key) = (&cluster, &key);
-        async move {
-            let metadata = describe(&mut any_kms(cluster, OTHERS[0])?, key).await?;
-            let set = metadata
-                .multi_region_configuration
-                .context("it is multi-Region")?;
-            let primary = set.primary_key.context("it has a primary")?.region;
-            anyhow::ensure!(primary == region, "{primary} is");
-            Ok(())
-        }
-    };
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
-    let shown = run(&cluster, PAGE, "## 1. Look").await?;
-    assert!(shown.contains("1 key would fail over"), "{shown}");
-    let shown = run(&cluster, PAGE, "## 2. Let others take over").await?;
-    assert!(shown.contains("INC-4211"), "{shown}");
-    is_primary(OTHERS[0]).await?;
+    run(&cluster, FAILOVER, "## 2. Confirm the outage").await?;
+    let output = run(&cluster, FAILOVER, "## 3. Preview the failover").await?;
+    assert!(output.contains("1 key would fail over"), "{output}");
+    run(&cluster, FAILOVER, "## 4. Fail over").await?;
+    assert_eq!(primary(&cluster, SUCCESSOR, &key).await?, SUCCESSOR);
+    run(&cluster, FAILOVER, "## 5. Check the access keys").await?;
+    let output = run(&cluster, FAILOVER, "## Verify").await?;
+    assert!(output.contains("INC-4211"), "{output}");
 
     cluster.start(&cluster.nodes_of(LOST)[0])?;
     cluster.region_ready(LOST).await?;
-    until("the lost region to follow", SETTLED, || async {
-        let shown = cluster.kmsctl(&["--context", OTHERS[0], "--output", "json", "disaster", "status"])?;
-        anyhow::ensure!(shown.contains("\"Returned\": true"), "{shown}");
-        Ok(())
-    })
-    .await?;
-    run(&cluster, PAGE, "## 3. It returns with its disks").await?;
-    until("the key to be given back", SETTLED, || is_primary(LOST)).await?;
+    run(&cluster, FAILBACK, "## 1. Start the region").await?;
+    run(&cluster, FAILBACK, "## 2. Move the primaries back").await?;
+    run(&cluster, FAILBACK, "## 3. Review the rolled-back changes").await?;
+    run(&cluster, FAILBACK, "## Verify").await?;
+    wait_for_primary(&cluster, SUCCESSOR, &key, LOST).await?;
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
-    run(&cluster, PAGE, "## 2. Let others take over").await?;
-    run(&cluster, PAGE, "## 4. Its disks are gone").await?;
-    is_primary(OTHERS[0]).await?;
-    let peers = cluster.kmsctl(&["--context", OTHERS[0], "region", "peers"])?;
+    run(&cluster, ABANDON, "## 1. Fail over").await?;
+    run(&cluster, ABANDON, "## 2. Dismiss the region from the council").await?;
+    run(&cluster, ABANDON, "## 3. Unpair it in every remaining region").await?;
+    run(&cluster, ABANDON, "## Verify").await?;
+    assert_eq!(primary(&cluster, SUCCESSOR, &key).await?, SUCCESSOR);
+    let peers = cluster.kmsctl(&["--context", SUCCESSOR, "region", "peers"])?;
     assert!(!peers.contains(LOST), "{peers}");
 
-    // New disks and a new root key.
-    let node = &cluster.nodes_of(LOST)[0];
-    std::fs::remove_dir_all(cluster.node(node).data())?;
-    let root_key = cluster.folder().join(LOST).join("root.key");
-    std::fs::remove_file(&root_key)?;
-    let root_key = root_key.display().to_string();
-    let made = std::process::Command::new(&cluster.binaries().kmsd)
-        .args(["seal", "init", "--development", "--out", &root_key])
-        .status()?;
-    anyhow::ensure!(made.success(), "there is no new root key");
-    cluster.bring_up_region(LOST).await?;
-    run(&cluster, PAGE, "## 5. It is made anew").await?;
-    let mut anew = any_kms(&cluster, LOST)?;
-    until("the replica to be there, disabled", SETTLED, || async {
+    bootstrap_empty_region(&cluster).await?;
+    run(&cluster, RECREATE, "## 2. Join the other regions").await?;
+    run(&cluster, RECREATE, "## 3. Recreate the replicas").await?;
+    until("a disabled replica", SETTLED, || async {
         let state = describe(&mut any_kms(&cluster, LOST)?, &key).await?.key_state;
         anyhow::ensure!(state == "Disabled", "{state}");
         Ok(())
     })
     .await?;
-    anew.enable_key(within(EnableKeyRequest { key_id: key.clone() }, CALL))
-        .await?;
-    assert_eq!(decrypt(&mut anew, &ciphertext).await?, b"before");
+    run(&cluster, RECREATE, "## Verify").await?;
+    let mut recreated = any_kms(&cluster, LOST)?;
+    let request = EnableKeyRequest { key_id: key.clone() };
+    recreated.enable_key(within(request, CALL)).await?;
+    assert_eq!(decrypt(&mut recreated, &ciphertext).await?, b"before");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("page-split", &[LOST, SUCCESSOR], 1).await?;
+    let links = RegionLinks::between(&cluster).await?;
+    add_operator(&cluster)?;
+    cluster.kmsctl(&["--context", LOST, "council", "form"])?;
+    let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
+    until("the replica", SETTLED, || {
+        replicate(&cluster, LOST, SUCCESSOR, &key)
+    })
+    .await?;
+    enabled(&cluster, SUCCESSOR, &key).await?;
+
+    links.cut_off(LOST);
+    run(&cluster, BREAK_GLASS, "## 1. Preview the failover").await?;
+    run(&cluster, BREAK_GLASS, "## 2. Fail over with two operators").await?;
+    run(&cluster, BREAK_GLASS, "## Verify").await?;
+    for region in [LOST, SUCCESSOR] {
+        assert_eq!(primary(&cluster, region, &key).await?, region);
+    }
+
+    links.mend(LOST);
+    run(&cluster, SPLIT_BRAIN, "## 1. Identify the sides").await?;
+    run(&cluster, SPLIT_BRAIN, "## 2. Settle").await?;
+    run(&cluster, SPLIT_BRAIN, "## 3. Review what was rolled back").await?;
+    run(&cluster, SPLIT_BRAIN, "## Verify").await?;
+    wait_for_primary(&cluster, LOST, &key, SUCCESSOR).await?;
     cluster.passed();
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Before a region is lost: keys are linked, so that applications find them elsewhere, and the loss is tried.
+//! Preparing for failover: creating replicas, linking keys, and running a drill.
 
 use crate::recovery::failover::{HEIR, LOST, THIRD, disaster, primary};
 use crate::support::documented_commands;
@@ -9,15 +9,15 @@ use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_was() -> anyhow::Result<()> {
+async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result<()> {
     let cluster = TestCluster::start("prepared", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;
-    let ask = |region: &str, words: &[&str]| cluster.kmsctl(&[&["--context", region], words].concat());
+    let kmsctl_in = |region: &str, words: &[&str]| cluster.kmsctl(&[&["--context", region], words].concat());
     let refused = |region: &str, words: &[&str], why: &str| {
-        let said = ask(region, words).unwrap_err().to_string();
-        assert!(said.contains(why), "{said}");
+        let message = kmsctl_in(region, words).unwrap_err().to_string();
+        assert!(message.contains(why), "{message}");
     };
-    ask(LOST, &["council", "form"])?;
+    kmsctl_in(LOST, &["council", "form"])?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
     for region in [HEIR, THIRD] {
         replicate(&cluster, LOST, region, &key).await?;
@@ -27,7 +27,7 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
         &["disaster", "readmit", LOST, "--yes"],
         "pair it again first",
     );
-    let alone = [
+    let break_glass = [
         "disaster",
         "promote",
         "--lost",
@@ -35,23 +35,27 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
         "--although-it-answers",
         "--break-glass",
     ];
-    until("a majority to be heard", SETTLED, || async {
-        let said = format!("{:?}", ask(HEIR, &alone));
-        anyhow::ensure!(said.contains("a majority of regions is reachable"), "{said}");
+    until("a majority to be reachable", SETTLED, || async {
+        let message = format!("{:?}", kmsctl_in(HEIR, &break_glass));
+        anyhow::ensure!(
+            message.contains("a majority of regions is reachable"),
+            "{message}"
+        );
         Ok(())
     })
     .await?;
     let other = create_key(&mut any_kms(&cluster, THIRD)?, false).await?;
-    ask(LOST, &["aliases", "create", "alias/orders", &key])?;
-    ask(THIRD, &["aliases", "create", "alias/orders", &other])?;
+    kmsctl_in(LOST, &["aliases", "create", "alias/orders", &key])?;
+    kmsctl_in(THIRD, &["aliases", "create", "alias/orders", &other])?;
     refused(
         HEIR,
         &["replication", "link", &key, "--yes"],
         "is a replica in this region",
     );
 
-    let page = include_str!("../../../docs/runbooks/lost-region.md").replace("KEY-ID", &key);
-    let linked = documented_commands::run(&cluster, &page, "## Beforehand: linked keys").await?;
+    let page = include_str!("../../../docs/runbooks/prepare.md").replace("KEY_ID", &key);
+    documented_commands::run(&cluster, &page, "## 1. Check the council").await?;
+    let linked = documented_commands::run(&cluster, &page, "## 3. Link the keys").await?;
     let taken: Vec<&str> = linked
         .lines()
         .filter(|line| line.contains("alias/orders"))
@@ -60,7 +64,13 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
     encrypt(&mut any_kms(&cluster, HEIR)?, "alias/orders", b"x").await?;
     refused(HEIR, &["aliases", "delete", "alias/orders"], "is linked");
 
-    let drilled = documented_commands::run(&cluster, &page, "## Beforehand: a drill").await?;
+    let status = documented_commands::run(&cluster, &page, "## Verify").await?;
+    assert!(status.contains("LINKED"), "{status}");
+
+    let page = include_str!("../../../docs/runbooks/drill.md");
+    documented_commands::run(&cluster, page, "## 1. Preview the failover").await?;
+    let drilled = documented_commands::run(&cluster, page, "## 2. Run the drill").await?;
+    documented_commands::run(&cluster, page, "## Verify").await?;
     let drilled = drilled
         .split_whitespace()
         .collect::<Vec<_>>()
@@ -75,14 +85,17 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
         disaster(&cluster, HEIR, &["status"])?["Losses"]["Reason"],
         "disaster drill"
     );
-    let left = ask(HEIR, &["keys", "list", "--details"])?;
+    let left = kmsctl_in(HEIR, &["keys", "list", "--details"])?;
     assert_eq!(left.matches("PendingDeletion").count(), 20, "{left}");
-    ask(HEIR, &["accounts", "create", "444455556666", "--name", "tenant"])?;
+    kmsctl_in(HEIR, &["accounts", "create", "444455556666", "--name", "tenant"])?;
     until(
         "the account to be known, and the key to be back",
         SETTLED,
         || async {
-            anyhow::ensure!(ask(LOST, &["accounts", "list"])?.contains("tenant"), "no account");
+            anyhow::ensure!(
+                kmsctl_in(LOST, &["accounts", "list"])?.contains("tenant"),
+                "no account"
+            );
             anyhow::ensure!(primary(&cluster, LOST, &key).await? == LOST, "not back");
             Ok(())
         },
@@ -94,14 +107,14 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
         "--move-accounts",
     );
 
-    // What nobody else has is not called done; disabling waits for nobody.
+    // A change that no other region has acknowledged fails, but DisableKey does not wait for that.
     links.cut_off(LOST);
     refused(
         LOST,
         &["--timeout", "2s", "aliases", "create", "alias/late", &key],
         "not confirmed by",
     );
-    ask(LOST, &["keys", "disable", &key])?;
+    kmsctl_in(LOST, &["keys", "disable", &key])?;
     links.mend(LOST);
     until("the replica to be disabled", SETTLED, || async {
         let answer = format!(
@@ -113,14 +126,14 @@ async fn a_linked_key_is_the_same_in_all_regions_and_a_drill_leaves_it_where_it_
     })
     .await?;
     refused(HEIR, &["keys", "enable", &key], "is linked");
-    ask(HEIR, &["replication", "unlink", &key])?;
-    ask(HEIR, &["keys", "enable", &key])?;
+    kmsctl_in(HEIR, &["replication", "unlink", &key])?;
+    kmsctl_in(HEIR, &["keys", "enable", &key])?;
     cluster.passed();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_with_replicas_is_made_once_although_a_region_is_down_at_first() -> anyhow::Result<()> {
+async fn create_with_replicas_resumes_after_a_region_outage() -> anyhow::Result<()> {
     let cluster = TestCluster::start("resumed", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     cluster.kill_all(&cluster.nodes_of(THIRD))?;
@@ -128,19 +141,19 @@ async fn a_key_with_replicas_is_made_once_although_a_region_is_down_at_first() -
         "--context {LOST} --timeout 3s --invocation-id orders keys create --replica {THIRD} --replica {HEIR}"
     );
     let create: Vec<&str> = create.split(' ').collect();
-    let said = cluster.kmsctl(&create).unwrap_err().to_string();
+    let message = cluster.kmsctl(&create).unwrap_err().to_string();
     assert!(
-        said.contains(&format!("replicating it to {THIRD} failed")),
-        "{said}"
+        message.contains(&format!("replicating it to {THIRD} failed")),
+        "{message}"
     );
-    let key = said.split(' ').find(|word| word.starts_with("mrk-")).unwrap();
+    let key = message.split(' ').find(|word| word.starts_with("mrk-")).unwrap();
     enabled(&cluster, HEIR, key).await?;
     cluster.start_all()?;
-    let made = until("the same command to succeed", SETTLED, || async {
+    let created = until("the same command to succeed", SETTLED, || async {
         cluster.kmsctl(&create)
     })
     .await?;
-    assert!(made.contains(key), "{made}");
+    assert!(created.contains(key), "{created}");
     enabled(&cluster, THIRD, key).await?;
     cluster.passed();
     Ok(())

@@ -1,19 +1,20 @@
-//! The drill of docs/operations/backups.md: a region among others loses its disks, and is brought back.
+//! One of three regions loses its disks, is restored by docs/runbooks/lost-disks.md, and recovers later
+//! changes from its peers. `scripts/restore-drill` runs the first test.
 
 use super::*;
 
-/// What is done in the region before its disks are gone.
-struct Work {
-    alone: (String, Vec<u8>),
+/// The keys that exist before the backup. A pair is a key id and a ciphertext under that key.
+struct Keys {
+    single_region: (String, Vec<u8>),
     shared: (String, Vec<u8>),
     moved: String,
-    /// A replica, and a key that has its primary here.
+    /// Two keys that are deleted after the backup: a replica, and a primary without replicas.
     deleted: [String; 2],
 }
 
-async fn work(cluster: &Cluster) -> anyhow::Result<Work> {
+async fn create_keys(cluster: &Cluster) -> anyhow::Result<Keys> {
     let mut kms = any_kms(cluster, LOST)?;
-    let alone = create_key(&mut kms, false).await?;
+    let single_region = create_key(&mut kms, false).await?;
     let shared = create_key(&mut kms, true).await?;
     let moved = create_key(&mut kms, true).await?;
     for key in [&shared, &moved] {
@@ -27,24 +28,29 @@ async fn work(cluster: &Cluster) -> anyhow::Result<Work> {
         LOST,
         &["access-keys", "create", TENANT, "app", "--secret-out", "-"],
     )?;
-    Ok(Work {
-        alone: (alone.clone(), encrypt(&mut kms, &alone, b"alone").await?),
+    Ok(Keys {
+        single_region: (
+            single_region.clone(),
+            encrypt(&mut kms, &single_region, b"alone").await?,
+        ),
         shared: (shared.clone(), encrypt(&mut kms, &shared, b"shared").await?),
         moved,
         deleted: [deleted, create_key(&mut kms, true).await?],
     })
 }
 
-/// What happens after the backup, and others know of: a rotation, a move, a deletion, a new key, an access key that is disabled.
-async fn go_on(cluster: &Cluster, work: &Work) -> anyhow::Result<(Vec<u8>, (String, Vec<u8>))> {
+/// Makes changes after the backup and waits until the peers have them: a rotation, a move, a new key, a
+/// disabled access key and two deletions. Returns a ciphertext under the rotated material, and the new key
+/// with a ciphertext.
+async fn change_after_backup(cluster: &Cluster, keys: &Keys) -> anyhow::Result<(Vec<u8>, (String, Vec<u8>))> {
     let mut kms = any_kms(cluster, LOST)?;
-    let (shared, _) = &work.shared;
+    let (shared, _) = &keys.shared;
     rotate(cluster, LOST, shared).await?;
     let rotated = encrypt(&mut kms, shared, b"rotated").await?;
-    cluster.kmsctl(&["--context", LOST, "promote", &work.moved, OTHER, "--wait=60s"])?;
-    let made = create_key(&mut kms, true).await?;
-    replicate(cluster, LOST, OTHER, &made).await?;
-    let since = encrypt(&mut kms, &made, b"since").await?;
+    cluster.kmsctl(&["--context", LOST, "promote", &keys.moved, OTHER, "--wait=60s"])?;
+    let new_key = create_key(&mut kms, true).await?;
+    replicate(cluster, LOST, OTHER, &new_key).await?;
+    let new_ciphertext = encrypt(&mut kms, &new_key, b"since").await?;
     let id = status_of_access_key(cluster, LOST)?["AccessKeyId"].clone();
     cluster.kmsctl(&[
         "--context",
@@ -53,18 +59,18 @@ async fn go_on(cluster: &Cluster, work: &Work) -> anyhow::Result<(Vec<u8>, (Stri
         "disable",
         id.as_str().context("an id")?,
     ])?;
-    for key in &work.deleted {
+    for key in &keys.deleted {
         let request = ScheduleKeyDeletionRequest {
             key_id: key.clone(),
             pending_window_in_days: Some(7),
         };
         kms.schedule_key_deletion(within(request, CALL)).await?;
     }
-    let began = Instant::now();
-    until("the other region to know of all that", SETTLED, || async {
-        // The waiting period begins when the region's clock next ticks: the jump that ends it is one after that.
-        // The clock advances with real time rather than with each poll, so a slow machine gets there too.
-        let ahead = PAST_DELETION_MS + began.elapsed().as_secs() * 8 * HOUR_MS;
+    let started = Instant::now();
+    until("the peer to have all changes", SETTLED, || async {
+        // The waiting period starts at the next pulse, so the clock must keep moving to end it. The offset
+        // grows with real time rather than with each poll, so that a slow machine gets there too.
+        let ahead = PAST_DELETION_MS + started.elapsed().as_secs() * 8 * HOUR_MS;
         for node in cluster.nodes_of(LOST) {
             std::fs::write(
                 cluster.node(&node).data().join("fault-clock-offset-ms"),
@@ -73,25 +79,26 @@ async fn go_on(cluster: &Cluster, work: &Work) -> anyhow::Result<(Vec<u8>, (Stri
         }
         let key = status_of_access_key(cluster, OTHER)?;
         anyhow::ensure!(key["Status"] == "Inactive", "{key}");
-        let copies = describe(&mut any_kms(cluster, OTHER)?, &work.deleted[0]).await?;
+        let copies = describe(&mut any_kms(cluster, OTHER)?, &keys.deleted[0]).await?;
         let replicas = copies
             .multi_region_configuration
             .context("multi-Region")?
             .replica_keys;
         anyhow::ensure!(replicas.is_empty(), "{replicas:?}");
-        let primary = describe(&mut any_kms(cluster, LOST)?, &work.deleted[1]).await;
+        let primary = describe(&mut any_kms(cluster, LOST)?, &keys.deleted[1]).await;
         anyhow::ensure!(primary.is_err(), "the primary is still there");
-        let told = json(cluster, LOST, &["replication", "status"])?;
-        let mut peers = told["Peers"].as_array().context("a list")?.iter();
-        anyhow::ensure!(peers.all(|peer| peer["OutboxDepth"] == 0), "{told}");
+        let output = json(cluster, LOST, &["replication", "status"])?;
+        let mut peers = output["Peers"].as_array().context("a list")?.iter();
+        anyhow::ensure!(peers.all(|peer| peer["OutboxDepth"] == 0), "{output}");
         Ok(())
     })
     .await?;
-    Ok((rotated, (made, since)))
+    Ok((rotated, (new_key, new_ciphertext)))
 }
 
-/// A copy that was destroyed after the backup is nobody's to use or to have back, but by an operator's leave.
-async fn stays_deleted(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
+/// Checks that a copy that was deleted after the backup is pending deletion, and that its owner can cancel
+/// that only after `disaster reprieve`.
+async fn check_stays_deleted(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
     let copy = describe(&mut any_kms(cluster, LOST)?, key).await?;
     assert_eq!(copy.key_state, "PendingDeletion");
     let fence = json(cluster, LOST, &["region", "unfence", "--dry-run"])?;
@@ -112,7 +119,7 @@ async fn stays_deleted(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_drill() -> anyhow::Result<()> {
+async fn restore_from_backup_catches_up_with_peers() -> anyhow::Result<()> {
     drill("--from", async |cluster| {
         Ok(back_up(cluster, LOST, "drill.backup")?.0)
     })
@@ -120,7 +127,7 @@ async fn the_drill() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_from_one_disk_that_had_fallen_behind() -> anyhow::Result<()> {
+async fn restore_from_stale_disk_catches_up_with_peers() -> anyhow::Result<()> {
     let survivor = async |cluster: &Cluster| {
         let (node, left) = (NodeName::new(LOST, 3), cluster.folder().join("left"));
         cluster.same_state_hash(LOST, SETTLED).await?;
@@ -134,89 +141,88 @@ async fn the_same_from_one_disk_that_had_fallen_behind() -> anyhow::Result<()> {
 }
 
 async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<String>) -> anyhow::Result<()> {
-    // The others need no three nodes to be there.
-    let few = |plan: &mut Plan| {
+    // One node is enough for each peer region.
+    let one_node_peers = |plan: &mut Plan| {
         for region in &THREE_REGIONS[1..] {
             plan.regions.insert((*region).to_owned(), BTreeSet::from([1]));
         }
     };
-    let mut cluster = TestCluster::start_with("drill", &THREE_REGIONS, 3, few).await?;
+    let mut cluster = TestCluster::start_with("drill", &THREE_REGIONS, 3, one_node_peers).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
-    let work = work(&cluster).await?;
+    let keys = create_keys(&cluster).await?;
     let file = save(&cluster).await?;
-    let (rotated, (made, since)) = go_on(&cluster, &work).await?;
+    let (rotated, (new_key, new_ciphertext)) = change_after_backup(&cluster, &keys).await?;
 
     let old = cluster.nodes_of(LOST);
     cluster.kill_all(&old)?;
-    let began = Instant::now();
-    run(&cluster, PAGE, "**1. Let the others take over**").await?;
+    let started = Instant::now();
+    run(&cluster, RUNBOOK, "## 1. Fail over").await?;
     restore(&mut cluster, LOST, [from, &file]).await?;
-    is_refused(&cluster, LOST, &work.alone.0).await?;
+    check_fenced(&cluster, LOST, &keys.single_region.0).await?;
     for _ in 0..2 {
         let node = start_newcomer(&mut cluster, LOST).await?;
         add_node(&cluster, &node).await?;
     }
-    run(&cluster, PAGE, "**3. Take it back.**").await?;
-    until("the region to serve again", SETTLED, || async {
-        let fence = json(&cluster, LOST, &["region", "unfence", "--dry-run"])?;
-        anyhow::ensure!(fence["Fenced"] == false, "{fence}");
-        Ok(())
-    })
-    .await?;
-    figure("a region of three restored", &format!("{:?}", began.elapsed()));
+    run(&cluster, RUNBOOK, "### Three or more regions").await?;
+    wait_until_unfenced(&cluster, LOST).await?;
+    figure("a region of three restored", &format!("{:?}", started.elapsed()));
 
     let mut kms = any_kms(&cluster, LOST)?;
     for (ciphertext, plaintext) in [
-        (&work.alone.1, &b"alone"[..]),
-        (&work.shared.1, b"shared"),
+        (&keys.single_region.1, &b"alone"[..]),
+        (&keys.shared.1, b"shared"),
         (&rotated, b"rotated"),
     ] {
         assert_eq!(decrypt(&mut kms, ciphertext).await?, plaintext);
     }
-    for key in [&work.moved, &work.shared.0] {
+    for key in [&keys.moved, &keys.shared.0] {
         let copy = describe(&mut kms, key).await?.multi_region_configuration;
         let primary = copy.and_then(|copy| copy.primary_key).context("a primary")?;
         assert_eq!(primary.region, OTHER);
     }
-    for key in &work.deleted {
-        stays_deleted(&cluster, key).await?;
+    for key in &keys.deleted {
+        check_stays_deleted(&cluster, key).await?;
     }
     assert_eq!(status_of_access_key(&cluster, LOST)?["Status"], "Inactive");
-    // What was made since lives on elsewhere, and its replica is made again when somebody asks for it.
-    assert_eq!(decrypt(&mut any_kms(&cluster, OTHER)?, &since).await?, b"since");
-    // What its primary's policy forbids by the key's ARN is forbidden there, too.
-    let arn = describe(&mut any_kms(&cluster, OTHER)?, &made).await?.arn;
+    // A key that was created after the backup survives in the peer, and `replication remake` recreates its
+    // replica.
+    assert_eq!(
+        decrypt(&mut any_kms(&cluster, OTHER)?, &new_ciphertext).await?,
+        b"since"
+    );
+    // A Deny that names the primary's ARN must also apply to the recreated replica.
+    let arn = describe(&mut any_kms(&cluster, OTHER)?, &new_key).await?.arn;
     let policy = serde_json::json!({"Statement": [
         {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"},
         {"Effect": "Deny", "Principal": "*", "Action": "kms:Encrypt", "Resource": arn},
     ]});
     let given = cluster.folder().join("policy.json").display().to_string();
     std::fs::write(&given, policy.to_string())?;
-    cluster.kmsctl(&["--context", OTHER, "policy", "put", &made, &given])?;
+    cluster.kmsctl(&["--context", OTHER, "policy", "put", &new_key, &given])?;
     until("its replica to be known as lost", SETTLED, || async {
-        let asked = json(&cluster, OTHER, &["replication", "remake", LOST, "--as-primary"])?;
-        anyhow::ensure!(asked["AskedFor"] == 1, "{asked}");
+        let response = json(&cluster, OTHER, &["replication", "remake", LOST, "--as-primary"])?;
+        anyhow::ensure!(response["AskedFor"] == 1, "{response}");
         Ok(())
     })
     .await?;
-    enabled(&cluster, LOST, &made).await?;
-    assert_eq!(decrypt(&mut kms, &since).await?, b"since");
-    let refused = encrypt(&mut kms, &made, b"x").await.unwrap_err();
+    enabled(&cluster, LOST, &new_key).await?;
+    assert_eq!(decrypt(&mut kms, &new_ciphertext).await?, b"since");
+    let refused = encrypt(&mut kms, &new_key, b"x").await.unwrap_err();
     assert!(refused.to_string().contains("explicit deny"), "{refused}");
 
-    // Two of the old nodes are a majority of what the region was.
+    // Two old nodes have a quorum of the former incarnation, but must still fence themselves.
     for node in &old[1..] {
         cluster.node(node).start(&cluster.binaries().kmsd, &[])?;
     }
-    until("the old nodes to use no key", SETTLED, || async {
+    until("the old nodes to be fenced", SETTLED, || async {
         for node in &old[1..] {
-            let told = cluster.status(node).await?.fenced_reason.unwrap_or_default();
-            anyhow::ensure!(told.contains("old copies"), "{node}: {told:?}");
+            let output = cluster.status(node).await?.fenced_reason.unwrap_or_default();
+            anyhow::ensure!(output.contains("old copies"), "{node}: {output:?}");
         }
         Ok(())
     })
     .await?;
-    let refused = encrypt(&mut cluster.kms(&old[1])?, &work.alone.0, b"x").await;
+    let refused = encrypt(&mut cluster.kms(&old[1])?, &keys.single_region.0, b"x").await;
     assert!(refused.unwrap_err().to_string().contains("fenced"));
     for node in &old[1..] {
         cluster.kill(node)?;

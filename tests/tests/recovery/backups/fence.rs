@@ -1,4 +1,4 @@
-//! What a restored region refuses until it has heard what it missed, and what it tells its operators meanwhile.
+//! The requests that a fenced region rejects, and what it reports to operators.
 
 use super::*;
 use crate::api::key_types::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
@@ -7,7 +7,7 @@ use crate::support::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::{DeleteImportedKeyMaterialRequest, GenerateRandomRequest};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fenced_region_does_no_cryptography_destroys_nothing_and_makes_no_backup() -> anyhow::Result<()> {
+async fn fenced_region_rejects_key_use_and_pauses_backups() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("fence", &[LOST], 1).await?;
     let mut kms = any_kms(&cluster, LOST)?;
     let mut subjects = Vec::new();
@@ -65,25 +65,21 @@ async fn a_fenced_region_does_no_cryptography_destroys_nothing_and_makes_no_back
             .map(drop),
     );
 
-    // What was disabled since the backup can be disabled again before anybody uses it.
+    // An operator can disable a key again before the fence is lifted.
     let unfence = |more: &str| cluster.kmsctl(&["--context", LOST, "region", "unfence", more]);
-    let told = unfence("--dry-run")?;
+    let output = unfence("--dry-run")?;
     assert!(
-        told.contains("resume from its state as of 20") && told.contains("affect up to 6 keys"),
-        "{told}"
+        output.contains("resume from its state as of 20") && output.contains("affect up to 6 keys"),
+        "{output}"
     );
     cluster.kmsctl(&["--context", LOST, "keys", "disable", &key_id])?;
-    let asked = unfence("--break-glass").unwrap_err().to_string();
-    assert!(asked.contains("one operator is enough"), "{asked}");
+    let response = unfence("--break-glass").unwrap_err().to_string();
+    assert!(response.contains("one operator is enough"), "{response}");
 
-    until(
-        "it to have looked twice whether a backup is due",
-        SETTLED,
-        || async {
-            anyhow::ensure!(gauge(&cluster, &node, "kms_uptime_seconds")? > 6.0, "not yet");
-            Ok(())
-        },
-    )
+    until("two checks of the backup schedule", SETTLED, || async {
+        anyhow::ensure!(gauge(&cluster, &node, "kms_uptime_seconds")? > 6.0, "not yet");
+        Ok(())
+    })
     .await?;
     assert!(!folder.exists());
     unfence("--yes")?;

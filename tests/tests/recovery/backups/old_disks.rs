@@ -1,16 +1,16 @@
-//! All disks of a region are put back, and nobody has told it.
+//! A region that starts from old copies of all its disks is detected by its peers, and fences itself.
 
 use super::*;
 use kms_tests::region_links::RegionLinks;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() -> anyhow::Result<()> {
-    let few = |plan: &mut Plan| {
+async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
+    let one_node_peers = |plan: &mut Plan| {
         for region in &THREE_REGIONS[1..] {
             plan.regions.insert((*region).to_owned(), BTreeSet::from([1]));
         }
     };
-    let cluster = TestCluster::start_with("old-disks", &THREE_REGIONS, 3, few).await?;
+    let cluster = TestCluster::start_with("old-disks", &THREE_REGIONS, 3, one_node_peers).await?;
     let links = RegionLinks::between(&cluster).await?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
     replicate(&cluster, LOST, OTHER, &key).await?;
@@ -23,24 +23,24 @@ async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() ->
         cluster.start(node)?;
     }
     cluster.region_ready(LOST).await?;
-    // Others hear of what is newer than the copies.
+    // Let the peers see a log position beyond that of the copies.
     for _ in 0..10 {
         create_key(&mut any_kms(&cluster, LOST)?, false).await?;
     }
     let length = cluster.status(&cluster.leader(LOST).await?).await?.last_log_index;
-    until("the others to have heard of it", SETTLED, || async {
+    until("the peers to see the new log position", SETTLED, || async {
         for region in &THREE_REGIONS[1..] {
             let peers = json(&cluster, region, &["region", "peers"])?;
             let pairs = peers["Pairs"].as_array().context("it has pairs")?;
             let pair = pairs.iter().find(|pair| pair["Identity"]["Name"] == LOST);
-            let heard = pair.context("the region is one")?["Greeting"]["LogIndex"].as_u64();
-            anyhow::ensure!(heard >= Some(length), "{peers}");
+            let seen_index = pair.context("the region is not a peer")?["Greeting"]["LogIndex"].as_u64();
+            anyhow::ensure!(seen_index >= Some(length), "{peers}");
         }
         Ok(())
     })
     .await?;
 
-    // One of the two others is silent, and the last has been down, too.
+    // One peer is cut off, and the other must remember the position across a restart.
     links.cut_off(THREE_REGIONS[2]);
     cluster.kill_all(&nodes)?;
     let witness = NodeName::new(OTHER, 1);
@@ -54,16 +54,16 @@ async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() ->
     }
     cluster.region_ready(LOST).await?;
     let shows = async |region: &str, command: [&str; 2]| {
-        until("the old copies to be named", SETTLED, || async {
-            let told = json(&cluster, region, &command)?.to_string();
-            anyhow::ensure!(told.contains("old copies of its disks"), "{told}");
+        until("the rollback to be reported", SETTLED, || async {
+            let output = json(&cluster, region, &command)?.to_string();
+            anyhow::ensure!(output.contains("old copies of its disks"), "{output}");
             Ok(())
         })
         .await
     };
-    let began = Instant::now();
+    let started = Instant::now();
     shows(OTHER, ["region", "peers"]).await?;
-    until("the region to use no key", SETTLED, || async {
+    until("the region to be fenced", SETTLED, || async {
         let refused = encrypt(&mut any_kms(&cluster, LOST)?, &key, b"x").await;
         let refused = refused.err().context("it encrypts")?.to_string();
         anyhow::ensure!(refused.contains("is fenced"), "{refused}");
@@ -71,14 +71,14 @@ async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() ->
     })
     .await?;
     figure(
-        "old disks of a region found out",
-        &format!("{:?}", began.elapsed()),
+        "rollback of a region detected",
+        &format!("{:?}", started.elapsed()),
     );
-    assert!(began.elapsed() < Duration::from_secs(10));
+    assert!(started.elapsed() < Duration::from_secs(10));
     links.mend(THREE_REGIONS[2]);
     shows(THREE_REGIONS[2], ["region", "peers"]).await?;
 
-    // With the newest disks it is what it was, whatever others have said of the copies.
+    // With its newest disks the region serves again, although the peers rejected the copies.
     cluster.kill_all(&nodes)?;
     for node in &nodes {
         std::fs::remove_dir_all(cluster.node(node).data())?;
@@ -86,9 +86,9 @@ async fn a_region_on_old_copies_of_all_its_disks_is_refused_and_uses_no_key() ->
         cluster.start(node)?;
     }
     cluster.region_ready(LOST).await?;
-    until("the others to find nothing wrong with it", SETTLED, || async {
-        let told = cluster.kmsctl(&["--context", OTHER, "region", "peers"])?;
-        anyhow::ensure!(!told.contains("old copies"), "{told}");
+    until("the peers to accept the region", SETTLED, || async {
+        let output = cluster.kmsctl(&["--context", OTHER, "region", "peers"])?;
+        anyhow::ensure!(!output.contains("old copies"), "{output}");
         Ok(())
     })
     .await?;

@@ -1,4 +1,4 @@
-//! Backups that released versions have made restore: `tests/backups` has one of each format.
+//! Backups from released versions can be restored. `tests/backups` has one of each format.
 
 use super::{LOST, json, restore};
 use crate::support::{any_kms, iam};
@@ -38,8 +38,8 @@ async fn a_backup_of_each_format_restores() -> anyhow::Result<()> {
         }
         let app = iam(&cluster, LOST, &["GetUser", "UserName=app"])?;
         let app = app["User"]["Arn"].as_str().unwrap();
-        let told = cluster.kmsctl(&["policy", "simulate", "alias/kept", "Decrypt", "--as", app])?;
-        assert!(told.contains("allowed by a grant"), "{told}");
+        let output = cluster.kmsctl(&["policy", "simulate", "alias/kept", "Decrypt", "--as", app])?;
+        assert!(output.contains("allowed by a grant"), "{output}");
         cluster.passed();
         restored += 1;
     }

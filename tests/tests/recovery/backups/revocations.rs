@@ -10,8 +10,8 @@ fn user_arn(name: &str) -> String {
     format!("arn:aws:iam::{ACCOUNT}:user/{name}")
 }
 
-/// Creates a user who may list keys, and waits until the peer regions let it.
-async fn new_caller(cluster: &TestCluster, name: &str) -> anyhow::Result<AwsCredentials> {
+/// Creates a user who may list keys, and waits until all three regions accept its access key.
+pub(crate) async fn new_caller(cluster: &TestCluster, name: &str) -> anyhow::Result<AwsCredentials> {
     let credentials = new_user(cluster, LOST, name)?;
     let user = format!("UserName={name}");
     iam(
@@ -29,7 +29,11 @@ async fn new_caller(cluster: &TestCluster, name: &str) -> anyhow::Result<AwsCred
     Ok(credentials)
 }
 
-async fn may_list(cluster: &TestCluster, region: &str, caller: &AwsCredentials) -> anyhow::Result<bool> {
+pub(crate) async fn may_list(
+    cluster: &TestCluster,
+    region: &str,
+    caller: &AwsCredentials,
+) -> anyhow::Result<bool> {
     match Box::pin(client(cluster, region, caller)?.list_keys().send()).await {
         Ok(_) => Ok(true),
         Err(error)
@@ -70,13 +74,8 @@ async fn wipe_and_restore(cluster: &mut Cluster, backup: &str) -> anyhow::Result
 }
 
 async fn readmit(cluster: &Cluster) -> anyhow::Result<()> {
-    run(cluster, PAGE, "**3. Take it back.**").await?;
-    until("the fence to be lifted", SETTLED, || async {
-        let fence = json(cluster, LOST, &["region", "unfence", "--dry-run"])?;
-        anyhow::ensure!(fence["Fenced"] == false, "{fence}");
-        Ok(())
-    })
-    .await
+    run(cluster, RUNBOOK, "### Three or more regions").await?;
+    wait_until_unfenced(cluster, LOST).await
 }
 
 fn restored_grants(response: &Value) -> Value {
@@ -134,7 +133,7 @@ async fn restore_keeps_blocks_and_reports_revoked_grants() -> anyhow::Result<()>
         assert!(refusal.contains("the region is fenced"), "{fenced}");
     }
 
-    // A grant from after the restore is not suspect.
+    // A grant that was created after the restore is not reported.
     json(
         &cluster,
         LOST,

@@ -1,15 +1,17 @@
-//! Too few regions are left to take a restored one back, or none is.
+//! Restores in which no majority of the council is left to readmit the restored regions.
 
 use super::*;
 use crate::recovery::failover::{add_operator, two_operators};
 
+const ALL_REGIONS_RUNBOOK: &str = include_str!("../../../../docs/runbooks/all-regions-lost.md");
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow::Result<()> {
+async fn two_operators_restore_regions_without_a_majority() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("few", &[LOST, OTHER], 1).await?;
     add_operator(&cluster)?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let mut kms = any_kms(&cluster, LOST)?;
-    let (alone, shared) = (
+    let (single_region, shared) = (
         create_key(&mut kms, false).await?,
         create_key(&mut kms, true).await?,
     );
@@ -18,7 +20,7 @@ async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow:
     let (file, _) = back_up(&cluster, LOST, "one.backup")?;
     rotate(&cluster, LOST, &shared).await?;
     let ciphertexts = [
-        (LOST, encrypt(&mut kms, &alone, b"text").await?),
+        (LOST, encrypt(&mut kms, &single_region, b"text").await?),
         (LOST, encrypt(&mut kms, &shared, b"text").await?),
         (
             OTHER,
@@ -26,7 +28,7 @@ async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow:
         ),
     ];
 
-    // One of two regions is no majority.
+    // One of two regions is not a majority.
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     restore(&mut cluster, LOST, ["--from", &file]).await?;
     json(
@@ -34,15 +36,10 @@ async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow:
         OTHER,
         &["region", "pair", "--with", LOST, "--mutual", "--yes"],
     )?;
-    let few = cluster.kmsctl(&["--context", OTHER, "disaster", "readmit", LOST, "--yes"]);
-    assert!(few.unwrap_err().to_string().contains("not a majority"));
-    two_operators(&cluster, OTHER, &["disaster", "readmit", LOST])?;
-    until("the region to serve again", SETTLED, || async {
-        let fence = json(&cluster, LOST, &["region", "unfence", "--dry-run"])?;
-        anyhow::ensure!(fence["Fenced"] == false, "{fence}");
-        Ok(())
-    })
-    .await?;
+    let rejected = cluster.kmsctl(&["--context", OTHER, "disaster", "readmit", LOST, "--yes"]);
+    assert!(rejected.unwrap_err().to_string().contains("not a majority"));
+    run(&cluster, RUNBOOK, "### Two regions").await?;
+    wait_until_unfenced(&cluster, LOST).await?;
     for (region, ciphertext) in &ciphertexts {
         assert_eq!(
             decrypt(&mut any_kms(&cluster, region)?, ciphertext).await?,
@@ -50,12 +47,12 @@ async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow:
         );
     }
 
-    // Nobody is left who knows more than the backups.
+    // Both regions are lost, so only the backups remain.
     let files = [LOST, OTHER].map(|region| back_up(&cluster, region, &format!("{region}.backup")));
     cluster.kill_all(&cluster.nodes())?;
     for (region, file) in [LOST, OTHER].into_iter().zip(files) {
         restore(&mut cluster, region, ["--from", &file?.0]).await?;
-        is_refused(&cluster, region, &shared).await?;
+        check_fenced(&cluster, region, &shared).await?;
         two_operators(&cluster, region, &["region", "unfence"])?;
     }
     for (region, ciphertext) in &ciphertexts {
@@ -64,14 +61,15 @@ async fn where_no_majority_is_left_two_operators_bring_regions_back() -> anyhow:
             b"text"
         );
     }
-    // Those that serve already found the council anew like those that wait.
+    // Regions whose fence was lifted early can still re-form the council.
     refound(&cluster, &[LOST, OTHER], &[]).await?;
     rotate(&cluster, LOST, &shared).await?;
     cluster.passed();
     Ok(())
 }
 
-/// Restored regions are paired anew, and two operators have them found the council; until all of them serve.
+/// Pairs the restored regions, re-forms the council with two operators, and waits until no region is fenced.
+/// `more` is appended to `council refound`.
 async fn refound(cluster: &Cluster, regions: &[&str], more: &[&str]) -> anyhow::Result<()> {
     for (place, region) in regions.iter().enumerate() {
         for other in &regions[place + 1..] {
@@ -80,23 +78,19 @@ async fn refound(cluster: &Cluster, regions: &[&str], more: &[&str]) -> anyhow::
         }
     }
     let (first, last) = (regions[0], regions[regions.len() - 1]);
-    until(
-        "the regions to hear each other in their new lives",
-        SETTLED,
-        || async {
-            let foretold = json(
-                cluster,
-                last,
-                &[&["council", "refound", "--dry-run"], more].concat(),
-            )?;
-            let all = foretold["Regions"].as_array().context("a list")?.iter();
-            anyhow::ensure!(
-                all.filter(|region| region["Restored"] == true).count() == regions.len(),
-                "{foretold}"
-            );
-            Ok(())
-        },
-    )
+    until("the restored regions to reach each other", SETTLED, || async {
+        let preview = json(
+            cluster,
+            last,
+            &[&["council", "refound", "--dry-run"], more].concat(),
+        )?;
+        let all = preview["Regions"].as_array().context("a list")?.iter();
+        anyhow::ensure!(
+            all.filter(|region| region["Restored"] == true).count() == regions.len(),
+            "{preview}"
+        );
+        Ok(())
+    })
     .await?;
     two_operators(
         cluster,
@@ -107,31 +101,27 @@ async fn refound(cluster: &Cluster, regions: &[&str], more: &[&str]) -> anyhow::
         ]
         .concat(),
     )?;
-    until("all regions to serve", SETTLED, || async {
-        for region in regions {
-            let fence = json(cluster, region, &["region", "unfence", "--dry-run"])?;
-            anyhow::ensure!(fence["Fenced"] == false, "{region}: {fence}");
-        }
-        Ok(())
-    })
-    .await
+    for region in regions {
+        wait_until_unfenced(cluster, region).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn regions_that_were_all_restored_found_their_council_anew_and_go_on() -> anyhow::Result<()> {
+async fn council_is_reformed_after_all_regions_are_restored() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("all", &THREE_REGIONS, 1).await?;
     add_operator(&cluster)?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let mut kms = any_kms(&cluster, LOST)?;
-    let (alone, shared) = (
+    let (single_region, shared) = (
         create_key(&mut kms, false).await?,
         create_key(&mut kms, true).await?,
     );
     replicate(&cluster, LOST, OTHER, &shared).await?;
     enabled(&cluster, OTHER, &shared).await?;
-    let mut ciphertexts = vec![(LOST, encrypt(&mut kms, &alone, b"text").await?)];
+    let mut ciphertexts = vec![(LOST, encrypt(&mut kms, &single_region, b"text").await?)];
     let everywhere = encrypt(&mut kms, &shared, b"text").await?;
-    // The first backup is older than what the others have: a rotation, and a role that has moved.
+    // The first backup lacks a rotation and a move that the other backups have.
     let mut files = vec![back_up(&cluster, LOST, "first.backup")?.0];
     rotate(&cluster, LOST, &shared).await?;
     cluster.kmsctl(&["--context", LOST, "promote", &shared, OTHER, "--wait=60s"])?;
@@ -144,7 +134,7 @@ async fn regions_that_were_all_restored_found_their_council_anew_and_go_on() -> 
     }
 
     cluster.kill_all(&cluster.nodes())?;
-    let began = Instant::now();
+    let started = Instant::now();
     for (region, file) in THREE_REGIONS.iter().zip(&files) {
         restore(&mut cluster, region, ["--from", file]).await?;
     }
@@ -154,14 +144,27 @@ async fn regions_that_were_all_restored_found_their_council_anew_and_go_on() -> 
         early.contains("pair them again") || early.contains("was not restored yet"),
         "{early}"
     );
-    refound(&cluster, &THREE_REGIONS, &[]).await?;
-    figure("all of three regions restored", &format!("{:?}", began.elapsed()));
+    for heading in [
+        "## 2. Pair the regions",
+        "## 3. Preview the new council",
+        "## 4. Re-form the council",
+        "## Verify",
+    ] {
+        run(&cluster, ALL_REGIONS_RUNBOOK, heading).await?;
+    }
+    for region in THREE_REGIONS {
+        wait_until_unfenced(&cluster, region).await?;
+    }
+    figure(
+        "all of three regions restored",
+        &format!("{:?}", started.elapsed()),
+    );
     for (region, ciphertext) in &ciphertexts {
         let opened = decrypt(&mut any_kms(&cluster, region)?, ciphertext).await;
         assert_eq!(opened.with_context(|| format!("in {region}"))?, b"text");
     }
 
-    // What regions share changes as before: a rotation, a new replica, a move to it, and a rotation there.
+    // Replication works again: rotate, add a replica, move the primary to it, and rotate there.
     let third = THREE_REGIONS[2];
     let copy = describe(&mut any_kms(&cluster, LOST)?, &shared).await?;
     let primary = copy.multi_region_configuration.and_then(|copy| copy.primary_key);
@@ -185,7 +188,7 @@ async fn regions_that_were_all_restored_found_their_council_anew_and_go_on() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_council_is_founded_anew_without_a_region_that_has_no_backup() -> anyhow::Result<()> {
+async fn council_is_reformed_without_an_unrestored_region() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("without", &THREE_REGIONS, 1).await?;
     let (left, gone) = ([LOST, OTHER], THREE_REGIONS[2]);
     add_operator(&cluster)?;

@@ -1,4 +1,4 @@
-//! Backups are made while the region works: by hand, and from time to time by its leader.
+//! Manual and scheduled backups, taken while the region serves requests.
 
 use super::*;
 use kms_tests::test_cluster::long;
@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_does_not_lead_makes_no_backup() -> anyhow::Result<()> {
+async fn follower_writes_no_scheduled_backup() -> anyhow::Result<()> {
     let cluster = TestCluster::start("follower", &[LOST], 3).await?;
     let leader = cluster.leader(LOST).await?;
     let follower = cluster
@@ -17,7 +17,7 @@ async fn a_node_that_does_not_lead_makes_no_backup() -> anyhow::Result<()> {
         .find(|node| *node != leader)
         .unwrap();
     let folder = keep_backups(&cluster, &follower, "")?;
-    until("it to have looked twice", SETTLED, || async {
+    until("two checks of the backup schedule", SETTLED, || async {
         anyhow::ensure!(gauge(&cluster, &follower, "kms_uptime_seconds")? > 6.0, "not yet");
         Ok(())
     })
@@ -28,7 +28,7 @@ async fn a_node_that_does_not_lead_makes_no_backup() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_backup_folder_is_reported_and_created_only_if_allowed() -> anyhow::Result<()> {
+async fn missing_backup_folder_is_created_only_if_allowed() -> anyhow::Result<()> {
     let cluster = TestCluster::start("missing-folder", &[LOST], 1).await?;
     let node = cluster.nodes_of(LOST)[0].clone();
     let config = cluster.node(&node).config().display().to_string();
@@ -64,7 +64,7 @@ async fn a_missing_backup_folder_is_reported_and_created_only_if_allowed() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()> {
+async fn scheduled_backups_delete_the_oldest_file() -> anyhow::Result<()> {
     let cluster = TestCluster::start("kept", &[LOST], 1).await?;
     let node = cluster.nodes_of(LOST)[0].clone();
     let folder = keep_backups(&cluster, &node, "every_h = 1\nkeep = 2")?;
@@ -75,7 +75,7 @@ async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()>
     };
     let mut seen = BTreeSet::new();
     for count in 1..=3 {
-        // The others are older than they may get: their names say so.
+        // The leader reads a backup's age from its name, so backdating the names makes the next one due.
         let age = |file: &PathBuf| -> anyhow::Result<PathBuf> {
             let name = file
                 .file_name()
@@ -101,7 +101,7 @@ async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()>
             anyhow::ensure!(now.len() == count.min(2), "{now:?}");
             anyhow::ensure!(
                 gauge(&cluster, &node, "kms_backup_age_seconds")? < 600.0,
-                "it is not told"
+                "the metric is outdated"
             );
             Ok(new.clone())
         })
@@ -114,13 +114,13 @@ async fn a_region_backs_itself_up_and_lets_the_oldest_go() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_of_fifty_backups_under_load_is_the_state_at_one_index() -> anyhow::Result<()> {
+async fn backups_under_load_match_the_state_at_their_index() -> anyhow::Result<()> {
     let cluster = TestCluster::start("fifty", &[LOST], 3).await?;
     let nodes = cluster.nodes_of(LOST);
     let node = cluster.node(&nodes[0]).config().display().to_string();
     let (states, mut backups) = (RefCell::new(BTreeMap::new()), Vec::new());
     let is_done = AtomicBool::new(false);
-    // Backups give way to callers, and take minutes on a machine that these leave no time.
+    // Backups have a lower priority than requests, and take minutes unless the load leaves idle time.
     let pace = Duration::from_millis(if long() { 0 } else { 20 });
     let change = async {
         let mut kms = any_kms(&cluster, LOST)?;
@@ -130,7 +130,7 @@ async fn each_of_fifty_backups_under_load_is_the_state_at_one_index() -> anyhow:
         }
         anyhow::Ok(())
     };
-    // All nodes have the same state at an index, so any of them tells what it was.
+    // All nodes have the same state at a log index, so any node's hash serves as the reference.
     let watch = async {
         while !is_done.load(Ordering::Relaxed) {
             for node in &nodes {
@@ -144,7 +144,7 @@ async fn each_of_fifty_backups_under_load_is_the_state_at_one_index() -> anyhow:
         anyhow::Ok(())
     };
     let back_up = async {
-        // Of some indexes no node has been asked in time.
+        // The watcher misses some indexes, so more than 50 backups may be needed.
         let mut seen = 0;
         while seen < 50 && backups.len() < 500 {
             let file = cluster.folder().join(format!("{}.backup", backups.len()));
@@ -158,25 +158,27 @@ async fn each_of_fifty_backups_under_load_is_the_state_at_one_index() -> anyhow:
             while child.try_wait()?.is_none() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            let made: Value = serde_json::from_slice(&child.wait_with_output()?.stdout)?;
-            let index = made["Backup"]["LogIndex"].as_u64().context("it has an index")?;
+            let created: Value = serde_json::from_slice(&child.wait_with_output()?.stdout)?;
+            let index = created["Backup"]["LogIndex"]
+                .as_u64()
+                .context("it has an index")?;
             seen += usize::from(states.borrow().contains_key(&index));
-            backups.push((file, made["Backup"].clone()));
+            backups.push((file, created["Backup"].clone()));
         }
         is_done.store(true, Ordering::Relaxed);
         anyhow::Ok(())
     };
     tokio::try_join!(change, watch, back_up)?;
     let mut compared = 0;
-    for (file, made) in &backups {
-        // Its rows have the hash that its head names.
+    for (file, created) in &backups {
+        // This checks that the rows match the state hash in the backup's header.
         kmsd(
             &cluster,
             &["verify-backup", "--config", &node, &file.display().to_string()],
         )?;
-        let index = made["LogIndex"].as_u64().context("it has an index")?;
+        let index = created["LogIndex"].as_u64().context("it has an index")?;
         if let Some(hash) = states.borrow().get(&index) {
-            assert_eq!(made["StateHash"], hash.as_str(), "at {index}");
+            assert_eq!(created["StateHash"], hash.as_str(), "at {index}");
             compared += 1;
         }
     }

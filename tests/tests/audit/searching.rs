@@ -1,0 +1,91 @@
+//! Reading the trail with `kmsctl audit search`, `kmsctl audit tail` and CloudTrail's LookupEvents.
+
+use super::{PROMISE, REGION, SOON, restart_after};
+use crate::region::clocks::move_clock;
+use crate::security::hostile_http;
+use crate::support::{any_kms, create_key, encrypt};
+use kms_tests::cluster::Endpoint;
+use kms_tests::names::NodeName;
+use kms_tests::programs;
+use kms_tests::summary::{figure, skipped};
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use std::fs;
+use std::time::Duration;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_finds_records_dated_by_a_fast_clock() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("ahead", &[REGION], 1).await?;
+    let node = NodeName::new(REGION, 1);
+    let key = create_key(&mut cluster.kms(&node)?, false).await?;
+    restart_after(&cluster, &node, |_| move_clock(&cluster, &node, 7 * 86_400_000)).await?;
+    encrypt(&mut cluster.kms(&node)?, &key, b"x").await?;
+    restart_after(&cluster, &node, |_| move_clock(&cluster, &node, 0)).await?;
+    let found = cluster.kmsctl(&["audit", "search", "--event", "Encrypt"])?;
+    assert!(found.contains(&key), "{found}");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn aws_client_looks_up_the_events_of_its_account() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("audit_lookup", &[REGION], 3).await?;
+    cluster.make_aws_profiles().await?;
+    let nodes = cluster.nodes_of(REGION);
+    let endpoints: Vec<String> = nodes
+        .iter()
+        .map(|node| cluster.address(node, Endpoint::Http))
+        .collect();
+    let run = async |step: &str, endpoints: &[String]| {
+        let arguments = [&[step.to_owned(), REGION.to_owned()], endpoints].concat();
+        hostile_http::run(&cluster, "audit_calls.py", &arguments, Duration::from_secs(120)).await
+    };
+    let Some(kept) = run("all", &endpoints).await? else {
+        skipped(PROMISE, "no Python interpreter is configured");
+        return Ok(());
+    };
+    cluster.kill(&nodes[2])?;
+    let without = run("without", &endpoints[..2]).await?.unwrap_or_default();
+    figure(
+        PROMISE,
+        &format!("{} checks passed", kept.lines().count() + without.lines().count()),
+    );
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tail_shows_each_request_once_and_in_order() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("audit_tail", &[REGION], 1).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let file = cluster.folder().join("tail.jsonl");
+    let _tail = programs::command(&cluster.binaries().kmsctl)
+        .args([
+            "audit",
+            "tail",
+            "--lines",
+            "--event",
+            "CreateKey",
+            "--since",
+            "1h",
+        ])
+        .env("KMSCTL_CONFIG", cluster.kmsctl_config())
+        .stdout(fs::File::create(&file)?)
+        .spawn()?;
+    let mut created = Vec::new();
+    for _ in 0..3 {
+        created.extend([
+            create_key(&mut kms, false).await?,
+            create_key(&mut kms, false).await?,
+        ]);
+        until("the new calls to be shown", SOON, || async {
+            let shown = fs::read_to_string(&file)?;
+            let is_in_order = shown.lines().zip(&created).all(|(line, key)| line.contains(key));
+            anyhow::ensure!(shown.lines().count() == created.len() && is_in_order, "{shown}");
+            Ok(())
+        })
+        .await?;
+    }
+    cluster.passed();
+    Ok(())
+}

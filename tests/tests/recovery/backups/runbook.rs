@@ -1,0 +1,52 @@
+//! The manual's commands take a single region from a manual backup to a restored, working region.
+
+use super::{LOST, plan_first, raft_address, runbook_for};
+use crate::support::documented_commands::run;
+use crate::support::{any_kms, create_key, encrypt};
+use kms_tests::ledger::decrypt;
+use kms_tests::replacement::start_newcomer;
+use kms_tests::test_cluster::TestCluster;
+
+const BACKUPS: &str = include_str!("../../../../docs/operations/backups.md");
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runbook_restores_a_single_region_from_a_backup() -> anyhow::Result<()> {
+    let mut cluster = TestCluster::start("page-restore", &[LOST], 3).await?;
+    let mut kms = any_kms(&cluster, LOST)?;
+    let key = create_key(&mut kms, false).await?;
+    let ciphertext = encrypt(&mut kms, &key, b"kept").await?;
+    let config = cluster.node(&cluster.nodes()[0]).config().display().to_string();
+    let page = BACKUPS.replace("/etc/concord/kmsd.toml", &config);
+    run(&cluster, &page, "## Manual backups").await?;
+    run(&cluster, &page, "## Testing a restore").await?;
+
+    cluster.kill_all(&cluster.nodes())?;
+    let first = plan_first(&mut cluster, LOST)?;
+    let mut page = runbook_for(&cluster, &first).replace(
+        "/mnt/backups/prod-us-east-1-20270131T060000Z.backup",
+        "us-east-1.backup",
+    );
+    run(&cluster, &page, "## 2. Choose the source").await?;
+    run(&cluster, &page, "### From a backup").await?;
+    cluster.start(&first)?;
+    cluster.region_ready(LOST).await?;
+    for example in ["us-2.example.com:7103", "us-3.example.com:7103"] {
+        let node = start_newcomer(&mut cluster, LOST).await?;
+        page = page.replace(example, &raft_address(&cluster, &node));
+    }
+    for heading in [
+        "## 5. Add the other nodes",
+        "## 6. Repeat recent revocations",
+        "### A single region",
+        "## 8. Clean up",
+        "## Verify",
+    ] {
+        run(&cluster, &page, heading).await?;
+    }
+    assert_eq!(
+        decrypt(&mut any_kms(&cluster, LOST)?, &ciphertext).await?,
+        b"kept"
+    );
+    cluster.passed();
+    Ok(())
+}

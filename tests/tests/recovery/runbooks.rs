@@ -1,0 +1,73 @@
+//! The runbooks for a lost quorum, a lost node and a leaked credential work as printed.
+
+use crate::audit::wait_until_node_2_is_witnessed;
+use crate::recovery::backups::raft_address;
+use crate::recovery::backups::revocations::{may_list, new_caller};
+use crate::support::documented_commands::run;
+use crate::support::{create_key, encrypt};
+use kms_tests::cluster::ACCOUNT;
+use kms_tests::ledger::decrypt;
+use kms_tests::replacement::start_newcomer;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+
+const REGION: &str = "us-east-1";
+
+const LOST_QUORUM: &str = include_str!("../../../docs/runbooks/lost-quorum.md");
+const LOST_NODE: &str = include_str!("../../../docs/runbooks/lost-node.md");
+const LEAKED_CREDENTIAL: &str = include_str!("../../../docs/runbooks/leaked-credential.md");
+
+/// Nodes 2 and 3 fail. Node 3 returns, and node 2 is replaced.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
+    let mut cluster = TestCluster::start("page-node", &[REGION], 3).await?;
+    let nodes = cluster.nodes_of(REGION);
+    let mut kms = cluster.kms(&nodes[1])?;
+    let key = create_key(&mut kms, false).await?;
+    let ciphertext = encrypt(&mut kms, &key, b"kept").await?;
+    wait_until_node_2_is_witnessed(&cluster).await?;
+
+    cluster.kill_all(&nodes[1..])?;
+    run(&cluster, LOST_QUORUM, "## 1. Find the missing nodes").await?;
+    cluster.start(&nodes[2])?;
+    run(&cluster, LOST_QUORUM, "## Verify").await?;
+
+    run(&cluster, LOST_NODE, "## 1. Find out whether the node can return").await?;
+    run(&cluster, LOST_NODE, "## 2. Remove the old node").await?;
+    cluster.forget_node(&nodes[1])?;
+    let new_node = start_newcomer(&mut cluster, REGION).await?;
+    let page = LOST_NODE.replace("us-4.example.com:7103", &raft_address(&cluster, &new_node));
+    run(&cluster, &page, "## 4. Add the new node").await?;
+    run(&cluster, &page, "## 6. Acknowledge the lost audit trail").await?;
+    let status = run(&cluster, &page, "## Verify").await?;
+    assert!(status.contains("3/3"), "{status}");
+    cluster.region_ready(REGION).await?;
+    assert_eq!(decrypt(&mut cluster.kms(&new_node)?, &ciphertext).await?, b"kept");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("page-leak", &THREE_REGIONS, 1).await?;
+    cluster.make_administrator(ACCOUNT).await?;
+    let leaked = new_caller(&cluster, "app").await?;
+    let page = LEAKED_CREDENTIAL.replace("AKIAIOSFODNN7EXAMPLE", &leaked.access_key_id);
+
+    run(&cluster, &page, "## 1. Block the key in every region").await?;
+    for region in THREE_REGIONS {
+        assert!(
+            !may_list(&cluster, region, &leaked).await?,
+            "{region} accepts the key"
+        );
+    }
+    run(&cluster, &page, "## 2. Delete the key").await?;
+    run(&cluster, &page, "## 3. Issue a new key").await?;
+    assert!(cluster.folder().join("app.secret").is_file());
+    let events = run(&cluster, &page, "## 4. Find out what the key did").await?;
+    assert!(events.contains("ListKeys"), "{events}");
+    run(&cluster, &page, "## Verify").await?;
+    run(&cluster, &page, "## Undo").await?;
+    assert!(!may_list(&cluster, REGION, &leaked).await?, "a deleted key works");
+    cluster.passed();
+    Ok(())
+}
