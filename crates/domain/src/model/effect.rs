@@ -17,8 +17,6 @@ pub enum Effect {
         /// The key.
         key: KeyName,
     },
-    /// Every node: write this to the audit trail. Unlike other effects, it cannot be found again later.
-    Record(crate::model::key_event::KeyEvent),
     /// Every node: drop cached material of this key, or one material of it.
     Evict {
         /// The key.
